@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/pbkdf2"
+	"crypto/sha256"
 	"encoding/base64"
 	"strings"
 	"testing"
@@ -96,6 +97,27 @@ func TestKafkaExchange(t *testing.T) {
 	for _, bad := range []string{"", "n,,", "n,,n=a", "n,,r=a,n=b", "p=tls-unique,,n=a,r=b", "n,,n=a,r="} {
 		if _, err := NewKafkaExchange(SHA256, func(string) (Verifier, error) { return Verifier{}, nil }).Step(bad); err == nil {
 			t.Errorf("%q is taken", bad)
+		}
+	}
+}
+
+// TestValidUntil: passwords and tokens end by the cluster's clock, whatever this machine's says.
+func TestValidUntil(t *testing.T) {
+	now := time.Now().AddDate(-1, 0, 0)
+	token := sha256.Sum256([]byte("mrt_key"))
+	def := office(t)
+	def.Roles[4].ValidUntilUs = now.UnixMicro() // bob's
+	def.Roles[4].Tokens = []*internalv1.TokenDef{{Id: 1, Name: "key", Sha256: token[:], ValidUntilUs: now.UnixMicro()}}
+	for _, c := range []struct {
+		at time.Time
+		ok bool
+	}{{now.Add(-time.Second), true}, {now.Add(time.Second), false}} {
+		l := NewLogins(func() *Policy { return NewPolicy(def).By(func() time.Time { return c.at }) }, func(Event) {}, "folder")
+		if _, err := l.Password(t.Context(), "10.0.0.1:1", "bob", "b"); (err == nil) != c.ok {
+			t.Errorf("a password at %v: %v", c.at, err)
+		}
+		if _, err := l.Token(t.Context(), "10.0.0.2:1", "mrt_key"); (err == nil) != c.ok {
+			t.Errorf("a token at %v: %v", c.at, err)
 		}
 	}
 }

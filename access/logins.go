@@ -93,7 +93,7 @@ func (l *Logins) Token(ctx context.Context, from, token string) (Identity, error
 		return Identity{}, errTooMany
 	}
 	t, ok := p.tokens[sum]
-	if !ok || !t.role.Login || past(t.def.ValidUntilUs) {
+	if !ok || !t.role.Login || p.past(t.def.ValidUntilUs) {
 		return l.refuse(ctx, Identity{How: ByToken, From: from}, fault.New(fault.Unauthenticated, "the token isn't known, or is out of date").WithReason("WRONG_TOKEN"))
 	}
 	id := of(t.role, ByToken, from)

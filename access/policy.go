@@ -49,6 +49,7 @@ type Policy struct {
 	schemas map[string]bool // those that somebody has made
 	tokens  map[[sha256.Size]byte]tokenOf
 	secret  []byte
+	clock   func() time.Time
 }
 
 type objectKey struct {
@@ -74,7 +75,7 @@ func random() []byte {
 func NewPolicy(def *internalv1.Access, schemas ...*internalv1.SchemaDef) *Policy {
 	p := &Policy{
 		def: def, byID: map[uint64]*internalv1.RoleDef{}, byName: map[string]*internalv1.RoleDef{}, holds: map[uint64]map[uint64]bool{},
-		objects: map[objectKey]*internalv1.ObjectAccess{}, tokens: map[[sha256.Size]byte]tokenOf{}, secret: def.GetSecret(),
+		objects: map[objectKey]*internalv1.ObjectAccess{}, tokens: map[[sha256.Size]byte]tokenOf{}, secret: def.GetSecret(), clock: time.Now,
 	}
 	if len(p.secret) == 0 {
 		p.secret = spare
@@ -106,6 +107,18 @@ func NewPolicy(def *internalv1.Access, schemas ...*internalv1.SchemaDef) *Policy
 	}
 	return p
 }
+
+// By lets p go by another clock than this machine's, as to what is out of date. It is called before anybody else has p, and returns it.
+func (p *Policy) By(clock func() time.Time) *Policy {
+	p.clock = clock
+	return p
+}
+
+// Time is the time by which passwords, tokens and logins end.
+func (p *Policy) Time() time.Time { return p.clock() }
+
+// past tells whether a time in microseconds has passed; 0: never.
+func (p *Policy) past(us int64) bool { return us != 0 && p.clock().UnixMicro() >= us }
 
 // gather adds a role and all that it is a member of.
 func (p *Policy) gather(role uint64, to map[uint64]bool) {
@@ -195,15 +208,13 @@ func (p *Policy) Standing(who Identity) error {
 		if r == nil || !r.Login {
 			return fault.New(fault.Unauthenticated, "role %q may not log in any more", who.Name)
 		}
-		if who.How == ByToken && !slices.ContainsFunc(r.Tokens, func(t *internalv1.TokenDef) bool { return t.Id == who.token && !past(t.ValidUntilUs) }) {
+		if who.How == ByToken && !slices.ContainsFunc(r.Tokens, func(t *internalv1.TokenDef) bool { return t.Id == who.token && !p.past(t.ValidUntilUs) }) {
 			return fault.New(fault.Unauthenticated, "the token that role %q came with was dropped, or is out of date", who.Name)
 		}
 		return nil
 	}
 	return fault.New(fault.Unauthenticated, "nobody has logged in; give a name and a password, a token or a certificate")
 }
-
-func past(us int64) bool { return us != 0 && time.Now().UnixMicro() >= us }
 
 // IsSuperuser tells whether who may do everything. Who may not log in any more isn't.
 func (p *Policy) IsSuperuser(who Identity) bool {

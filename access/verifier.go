@@ -148,7 +148,7 @@ func (p *Policy) verifier(m Mechanism, name string) (v Verifier, known bool) {
 	if m == SHA512 {
 		text = r.GetPassword_512()
 	}
-	if v, ok := ParseVerifier(text); ok && r.Login && !past(r.ValidUntilUs) && v.Mechanism == m {
+	if v, ok := ParseVerifier(text); ok && r.Login && !p.past(r.ValidUntilUs) && v.Mechanism == m {
 		return v, true
 	}
 	return p.nobodys(m, name), false

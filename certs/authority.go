@@ -125,18 +125,30 @@ func (a *authority) signNode(hosts []string, public crypto.PublicKey, now time.T
 		Subject:     pkix.Name{Organization: []string{"Millrace"}, CommonName: NodeName},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	for _, h := range slices.Concat(ownHosts, hosts) {
+	nameHosts(c, append([]string{NodeName}, hosts...))
+	return a.sign(c, public, now)
+}
+
+// signServer makes a certificate of a program that isn't a node, for the same.
+func (a *authority) signServer(hosts []string, public crypto.PublicKey, now time.Time) ([]byte, error) {
+	c := &x509.Certificate{Subject: pkix.Name{Organization: []string{"Millrace"}, CommonName: "server"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	nameHosts(c, hosts)
+	return a.sign(c, public, now)
+}
+
+// nameHosts gives a certificate names and IP addresses, and those of its own machine.
+func nameHosts(c *x509.Certificate, hosts []string) {
+	for _, h := range slices.Concat(hosts, ownHosts) {
 		if ip := net.ParseIP(h); ip == nil && !slices.Contains(c.DNSNames, h) {
 			c.DNSNames = append(c.DNSNames, h)
 		} else if ip != nil && !slices.ContainsFunc(c.IPAddresses, ip.Equal) {
 			c.IPAddresses = append(c.IPAddresses, ip)
 		}
 	}
-	return a.sign(c, public, now)
 }
 
-// ownHosts are in every node's certificate.
-var ownHosts = []string{NodeName, "localhost", "127.0.0.1", "::1"}
+// ownHosts are in every server's certificate.
+var ownHosts = []string{"localhost", "127.0.0.1", "::1"}
 
 // signClient makes a certificate for the clients of a role.
 func (a *authority) signClient(role string, public crypto.PublicKey, now time.Time) ([]byte, error) {

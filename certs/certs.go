@@ -60,6 +60,7 @@ func (m *Mode) Type() string { return "mode" }
 // called at once.
 type Store struct {
 	dir     string
+	guest   bool // see OpenServer
 	current atomic.Pointer[material]
 	health  health
 
@@ -70,9 +71,14 @@ type Store struct {
 }
 
 // Open reads a folder. Invalid: it can't be used; the error says which file, why, and what helps.
-func Open(dir string) (*Store, error) {
-	s := &Store{dir: dir}
-	if err := checkKeys(dir); err != nil {
+func Open(dir string) (*Store, error) { return open(&Store{dir: dir}) }
+
+// OpenServer reads the folder of a program that isn't a node and takes connections, such as an agent: it has a certificate for that alone, server.crt, or lies
+// beside a node and shows that one's. Invalid: as with Open.
+func OpenServer(dir string) (*Store, error) { return open(&Store{dir: dir, guest: true}) }
+
+func open(s *Store) (*Store, error) {
+	if err := checkKeys(s.dir); err != nil {
 		return nil, err
 	}
 	if _, err := s.Reload(); err != nil {

@@ -532,3 +532,56 @@ func TestPackets(t *testing.T) {
 		}
 	}
 }
+
+// A program that is no node has a certificate that others trust by its hosts' names, and that makes it no node.
+func TestServer(t *testing.T) {
+	nodes := newFolder(t)
+	dir := filepath.Join(t.TempDir(), "web1")
+	mustMake(t, dir, Request{Authority: nodes, Server: true, Hosts: []string{"web1"}})
+	if _, err := Make(dir, Request{Authority: nodes, Server: true}); fault.KindOf(err) != fault.Exists {
+		t.Errorf("a second one: %v", err)
+	}
+	mustMake(t, dir, Request{Authority: nodes, Server: true, Hosts: []string{"web2"}, Renew: true})
+	s, err := OpenServer(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, host := range []string{"web1", "web2", "localhost"} {
+		trusting, err := Client(nodes, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		trusting.ServerName = host
+		if _, _, cerr, serr := handshake(t, func(net.Conn) *tls.Config { return trusting }, s.Server()); cerr != nil || serr != nil {
+			t.Errorf("%s: %v, %v", host, cerr, serr)
+		}
+	}
+	if _, _, err, _ := handshake(t, func(c net.Conn) *tls.Config { return mustOpen(t, nodes).Peer(c) }, s.Server()); err == nil {
+		t.Error("a node takes it for another node")
+	}
+	if file, _ := s.Expiring(time.Now().Add(360 * 24 * time.Hour)); file != serverFile {
+		t.Errorf("expiring: %q", file)
+	}
+	if changed, err := s.Reload(); changed || err != nil {
+		t.Errorf("read again: %t, %v", changed, err)
+	}
+	if _, err := Open(dir); fault.KindOf(err) != fault.Invalid {
+		t.Errorf("a node starts with it: %v", err)
+	}
+	if _, err := Make(nodes, Request{Server: true}); fault.KindOf(err) != fault.Invalid || !strings.Contains(err.Error(), "another folder") {
+		t.Errorf("in a node's folder: %v", err)
+	}
+	alone := t.TempDir()
+	if written := mustMake(t, alone, Request{Server: true}); len(written) != 4 {
+		t.Errorf("without an authority: made %v", written)
+	}
+	if _, err := OpenServer(alone); err != nil {
+		t.Error(err)
+	}
+	if _, err := OpenServer(t.TempDir()); fault.KindOf(err) != fault.Invalid || !strings.Contains(err.Error(), "--server") {
+		t.Errorf("an empty folder: %v", err)
+	}
+	if beside, err := OpenServer(nodes); err != nil || beside.Server() == nil {
+		t.Errorf("beside a node: %v", err)
+	}
+}

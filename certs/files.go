@@ -115,15 +115,45 @@ func parse(dir string, files map[string]string, now time.Time) (*material, error
 	}
 	m.public = m.node
 	if _, ok := files[serverFile]; ok {
-		if m.public, err = parsePair(dir, serverFile, serverKeyFile, files); err != nil {
-			return nil, err
-		}
-		if err := checkTime(m.public.Leaf, filepath.Join(dir, serverFile), now); err != nil {
+		if m.public, err = parsePublic(dir, serverFile, serverKeyFile, files, now); err != nil {
 			return nil, err
 		}
 	}
 	m.gossip, err = parseGossip(dir, files)
 	return m, err
+}
+
+// parseServer is parse for what OpenServer reads. Authorities are needed only where clients have to show certificates: without any, none is trusted.
+func parseServer(dir string, files map[string]string, now time.Time) (*material, error) {
+	m := &material{roots: x509.NewCertPool()}
+	var err error
+	if _, ok := files[caFile]; ok {
+		if m.authorities, err = parseCertificates(dir, caFile, files); err != nil {
+			return nil, err
+		}
+	}
+	for _, ca := range m.authorities {
+		m.roots.AddCert(ca)
+	}
+	name, key := serverFile, serverKeyFile
+	if _, ok := files[nodeFile]; ok && files[serverFile] == "" {
+		name, key = nodeFile, nodeKeyFile
+	}
+	if _, ok := files[name]; !ok {
+		return nil, fault.New(fault.Invalid, "%s has no %s; make one with: millrace certs %s --ca FOLDER --server --host NAME", dir, name, dir)
+	}
+	m.public, err = parsePublic(dir, name, key, files, now)
+	m.node = m.public // there is no other
+	return m, err
+}
+
+// parsePublic reads the pair that clients are shown.
+func parsePublic(dir, name, key string, files map[string]string, now time.Time) (tls.Certificate, error) {
+	pair, err := parsePair(dir, name, key, files)
+	if err == nil {
+		err = checkTime(pair.Leaf, filepath.Join(dir, name), now)
+	}
+	return pair, err
 }
 
 // missing is the error for a file that a folder must have.

@@ -28,6 +28,7 @@ type Request struct {
 	Authority string   // folder of the authority that signs; empty: the folder itself, which gets one if it has none
 	Hosts     []string // names and IP addresses of the node, or of all nodes; besides those that its old certificate has
 	User      string   // role that gets a certificate, instead of a node; empty: none
+	Server    bool     // make the certificate of a program that is no node and takes connections, instead of a node's
 	Renew     bool     // new certificates and keys in the place of old ones; the authority stays
 }
 
@@ -40,9 +41,12 @@ func Make(dir string, r Request) (written []string, err error) {
 		return nil, fault.Wrap(fault.Invalid, err, "folder %s", dir)
 	}
 	m := &maker{dir: dir, r: r, now: time.Now()}
-	if r.User != "" {
+	switch {
+	case r.User != "":
 		err = m.user(r.User)
-	} else {
+	case r.Server:
+		err = m.server()
+	default:
 		err = m.cluster()
 	}
 	return m.written, err
@@ -63,6 +67,9 @@ var (
 )
 
 func (r Request) validate() error {
+	if r.Server && r.User != "" {
+		return fault.New(fault.Invalid, "--server and --user are two certificates; make them one after the other")
+	}
 	for _, h := range r.Hosts {
 		if net.ParseIP(h) == nil && (!hostForm.MatchString(h) || len(h) > 253) {
 			return fault.New(fault.Invalid, "--host %q: give a host name or an IP address, without a port; repeat --host for more", h)
@@ -107,16 +114,50 @@ func (m *maker) cluster() error {
 }
 
 func (m *maker) user(role string) error {
+	if err := m.findSigner(); err != nil {
+		return err
+	}
+	if !m.r.Renew && m.exists(role+".crt") {
+		return fault.New(fault.Exists, "%s is there already; --renew makes another one in its place", filepath.Join(m.dir, role+".crt"))
+	}
+	return m.client(role)
+}
+
+// server makes a pair without a node's name: whoever has it can pass for this program, and for no node.
+func (m *maker) server() error {
+	if m.exists(nodeFile) {
+		return fault.New(fault.Invalid, "%s is a node's, which would show %s to its clients; use another folder, with --ca %s", m.dir, serverFile, m.dir)
+	}
+	if err := m.findSigner(); err != nil {
+		return err
+	}
+	hosts := m.r.Hosts
+	if m.exists(serverFile) {
+		if !m.r.Renew {
+			return fault.New(fault.Exists, "%s is there already; --renew makes another one in its place", filepath.Join(m.dir, serverFile))
+		}
+		files, err := readFiles(m.dir)
+		if err != nil {
+			return err
+		}
+		old, err := parseCertificates(m.dir, serverFile, files)
+		if err != nil {
+			return err
+		}
+		hosts = append(hostsOf(old[0]), hosts...)
+	}
+	return m.pair("server", func(key crypto.PublicKey) ([]byte, error) { return m.ca.signServer(hosts, key, m.now) })
+}
+
+// findSigner is findAuthority for what can't be made without one.
+func (m *maker) findSigner() error {
 	if err := m.findAuthority(); err != nil {
 		return err
 	}
 	if m.ca == nil {
 		return fault.New(fault.Invalid, "%s has no %s, which signs certificates; run this where it lies, or give its folder with --ca", m.dir, caKeyFile)
 	}
-	if !m.r.Renew && m.exists(role+".crt") {
-		return fault.New(fault.Exists, "%s is there already; --renew makes another one in its place", filepath.Join(m.dir, role+".crt"))
-	}
-	return m.client(role)
+	return nil
 }
 
 // findAuthority opens the authority, or makes one where there is none and none was named.

@@ -40,9 +40,9 @@ func (s *Store) Status() Status {
 		return Status{}
 	}
 	m := s.current.Load()
-	st := Status{Authority: m.authorities[0].NotAfter, Node: m.node.Leaf.NotAfter, Server: m.public.Leaf.NotAfter}
-	for _, ca := range m.authorities {
-		if ca.NotAfter.Before(st.Authority) {
+	st := Status{Node: m.node.Leaf.NotAfter, Server: m.public.Leaf.NotAfter}
+	for i, ca := range m.authorities {
+		if i == 0 || ca.NotAfter.Before(st.Authority) {
 			st.Authority = ca.NotAfter
 		}
 	}
@@ -67,8 +67,10 @@ func (s *Store) Expiring(now time.Time) (file string, expires time.Time) {
 			file, expires = name, c.NotAfter
 		}
 	}
-	look(nodeFile, m.node.Leaf)
-	if m.public.Leaf != m.node.Leaf {
+	if !s.guest {
+		look(nodeFile, m.node.Leaf)
+	}
+	if s.guest || m.public.Leaf != m.node.Leaf {
 		look(serverFile, m.public.Leaf)
 	}
 	for _, ca := range m.authorities {
@@ -92,7 +94,11 @@ func (s *Store) Reload() (changed bool, err error) {
 		return false, nil
 	}
 	revoked, badList := parseRevoked(files[revokedFile])
-	m, err := parse(s.dir, files, time.Now())
+	read := parse
+	if s.guest {
+		read = parseServer
+	}
+	m, err := read(s.dir, files, time.Now())
 	if old := s.current.Load(); err != nil && old != nil {
 		kept := *old
 		m = &kept

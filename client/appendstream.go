@@ -109,6 +109,7 @@ func (s *appendStream) converse(ctx context.Context, cancel context.CancelFunc) 
 
 // send sends batches until ctx ends or the transport fails.
 func (s *appendStream) send(ctx context.Context, call millracev1.Ingest_AppendStreamClient) {
+	var scratch []byte
 	for {
 		l := s.nextLane()
 		if l == nil {
@@ -123,7 +124,14 @@ func (s *appendStream) send(ctx context.Context, call millracev1.Ingest_AppendSt
 		if b == nil {
 			continue
 		}
-		if err := b.prepare(s.p.opts.compression); err != nil {
+		if b.ready != nil {
+			select {
+			case <-b.ready:
+			case <-ctx.Done():
+				return
+			}
+		}
+		if err := b.prepare(s.p.opts.compression, &s.p.recordMemory, &scratch); err != nil {
 			if e, ok := s.answered(requestID); ok {
 				l.refused(s, b, e.attempt, err)
 			}

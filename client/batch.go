@@ -10,11 +10,12 @@ import (
 
 // batch is the records of one partition that travel together. The lane's mutex guards it, but for what prepare makes.
 type batch struct {
-	records   record.BatchBuilder
-	tags      []uint64           // one for each record, or none
-	callbacks []func(Ack, error) // one for each record, or none
-	count     int                // records, once sealed
-	memory    int                // bytes of the budget that it holds
+	records   record.BatchBuilder // empty once they are compressed
+	tags      []uint64            // one for each record, or none
+	callbacks []func(Ack, error)  // one for each record, or none
+	count     int                 // records, once sealed
+	size      int                 // bytes of them
+	memory    int                 // bytes of the budget that it holds
 
 	seq    uint64
 	opened time.Time
@@ -26,10 +27,13 @@ type batch struct {
 	ack  Ack   // of its first record
 	err  error // refused, or given up
 
+	ready chan struct{} // closed once a compressor has prepared it; nil: whoever sends it does
+
 	preparing   sync.Mutex
 	prepared    bool
+	failed      error  // why it can't be prepared
 	payload     []byte // immutable once prepared: a transport may still hold it
-	scratch     []byte // memory for a compressed payload
+	packed      []byte // memory for a compressed payload
 	compression Compression
 	rawBytes    int
 	crc         uint32 // until the batch is prepared, of the first summed bytes of its records
@@ -50,40 +54,44 @@ func (b *batch) sum(least int) {
 	}
 }
 
-// prepare makes the payload. It may be called by several streams at once, after the batch was sealed.
-func (b *batch) prepare(c Compression) error {
+// prepare makes the payload, and gives the records' memory back if that has no part in it. It may be called several times, and by several streams at once, after the batch was
+// sealed. scratch is memory of the caller's that he uses again.
+func (b *batch) prepare(c Compression, memory *recordMemory, scratch *[]byte) error {
 	b.preparing.Lock()
 	defer b.preparing.Unlock()
 	if b.prepared {
-		return nil
+		return b.failed
 	}
+	b.prepared = true
 	raw := b.records.Payload()
 	b.payload, b.compression, b.rawBytes = raw, NoCompression, len(raw)
 	if c == NoCompression {
 		b.sum(0)
-	} else {
-		out, err := record.Compress(b.scratch[:0], raw, c)
-		if err != nil {
-			return err
-		}
-		b.scratch = out
-		if len(out) < len(raw) { // else the server would decompress for nothing
-			b.payload, b.compression = out, c
-		}
-		b.crc = record.Checksum(b.payload)
+		return nil
 	}
-	b.prepared = true
+	out, err := record.Compress((*scratch)[:0], raw, c)
+	if err != nil {
+		b.failed = err
+		return err
+	}
+	*scratch = out
+	if len(out) < len(raw) { // else the server would decompress for nothing
+		b.packed = append(b.packed[:0], out...)
+		b.payload, b.compression = b.packed, c
+		memory.put(b.records)
+		b.records = record.BatchBuilder{}
+	}
+	b.crc = record.Checksum(b.payload)
 	return nil
 }
 
 // reset empties the batch and keeps its memory, unless a single large record made that much more than a batch has.
-func (b *batch) reset(batchBytes int) {
-	records, scratch := b.records, b.scratch[:0]
-	if records.Bytes() > 2*batchBytes {
-		records, scratch = record.BatchBuilder{}, nil
+func (b *batch) reset(memory *recordMemory) {
+	packed := b.packed[:0]
+	if b.size > memory.most {
+		packed = nil
 	}
-	records.Reset()
+	memory.put(b.records)
 	clear(b.callbacks)
-	tags, callbacks := b.tags[:0], b.callbacks[:0]
-	*b = batch{records: records, tags: tags, callbacks: callbacks, scratch: scratch}
+	*b = batch{tags: b.tags[:0], callbacks: b.callbacks[:0], packed: packed}
 }

@@ -14,9 +14,11 @@ func TestBatchChecksum(t *testing.T) {
 	for i := range random {
 		random[i] = byte(rng.Uint32())
 	}
-	b := new(batch)
+	var scratch []byte
+	b, memory := new(batch), &recordMemory{most: 2 * defaultBatchBytes}
 	for range 50 {
 		for _, c := range []Compression{NoCompression, S2} {
+			b.records = memory.get()
 			for range 1 + rng.IntN(60) {
 				value := random[:rng.IntN(2000)]
 				if rng.IntN(20) == 0 {
@@ -27,13 +29,14 @@ func TestBatchChecksum(t *testing.T) {
 					b.sum(sumPiece)
 				}
 			}
-			if err := b.prepare(c); err != nil {
+			count := b.records.Count()
+			if err := b.prepare(c, memory, &scratch); err != nil {
 				t.Fatal(err)
 			}
 			if want := record.Checksum(b.payload); b.crc != want {
-				t.Fatalf("%d records, %d bytes, compression %s: checksum %x, want %x", b.records.Count(), len(b.payload), c, b.crc, want)
+				t.Fatalf("%d records, %d bytes, compression %s: checksum %x, want %x", count, len(b.payload), c, b.crc, want)
 			}
-			b.reset(defaultBatchBytes)
+			b.reset(memory)
 		}
 	}
 }

@@ -78,6 +78,7 @@ type node struct {
 	addr   string
 	server *grpc.Server
 	done   chan struct{}
+	cutOff bool // under c.mu; it believes that it is still the primary of all partitions, in their first epoch
 
 	stopping chan struct{} // closed when the node is about to stop
 	stopOnce sync.Once
@@ -252,6 +253,12 @@ func (n *node) DescribeStream(_ context.Context, req *millracev1.DescribeStreamR
 		return nil, fault.New(fault.NotFound, "unknown stream %q", req.Stream)
 	}
 	d := &millracev1.DescribeStreamResponse{Stream: def, MaxRecordBytes: n.c.maxRecord}
+	if n.cutOff {
+		for p := range n.c.primaries {
+			d.Routes = append(d.Routes, &millracev1.Route{Partition: uint32(p), Primary: n.addr})
+		}
+		return d, nil
+	}
 	for p, i := range n.c.primaries {
 		d.Routes = append(d.Routes, &millracev1.Route{Partition: uint32(p), Primary: n.c.nodes[i].addr, Epoch: n.c.epochs[p]})
 	}

@@ -69,7 +69,7 @@ func (l *lane) add(key []byte, hasKey bool, value []byte, size int, done func(Ac
 	b := l.open
 	if b == nil {
 		b = p.spare.Get().(*batch)
-		b.opened = time.Now()
+		b.opened, b.records = time.Now(), p.recordMemory.get()
 		l.open = b
 		p.outstanding.Add(1)
 		if !l.listed {
@@ -105,7 +105,8 @@ func (l *lane) seal() {
 	}
 	l.open, l.overdue = nil, false
 	b.sealed = time.Now()
-	b.count = b.records.Count()
+	b.count, b.size = b.records.Count(), b.records.Bytes()
+	l.p.compressor.add(b)
 	b.seq = l.next
 	l.next++
 	l.sealed++
@@ -475,7 +476,7 @@ func (l *lane) deliver() {
 			l.p.memory.give(b.memory)
 			err := b.err
 			if b.sends == 1 && err == nil { // else an older stream may still hold its payload
-				b.reset(l.p.opts.batchBytes)
+				b.reset(&l.p.recordMemory)
 				l.p.spare.Put(b)
 			}
 			l.p.finished(err)

@@ -15,9 +15,11 @@ type Statement struct {
 // semicolon, "" if that is only space and comments that are closed: a prompt reads on otherwise, a script ends.
 func Split(text string) (statements []Statement, rest string) {
 	start := -1 // of the statement's first token
+	var body atomicBody
 	for i := 0; i < len(text); {
 		kind, end := nextToken(text, i)
 		switch {
+		case kind == tokenSemicolon && body.open > 0:
 		case kind == tokenSemicolon:
 			if start >= 0 {
 				statements = append(statements, Statement{Text: strings.TrimSpace(text[start:i])})
@@ -26,6 +28,9 @@ func Split(text string) (statements []Statement, rest string) {
 			start = -1
 		case start < 0 && (kind != tokenSpace || end == len(text) && openComment(text, i)):
 			start = i
+		}
+		if kind != tokenSpace && kind != tokenSemicolon {
+			body.token(text[i:end], start == i)
 		}
 		i = end
 	}

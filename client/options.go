@@ -65,6 +65,7 @@ type ProducerOption func(*producerOptions)
 type producerOptions struct {
 	linger      time.Duration
 	batchBytes  int
+	batchChosen bool // by WithBatchBytes
 	bufferBytes int
 	timeout     time.Duration
 	compression Compression
@@ -72,9 +73,12 @@ type producerOptions struct {
 }
 
 const (
-	minBatchBytes     = 1 << 10
-	maxBatchBytes     = 8 << 20
-	defaultBatchBytes = 256 << 10
+	minBatchBytes = 1 << 10
+	maxBatchBytes = 8 << 20
+	// defaultBatchBytes has a producer in a hurry keep enough under way: a partition takes maxInFlight batches, and a node writes all that is there with one fsync.
+	defaultBatchBytes = 512 << 10
+	// fewBytes is the default where the buffer is smaller.
+	fewBytes = 256 << 10
 )
 
 func defaultProducerOptions() producerOptions {
@@ -88,9 +92,11 @@ func defaultProducerOptions() producerOptions {
 // waits less while acknowledgements come quickly, as larger batches would gain nothing then. 0 sends at once.
 func WithLinger(d time.Duration) ProducerOption { return func(o *producerOptions) { o.linger = d } }
 
-// WithBatchBytes sets at how many uncompressed bytes a batch is full, 1 KiB to 8 MiB. The default is 256 KiB. A record
-// that is larger makes a batch of its own.
-func WithBatchBytes(n int) ProducerOption { return func(o *producerOptions) { o.batchBytes = n } }
+// WithBatchBytes sets at how many uncompressed bytes a batch is full, 1 KiB to 8 MiB. The default is 512 KiB, or less with a
+// small buffer. A record that is larger makes a batch of its own.
+func WithBatchBytes(n int) ProducerOption {
+	return func(o *producerOptions) { o.batchBytes, o.batchChosen = n, true }
+}
 
 // WithBufferBytes bounds the uncompressed bytes of all records that are not yet acknowledged; Send blocks at the bound.
 // The default is 64 MiB. It is raised to twice the stream's largest record where it is less.
@@ -108,6 +114,13 @@ func WithTimeout(d time.Duration) ProducerOption { return func(o *producerOption
 // the other in the order of its records; those for several partitions may come at once. fn must not block.
 func OnBatch(fn func(BatchResult)) ProducerOption {
 	return func(o *producerOptions) { o.onBatch = fn }
+}
+
+// fit has the default of one option follow another.
+func (o *producerOptions) fit() {
+	if !o.batchChosen {
+		o.batchBytes = min(o.batchBytes, max(o.bufferBytes, fewBytes))
+	}
 }
 
 func (o producerOptions) validate() error {

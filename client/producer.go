@@ -66,6 +66,9 @@ type Producer struct {
 	memory     *budget
 	spare      sync.Pool // of *batch
 
+	recordMemory recordMemory
+	compressor   *compressor
+
 	ctx     context.Context // ends when the producer gives up
 	cancel  context.CancelFunc
 	closing chan struct{} // closed first: no more records
@@ -100,6 +103,7 @@ func (c *Client) Producer(ctx context.Context, stream string, opts ...ProducerOp
 	for _, opt := range opts {
 		opt(&o)
 	}
+	o.fit()
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
@@ -121,6 +125,8 @@ func (c *Client) Producer(ctx context.Context, stream string, opts ...ProducerOp
 	// What lanes hold unused is an eighth of the budget at most.
 	p.quantum = min(max(o.bufferBytes/(8*len(d.Routes)), 512), 16<<10)
 	p.spare.New = func() any { return new(batch) }
+	p.recordMemory.most = 2 * o.batchBytes
+	p.compressor = newCompressor(o.compression, &p.recordMemory)
 	if record.HasKey(d.Stream) {
 		if err := p.prepareKeys(); err != nil {
 			return nil, err
@@ -350,6 +356,7 @@ func (p *Producer) stop() {
 	p.mu.Unlock()
 	p.cancel()
 	p.tasks.Wait()
+	p.compressor.close()
 }
 
 // finished accounts for a batch that left its lane's queue.
@@ -464,7 +471,7 @@ func (p *Producer) route() {
 	again := time.NewTimer(routeInterval)
 	defer again.Stop()
 	wait := minRouteInterval
-	for {
+	for turn := 0; ; {
 		select {
 		case <-p.ctx.Done():
 			return
@@ -483,14 +490,10 @@ func (p *Producer) route() {
 			again.Reset(maxRouteInterval)
 			continue // appends go on through any node, and say themselves what is wrong
 		}
-		p.mu.Lock()
-		for i, r := range d.Routes {
-			if i < len(p.routes) && p.c.route(r) != "" && r.Epoch >= p.epochs[i].Load() { // a node may be behind
-				p.routes[i] = r.Primary
-				p.epochs[i].Store(r.Epoch)
-			}
+		if news := p.take(d); !news && p.troubled.Load() > 0 {
+			turn++
+			p.askAnother(turn)
 		}
-		p.mu.Unlock()
 		for _, l := range p.lanes {
 			l.rerouted()
 		}
@@ -502,6 +505,39 @@ func (p *Producer) route() {
 		if err := pause(p.ctx, minRouteInterval/2); err != nil {
 			return
 		}
+	}
+}
+
+// take takes in newer routes, and tells whether there were any.
+func (p *Producer) take(d *millracev1.DescribeStreamResponse) (news bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, r := range d.Routes {
+		if i < len(p.routes) && p.c.route(r) != "" && r.Epoch >= p.epochs[i].Load() { // a node may be behind
+			news = news || r.Epoch > p.epochs[i].Load()
+			p.routes[i] = r.Primary
+			p.epochs[i].Store(r.Epoch)
+		}
+	}
+	return news
+}
+
+// askAnother asks one of all nodes for the routes, each in its turn. The current one may be cut off from the others, which have made other primaries: to it all looks as before,
+// for as long as that lasts.
+func (p *Producer) askAnother(turn int) {
+	if p.c.opts.stay {
+		return
+	}
+	nodes := p.c.known()
+	n := nodes[turn%len(nodes)]
+	ctx, cancel := context.WithTimeout(p.ctx, silence)
+	defer cancel()
+	var d *millracev1.DescribeStreamResponse
+	if err := n.call(ctx, func(ctx context.Context, n *nodeConn) (err error) {
+		d, err = millracev1.NewIngestClient(n.cc).DescribeStream(ctx, &millracev1.DescribeStreamRequest{Stream: p.stream})
+		return err
+	}); err == nil {
+		p.take(d)
 	}
 }
 

@@ -596,6 +596,39 @@ func TestProducerReroutes(t *testing.T) {
 	}
 }
 
+// TestProducerCutOffNode: the node that the client asks is cut off from the others, and believes itself the primary of partitions that have another one. The client asks the others, too.
+func TestProducerCutOffNode(t *testing.T) {
+	c := startCluster(t, 3, 2)
+	for p := range c.primaries {
+		c.primaries[p] = 0
+	}
+	var taken atomic.Int64
+	c.setJudge(func(node int, req *millracev1.AppendRequest) verdict {
+		if node == 0 && taken.Add(1) == 5 {
+			c.nodes[0].cutOff = true
+			for p := range c.primaries {
+				c.primaries[p], c.epochs[p] = 2, 1
+			}
+		}
+		if c.nodes[node].cutOff {
+			return verdict{err: fault.New(fault.Unavailable, "an in-sync replica doesn't answer")}
+		}
+		if node != 2 && c.nodes[0].cutOff {
+			return verdict{delay: time.Minute} // who forwards for others isn't the way
+		}
+		return verdict{}
+	})
+	p := newProducer(t, dial(t, c), "keyed", client.WithBatchBytes(1<<10))
+	begun := time.Now()
+	if ok, bad := sendKeyed(t, p, 5_000, 100); ok != 5_000 || bad != 0 {
+		t.Fatalf("%d acknowledged, %d failed", ok, bad)
+	}
+	checkKeyed(t, c, 5_000, 100)
+	if d := time.Since(begun); d > 9*time.Second { // resendAfter is 10 s
+		t.Fatalf("took %s", d)
+	}
+}
+
 // TestProducerLostForward: node 0 takes batches of a partition and forwards them to a primary that is lost, so that they
 // are never answered. Once there is a new primary, even node 0 itself, they are sent to that.
 func TestProducerLostForward(t *testing.T) {
@@ -637,6 +670,21 @@ func TestProducerInvalid(t *testing.T) {
 		if _, err := cl.Producer(t.Context(), "plain", o); !errors.Is(err, fault.Of(fault.Invalid)) {
 			t.Errorf("%v", err)
 		}
+	}
+}
+
+// TestProducerSmallBuffer: a buffer may be smaller than the batches that a producer makes where it has room.
+func TestProducerSmallBuffer(t *testing.T) {
+	c := startCluster(t, 1, 1)
+	p := newProducer(t, dial(t, c), "plain", client.WithBufferBytes(300<<10))
+	value := make([]byte, 1000)
+	for range 1000 {
+		if err := p.SendTagged(t.Context(), nil, value, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := p.Flush(t.Context()); err != nil {
+		t.Fatal(err)
 	}
 }
 

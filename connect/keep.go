@@ -40,7 +40,8 @@ type Health struct {
 	retries uint64
 	moved   bool // see Progress
 	log     *slog.Logger
-	since   time.Time // of the first error after which the task hasn't run yet; zero: it runs
+	since   time.Time     // of the first error after which the task hasn't run yet; zero: it runs
+	waits   chan struct{} // closed by Retry; nil: the task runs
 }
 
 // Set notes a state of the running task. The log tells that an outage has ended, for those who read it from behind.
@@ -72,6 +73,7 @@ func (h *Health) Note(err string) {
 func (h *Health) begin() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.waits = nil
 	if h.moved = false; h.state != Away && h.state != Failed {
 		h.state = Starting
 	}
@@ -113,7 +115,26 @@ func (h *Health) Keep(ctx context.Context, log *slog.Logger, secrets func() []st
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
+		case <-h.wait():
+			pause = firstPause
 		}
+	}
+}
+
+func (h *Health) wait() <-chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.waits = make(chan struct{})
+	return h.waits
+}
+
+// Retry ends the task's wait for its next try: somebody has mended what was wrong.
+func (h *Health) Retry() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.waits != nil {
+		close(h.waits)
+		h.waits = nil
 	}
 }
 

@@ -7,7 +7,31 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
+
+// Who has mended what was wrong doesn't wait for the next try.
+func TestRetryAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, tries, began := &Health{}, 0, time.Now()
+		ctx, stop := context.WithCancel(t.Context())
+		go func() {
+			synctest.Wait()
+			h.Retry()
+			h.Retry() // it runs by then, or waits again
+		}()
+		h.Keep(ctx, slog.New(slog.DiscardHandler), func() []string { return nil }, func(context.Context) error {
+			if tries++; tries == 3 {
+				stop()
+			}
+			return errors.New("the password is wrong")
+		})
+		if waited := time.Since(began); tries != 3 || waited > failedPause {
+			t.Errorf("%d tries took %v: Retry ended no wait", tries, waited)
+		}
+	})
+}
 
 // The log has an error once, without secrets, and the end of the outage.
 func TestHealthTells(t *testing.T) {

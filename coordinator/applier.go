@@ -36,6 +36,7 @@ const (
 	ReasonLastInSync     = "LAST_IN_SYNC"    // no other member has the partition whole
 	ReasonDependents     = "DEPENDENTS"      // other objects use it
 	ReasonOutlived       = "OUTLIVED"        // the cluster went on without this node
+	ReasonNoRoom         = "NO_ROOM"         // a node waits for room on its disk, and takes no part meanwhile
 	reasonBootstrapped   = "ALREADY_BOOTSTRAPPED"
 	reasonStillPrimary   = "STILL_PRIMARY"
 	reasonLastMember     = "LAST_MEMBER"
@@ -106,7 +107,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		Generation: st.Generation, Receivers: st.Receivers, Silences: st.Silences, HadBuiltIn: st.HadBuiltIn,
 		LastBroker: st.LastBroker, TopicsClusterId: st.TopicsClusterId, NextProducerId: st.NextProducerId, KafkaEntities: st.KafkaEntities,
 		Secrets: st.Secrets, Connections: st.Connections, Sinks: st.Sinks, Access: st.Access, Changes: st.Changes,
-		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks,
+		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks, Functions: st.Functions,
 	}
 }
 
@@ -156,6 +157,8 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		return a.createType(op.CreateType)
 	case *internalv1.Command_AlterType:
 		return a.alterType(op.AlterType)
+	case *internalv1.Command_CreateFunction:
+		return a.createFunction(op.CreateFunction)
 	case *internalv1.Command_DropTypes:
 		return a.dropTypes(op.DropTypes)
 	case *internalv1.Command_TakeNumbers:

@@ -71,6 +71,10 @@ func (a *application) commentOn(c *internalv1.CommentOn) error {
 		a.editType(at).Comment = c.Comment
 		return nil
 	}
+	if at := a.function(id); at >= 0 && c.Column == "" {
+		a.editFunction(at).Comment = c.Comment
+		return nil
+	}
 	if at := a.sequence(id); at >= 0 && c.Column == "" {
 		a.editSequence(at).Comment = c.Comment
 		return nil

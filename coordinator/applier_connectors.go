@@ -235,7 +235,7 @@ func (a *application) createSink(c *internalv1.CreateSink) error {
 	if done {
 		return err
 	}
-	if err := a.checkReads(kindSink, c.Def.Name, nil, []uint64{c.Def.Reads}, objects(a.st)); err != nil {
+	if err := a.checkReads(kindSink, c.Def.Name, nil, sinkReads(c.Def), objects(a.st)); err != nil {
 		return err
 	}
 	if err := a.checkConnector(c.Def.Name, c.Def.Connector); err != nil {
@@ -245,6 +245,14 @@ func (a *application) createSink(c *internalv1.CreateSink) error {
 	def.Id, def.CreatedTick = id, a.cmd.Tick
 	a.st.Sinks = append(slices.Clip(a.st.Sinks), def)
 	return nil
+}
+
+// sinkReads returns the ids of what a sink reads, and its query names.
+func sinkReads(def *internalv1.SinkDef) []uint64 {
+	if len(def.DependsOn) > 0 {
+		return def.DependsOn
+	}
+	return []uint64{def.Reads}
 }
 
 // sink returns the place of the sink with an id; -1: there is none.

@@ -75,7 +75,7 @@ func (a *application) addUnique(def *internalv1.StreamDef, u *internalv1.UniqueD
 	})
 	id := a.st.NextObjectId
 	a.st.NextObjectId++
-	err := a.createIndex(&internalv1.CreateIndex{On: a.st.Views[rows].Name, Object: a.st.Views[rows].Id, Def: &internalv1.IndexDef{Name: a.schemaPrefix(a.st.Views[rows].Name) + u.Name, Columns: u.Columns}})
+	err := a.createIndex(&internalv1.CreateIndex{On: a.st.Views[rows].Name, Object: a.st.Views[rows].Id, Def: &internalv1.IndexDef{Name: a.schemaPrefix(a.st.Views[rows].Name) + u.Name, Columns: u.Columns, Order: u.Order}})
 	if err != nil {
 		return err
 	}

@@ -65,6 +65,8 @@ func kindWord(k internalv1.ObjectKind) string {
 		return "sequence"
 	case kindType:
 		return "type"
+	case kindFunction:
+		return "function"
 	}
 	return "relation"
 }
@@ -117,13 +119,16 @@ func objects(st *internalv1.ClusterState) []object {
 		out = append(out, object{kind: kindPlainView, id: v.Id, name: v.Name, dependsOn: v.DependsOn})
 	}
 	for _, s := range st.Sinks {
-		out = append(out, object{kind: kindSink, id: s.Id, name: s.Name, dependsOn: []uint64{s.Reads}})
+		out = append(out, object{kind: kindSink, id: s.Id, name: s.Name, dependsOn: sinkReads(s)})
 	}
 	for _, s := range st.Sequences {
 		out = append(out, object{kind: kindSequence, id: s.Id, name: s.Name})
 	}
 	for _, t := range st.Types {
 		out = append(out, object{kind: kindType, id: t.Id, name: t.Name})
+	}
+	for _, f := range st.Functions {
+		out = append(out, object{kind: kindFunction, id: f.Id, name: f.Name, dependsOn: f.DependsOn})
 	}
 	slices.SortFunc(out, func(a, b object) int { return cmp.Compare(a.id, b.id) })
 	return out
@@ -172,8 +177,11 @@ func (a *application) newObject(kind internalv1.ObjectKind, name string, size in
 
 // checkName is for what may be in a schema, whose name is a part of its own then.
 func (a *application) checkName(kind internalv1.ObjectKind, name string) error {
-	if kind == kindStream {
+	switch kind {
+	case kindStream:
 		return nameWithin(name, maxStreamName)
+	case kindFunction:
+		return nameWithin(name, maxSignature)
 	}
 	return nameWithin(name, maxName+len(a.schemaPrefix(name)))
 }
@@ -314,7 +322,11 @@ func (a *application) toDrop(objs []object, names []string, kind internalv1.Obje
 
 func (a *application) dropObjects(d *internalv1.DropObjects) error {
 	objs := objects(a.st)
-	drop, err := a.toDrop(objs, d.Names, d.Kind, sqlUndefined, d.IfExists)
+	missing := sqlUndefined
+	if d.Kind == kindFunction {
+		missing = sqlNoFunction
+	}
+	drop, err := a.toDrop(objs, d.Names, d.Kind, missing, d.IfExists)
 	if err != nil {
 		return err
 	}
@@ -364,7 +376,7 @@ func (a *application) dropObjects(d *internalv1.DropObjects) error {
 	a.st.Sinks = slices.DeleteFunc(slices.Clone(a.st.Sinks), func(s *internalv1.SinkDef) bool { return drop[s.Id] })
 	a.disown(access.Relation, a.res.Dropped...)
 	a.changed = true
-	return cmp.Or(a.dropSequencesWith(drop, d.Cascade), a.endTypes(drop))
+	return cmp.Or(a.dropSequencesWith(drop, d.Cascade), a.endTypes(drop), a.endFunctions(drop))
 }
 
 // closeOverDependents adds to drop what depends on its objects, or refuses when cascade isn't set.

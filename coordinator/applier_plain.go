@@ -104,6 +104,11 @@ func (a *application) remember(o object, before, after []*millracev1.Column) {
 			a.editPlainView(i).Reads = reads
 		}
 	}
+	for i, f := range a.st.Functions {
+		if reads, changed := now(f.DependsOn, f.Reads); changed && o.kind != kindFunction {
+			a.editFunction(i).Reads = reads
+		}
+	}
 }
 
 // left returns how many columns end with the last of the first n that is still there. One that has taken another's place counts, though no view reads it.

@@ -68,7 +68,7 @@ func (a *application) renameObject(c *internalv1.RenameObject) error {
 	if at := a.sink(o.id); at >= 0 {
 		a.editSink(at).Name = c.To
 	}
-	if err := cmp.Or(a.renameSequence(o.id, c.To), a.renameType(o.id, c.To)); err != nil {
+	if err := cmp.Or(a.renameSequence(o.id, c.To), a.renameType(o.id, c.To), a.renameFunction(o.id, c.To)); err != nil {
 		return err
 	}
 	if o.kind == kindAlert {

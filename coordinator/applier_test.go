@@ -217,6 +217,9 @@ func testCommand(t *testing.T, d *datadriven.TestData) *internalv1.Command {
 		for _, c := range listArg(d, "columns") {
 			log.Stream.Columns = append(log.Stream.Columns, &millracev1.Column{Name: c, Type: "bigint"})
 		}
+		if d.HasArg("default") {
+			log.Stream.Columns[0].Default = arg(d, "default") + "()"
+		}
 		for _, c := range listArg(d, "checks") {
 			log.Stream.Checks = append(log.Stream.Checks, &millracev1.Check{Name: c, Expression: "true"})
 		}
@@ -272,6 +275,23 @@ func testCommand(t *testing.T, d *datadriven.TestData) *internalv1.Command {
 		cmd.Op = &internalv1.Command_CreatePlainView{CreatePlainView: &internalv1.CreatePlainView{Def: v, Replace: d.HasArg("replace")}}
 	case "create-schema":
 		cmd.Op = &internalv1.Command_CreateSchema{CreateSchema: &internalv1.CreateSchema{Def: &internalv1.SchemaDef{Name: arg(d, "name")}, IfNotExists: d.HasArg("if-not-exists")}}
+	case "create-function": // signatures have parentheses, which arguments can't
+		f := &internalv1.FunctionDef{Name: d.Input, Body: arg(d, "body")}
+		for _, s := range listArg(d, "on") {
+			id, err := strconv.ParseUint(s, 10, 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f.DependsOn = append(f.DependsOn, id)
+		}
+		cmd.Op = &internalv1.Command_CreateFunction{CreateFunction: &internalv1.CreateFunction{Def: f, Replace: d.HasArg("replace")}}
+	case "drop-functions":
+		cmd.Op = &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{Names: strings.Split(d.Input, "\n"), Kind: kindFunction, IfExists: d.HasArg("if-exists"), Cascade: d.HasArg("cascade")}}
+	case "rename-function":
+		from, to, _ := strings.Cut(d.Input, "\n")
+		cmd.Op = &internalv1.Command_RenameObject{RenameObject: &internalv1.RenameObject{Name: from, To: to, Kind: kindFunction}}
+	case "comment-function":
+		cmd.Op = &internalv1.Command_CommentOn{CommentOn: &internalv1.CommentOn{Name: d.Input, Comment: arg(d, "is"), Kind: kindFunction}}
 	case "drop-schema":
 		cmd.Op = &internalv1.Command_DropSchema{DropSchema: &internalv1.DropSchema{Names: listArg(d, "names"), IfExists: d.HasArg("if-exists"), Cascade: d.HasArg("cascade")}}
 	case "rename-schema":
@@ -561,6 +581,9 @@ func showState(st *internalv1.ClusterState) string {
 	}
 	for _, v := range st.PlainViews {
 		fmt.Fprintf(&b, "plain view %d %q on=%v%s\n", v.Id, v.Name, v.DependsOn, showReads(v.Reads))
+	}
+	for _, f := range st.Functions {
+		fmt.Fprintf(&b, "function %d %s body=%s on=%v comment=%q\n", f.Id, f.Name, f.Body, f.DependsOn, f.Comment)
 	}
 	return b.String()
 }

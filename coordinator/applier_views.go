@@ -15,7 +15,7 @@ import (
 
 const sqlInUse = "55006"
 
-// ReasonBeingReplaced says that a view can't be used by a new one until the one that replaces it has taken its place.
+// ReasonBeingReplaced says that a view can't be used by a new one until the one that replaces it has taken its place, or that it just has.
 const ReasonBeingReplaced = "BEING_REPLACED"
 
 // view returns the place of the view with an id; -1: there is none.
@@ -93,6 +93,9 @@ func hasColumn(v *internalv1.ViewDef, name string) bool {
 func (a *application) checkReads(kind internalv1.ObjectKind, name string, session *internalv1.Session, dependsOn []uint64, objs []object) error {
 	for _, dep := range dependsOn {
 		at := slices.IndexFunc(objs, func(o object) bool { return o.id == dep })
+		if at >= 0 && objs[at].replacedBy != 0 {
+			return fault.SQL(fault.Conflict, sqlInUse, "%s %q uses an object that was replaced meanwhile; run the statement again", kindWord(kind), name).WithReason(ReasonBeingReplaced)
+		}
 		if at < 0 || objs[at].hidden() || objs[at].kind == kindSink {
 			return fault.SQL(fault.NotFound, sqlUndefined,
 				"%s %q uses an object that was dropped meanwhile; run the statement again", kindWord(kind), name)

@@ -39,6 +39,9 @@ func (c *Coordinator) nodeReport() *internalv1.NodeReport {
 			ViewsBehind: p.ViewsBehind, StateDoneBytes: p.StateDone, StateTotalBytes: p.StateTotal,
 		})
 	}
+	for _, id := range load.Unreached {
+		r.Unreached = append(r.Unreached, string(id))
+	}
 	for _, p := range load.Refusing {
 		r.Refusing = append(r.Refusing, uint32(p))
 	}

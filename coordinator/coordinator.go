@@ -43,6 +43,7 @@ type Load struct {
 	Progress       []Progress        // of the learners that this node feeds or is
 	Held           []Held            // replicas here that keep what their primary's log lacks
 	Refusing       []ids.PartitionID // led here, and without enough replicas to take appends
+	Unreached      []ids.NodeID      // members that this node hasn't reached for some seconds
 	DiskShort      bool              // the disk is nearly full: others should lead the partitions that this node leads
 	Detail         []byte            // the node's own, for Overview; up to 1 MiB
 	Appended       map[uint64]uint64 // bytes a second, by role, of those that may append only so many
@@ -112,6 +113,7 @@ type Coordinator struct {
 	refused  atomic.Pointer[string]
 	made     atomic.Bool            // see Made
 	way      atomic.Pointer[string] // see GivesWay
+	repeats  damper                 // of what the leader fails to do, which it tries again at once
 }
 
 // New prepares a node's coordinator on its log store: it reads the folder's identity, or makes it. It refuses a
@@ -214,7 +216,7 @@ func (c *Coordinator) Founds() (bool, error) {
 
 // start brings up Raft and gossip. A folder without data and without peers to join becomes a cluster.
 func (c *Coordinator) start() error {
-	logger := newRaftLogger(c.log)
+	logger := newRaftLogger(c.log, c.withNames)
 	c.trans = trackPipelines(newTransport(&addressedStream{StreamLayer: c.cfg.Stream, self: string(c.id.node)}, c.resolve, logger))
 	c.trans.heard, c.trans.answered = c.heardLeader, c.heardBy
 	founds, err := c.Founds()
@@ -230,7 +232,7 @@ func (c *Coordinator) start() error {
 		return err
 	}
 	meta := &internalv1.GossipMeta{ClusterId: c.id.cluster, NodeId: string(c.id.node), Name: c.cfg.Name, Grpc: c.cfg.GRPC, Format: commandVersion, StartedUs: c.began.UnixMicro()}
-	g, err := startGossip(c.cfg.Gossip, c.incarnation, meta, c.log, c.kick)
+	g, err := startGossip(c.cfg.Gossip, c.incarnation, meta, c.log, c.withNames, c.kick)
 	if err != nil {
 		return err
 	}

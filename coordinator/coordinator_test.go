@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -73,7 +74,7 @@ func TestSecondBootstrapIsRefused(t *testing.T) {
 	if _, err := n.Propose(context.Background(), cmd); !errors.Is(err, fault.Of(fault.Exists)) {
 		t.Errorf("by command: %v", err)
 	}
-	if err := n.bootstrap(newRaftLogger(n.log)); !errors.Is(err, fault.Of(fault.Conflict)) {
+	if err := n.bootstrap(newRaftLogger(n.log, n.withNames)); !errors.Is(err, fault.Of(fault.Conflict)) {
 		t.Errorf("with another id: %v", err)
 	}
 }
@@ -227,7 +228,7 @@ func TestHungNode(t *testing.T) {
 func TestAllRestart(t *testing.T) {
 	t.Parallel()
 	nodes := startThree(t, func(cfg *Config) { // a node that a busy machine is slow to start is no reason to fail over
-		cfg.Detection.StartGrace, cfg.Detection.DownAfter, cfg.Detection.NoReportAfter = time.Minute, time.Minute, time.Minute
+		cfg.Detection.StartGrace, cfg.Detection.DownAfter, cfg.Detection.NoReportAfter, cfg.Detection.NoAnswerAfter = time.Minute, time.Minute, time.Minute, time.Minute
 		// Nor is that the leader finds the others gone before its own end: it would write that to its log, which counts after the restart.
 		cfg.Detection.Refusals = 1 << 20
 	})
@@ -571,15 +572,16 @@ func TestPrepareStop(t *testing.T) {
 func TestUndecodableEntryStops(t *testing.T) {
 	n := newTestNode(t, "n1", nil).start()
 	n.waitReady()
-	if err := n.raft.Apply([]byte("\xff\xff"), time.Second).Error(); err != nil {
+	// The node stops meanwhile, and Raft then leaves futures unanswered: see answer.
+	if err := n.answer(n.raft.Apply([]byte("\xff\xff"), time.Second)); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 		t.Fatal(err)
 	}
-	index := n.State().Index
-	if err := n.raft.Apply(mustEncode(t, createStream("late")), time.Second).Error(); err == nil && n.State().Index != index {
-		t.Error("an entry after the undecodable one was applied")
-	}
+	_ = n.answer(n.raft.Apply(mustEncode(t, createStream("late")), time.Second)) // refused, or committed and not applied
 	if err := n.wait(); !errors.Is(err, fault.Of(fault.Corrupted)) {
 		t.Errorf("Run returned %v", err)
+	}
+	if len(n.State().Streams) > 0 {
+		t.Error("an entry after the undecodable one was applied")
 	}
 }
 

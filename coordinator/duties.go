@@ -50,8 +50,8 @@ func (l *leadership) dutyLoop() {
 		if l.watchMembers(&probes) {
 			wait = min(wait, l.c.cfg.Detection.ProbeInterval)
 		}
-		for _, duty := range []func() error{l.memberStates, l.failOver, l.raftServers, l.movePartitions, l.orphanedTables, l.orphanedLocks} {
-			if err := duty(); err != nil && l.ctx.Err() == nil {
+		for _, duty := range []func() error{l.yield, l.memberStates, l.failOver, l.raftServers, l.movePartitions, l.orphanedTables, l.orphanedLocks} {
+			if err := duty(); err != nil && l.ctx.Err() == nil && l.c.repeats.pass(err.Error(), time.Now()) {
 				l.c.log.Info("the leader will try again", "error", err)
 			}
 		}
@@ -88,6 +88,13 @@ func (l *leadership) watchMembers(probes *sync.WaitGroup) bool {
 		})
 	}
 	for _, id := range fell {
+		l.mu.Lock()
+		shut := l.tracker.unreachable(l.tracker.life(id), now)
+		l.mu.Unlock()
+		if addr, _ := l.c.Address(id); shut {
+			l.c.log.Warn("a node reports, but can't be reached: it counts as down until its port is open again", "node", l.name(string(id)), "id", id, "address", addr)
+			continue
+		}
 		l.c.log.Warn("a node is down", "node", l.name(string(id)), "id", id)
 	}
 	return doubt
@@ -124,8 +131,8 @@ func (l *leadership) probe(id ids.NodeID) probeOutcome {
 		return probeOK
 	}
 	var f *fault.Error
-	if errors.As(fault.FromGRPC(err), &f) && f.GetReason() == reasonWrongNode {
-		return probeRefused // its address has another tenant
+	if errors.As(fault.FromGRPC(err), &f) && (f.GetReason() == reasonWrongNode || f.GetReason() == ReasonNoRoom) {
+		return probeRefused // its address has another tenant, or its process does nothing
 	}
 	addr, ok := l.c.Address(id)
 	if !ok || ctx.Err() != nil {
@@ -142,25 +149,32 @@ func (l *leadership) probe(id ids.NodeID) probeOutcome {
 
 // outlook gathers what is known of the members.
 func (l *leadership) outlook() *outlook {
-	now := time.Now()
+	now, st := time.Now(), l.c.State()
 	o := &outlook{
 		now: now, down: map[string]bool{}, silent: map[string]bool{}, gone: map[string]bool{}, stopping: map[string]bool{},
 		progress: map[progressKey]*internalv1.ReplicaProgress{}, held: map[progressKey]*internalv1.HeldReplica{},
-		refusing: map[progressKey]bool{}, short: map[string]bool{},
+		refusing: map[progressKey]bool{}, short: map[string]bool{}, unsteady: map[string]bool{}, shut: map[string]bool{},
 	}
 	self := string(l.c.id.node)
 	o.stopping[self] = l.c.stopping.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.slow = l.slowNodes(now)
+	o.severed = l.severedPairs(st, now)
+	l.apart = apartOf(o.severed, l.apart, self)
+	o.apart = l.apart
 	for id, life := range l.tracker.lives {
 		if string(id) != self {
 			d := l.tracker.downFor(id, now)
 			o.down[string(id)], o.gone[string(id)] = d > 0, d >= l.c.cfg.Detection.ReplaceAfter
 			o.silent[string(id)] = d > 0 || l.tracker.silent(life, now)
-			o.stopping[string(id)] = life.stopping
+			o.shut[string(id)] = d > 0 && l.tracker.unreachable(life, now)
+			o.stopping[string(id)], o.unsteady[string(id)] = life.stopping, life.steady.unsteady(now)
 		}
 		for _, p := range life.report.GetProgress() {
+			if o.down[string(id)] && int(p.Partition) < len(st.Partitions) && st.Partitions[p.Partition].Primary != string(id) {
+				continue // another primary tells it by now
+			}
 			o.progress[progressKey{p.Partition, p.Node}] = p
 		}
 		for _, h := range life.report.GetHeld() {

@@ -57,8 +57,8 @@ const (
 	gossipTCP      = 3 * time.Second
 )
 
-// startGossip takes over the sockets and joins nobody yet.
-func startGossip(sockets *GossipSockets, incarnation string, self *internalv1.GossipMeta, l *slog.Logger, changed func()) (*gossip, error) {
+// startGossip takes over the sockets and joins nobody yet. What the library logs goes through named.
+func startGossip(sockets *GossipSockets, incarnation string, self *internalv1.GossipMeta, l *slog.Logger, named func(string) string, changed func()) (*gossip, error) {
 	self.Sealed = sockets.mode != certs.Off
 	g := &gossip{log: l.With("part", "gossip"), self: self, peers: map[string]peer{}, changed: changed}
 	t := newGossipTransport(sockets, g.takes, g.log)
@@ -72,7 +72,7 @@ func startGossip(sockets *GossipSockets, incarnation string, self *internalv1.Go
 	c.GossipInterval, c.ProbeInterval, c.PushPullInterval = gossipInterval, gossipProbe, gossipSync
 	c.GossipToTheDeadTime, c.TCPTimeout = gossipForget, gossipTCP
 	c.EnableCompression = false
-	c.Logger = log.New(&gossipLog{log: g.log, damp: &damper{}}, "", 0)
+	c.Logger = log.New(&gossipLog{log: g.log, damp: &damper{}, named: named}, "", 0)
 	c.Delegate, c.Events, c.Alive, c.Merge = g, g, g, g
 	g.list, err = memberlist.Create(c)
 	if err != nil {

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/memberlist"
@@ -15,7 +16,7 @@ func startTestGossip(t *testing.T, node, process string, started int64) *gossip 
 		t.Fatal(err)
 	}
 	meta := &internalv1.GossipMeta{ClusterId: "c", NodeId: node, Name: node, Grpc: node + process + ":1", StartedUs: started}
-	g, err := startGossip(sockets, process, meta, testLogger(node+process), func() {})
+	g, err := startGossip(sockets, process, meta, testLogger(node+process), strings.TrimSpace, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,8 +33,11 @@ type leadership struct {
 	streams map[ids.NodeID]*attached
 	loads   map[ids.NodeID]nodeLoad
 	newest  tickMark
-	looked  time.Time // when the duties were last looked after
-	silent  bool      // some member was then
+	looked  time.Time             // when the duties were last looked after
+	silent  bool                  // some member was then
+	severed map[severed]time.Time // since when
+	yielded time.Time             // see yield
+	apart   map[string]bool       // members that lead nothing, as others don't reach them; replaced, never changed
 	rates   copyRates
 	slow    map[ids.NodeID]*slowness
 	ticked  *internalv1.ClusterState // as of the last tick
@@ -185,7 +188,8 @@ func (l *leadership) propose(ctx context.Context, cmd *internalv1.Command) (*int
 			return nil, err
 		}
 	}
-	stamped := &internalv1.Command{Version: versionOf(cmd), TimeUs: uint64(time.Now().UnixMicro()), Tick: uint64(l.issued()), By: cmd.By, Origin: cmd.Origin, Op: cmd.Op}
+	at, tick := l.time()
+	stamped := &internalv1.Command{Version: versionOf(cmd), TimeUs: at, Tick: uint64(tick), By: cmd.By, Origin: cmd.Origin, Op: cmd.Op}
 	if err := l.checkMembers(stamped.Version); err != nil {
 		return nil, err
 	}
@@ -202,16 +206,24 @@ func (l *leadership) issued() ids.Tick {
 	return l.oracle.last
 }
 
-// checkJoins keeps out of the in-sync sets who is known to be down or about to stop, or hasn't been heard by this leader
-// yet: commits would wait for it. The primary asks again when it is there.
+// time is when a command is proposed: by the nodes' clocks, as ticks are, since silences end and changes are dated by it.
+func (l *leadership) time() (us uint64, tick ids.Tick) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.wall(time.Now()), l.oracle.last
+}
+
+// checkJoins keeps out of the in-sync sets who is known to be down or about to stop, hasn't been heard by this leader
+// yet, or falters: commits would wait for it. The primary asks again when it is there.
 func (l *leadership) checkJoins(changes []*internalv1.PartitionChange) error {
-	st := l.c.State()
+	st, now := l.c.State(), time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, ch := range changes {
 		if ch.Config == nil || int(ch.Config.Id) >= len(st.Partitions) {
 			continue // the applier says so
 		}
+		l.noteFaltering(st.Partitions[ch.Config.Id], ch, now)
 		for _, id := range ch.Config.InSync {
 			if slices.Contains(st.Partitions[ch.Config.Id].InSync, id) {
 				continue
@@ -223,6 +235,10 @@ func (l *leadership) checkJoins(changes []*internalv1.PartitionChange) error {
 			}
 			if !here {
 				return fault.New(fault.Conflict, "partition %d: node %s isn't there to be in sync now", ch.Config.Id, oneLine(id)).
+					WithReason(ReasonNotInSync).WithRetryAfter(retryStep)
+			}
+			if life.steady.unsteady(now) && l.mayWait(st, st.Partitions[ch.Config.Id]) {
+				return fault.New(fault.Conflict, "partition %d: %s has faltered again and again, and is to be steady for a while before it is in sync", ch.Config.Id, l.name(id)).
 					WithReason(ReasonNotInSync).WithRetryAfter(retryStep)
 			}
 		}

@@ -12,7 +12,8 @@ import (
 //
 // A member shows life by its reports, and by answering a probe or, while it reports, Raft's heartbeats. Silence makes it suspect and lets probes go out; only
 // failed probes make it down: refused connections, in a row or after some silence, show that the process is gone, silence
-// for longer that it hangs or is cut off. A broken stream alone is a reason to probe, nothing more.
+// for longer that it hangs or is cut off. A broken stream alone is a reason to probe, nothing more. Nor are reports enough for ever: who can't be reached
+// can't do its part, and its partitions would hold up all views.
 type tracker struct {
 	cfg   DetectionConfig
 	began time.Time // of this leadership
@@ -25,7 +26,11 @@ type life struct {
 	seen       bool // this leader has had a sign of life, or knew the member before
 	sign       time.Time
 	reported   time.Time
-	broken     bool // its stream ended and none came since
+	since      time.Time // from when on reports have come without a pause
+	reached    time.Time // it has answered this node last
+	unanswered bool      // the last probe failed, and no report came since
+	unreached  int       // probes that failed, each with a report after it, since it was reached last
+	broken     bool      // its stream ended and none came since
 	probed     time.Time
 	probing    bool
 	failures   int // probes failed in a row
@@ -37,6 +42,8 @@ type life struct {
 	stopping   bool
 	condemned  time.Time // being removed although it lives: until then no sign of life counts
 	report     *internalv1.NodeReport
+	fellSilent bool // it is down because it didn't answer, not because its process was gone
+	steady     steadiness
 }
 
 // probeOutcome is what a probe found.
@@ -59,7 +66,7 @@ func newTracker(cfg DetectionConfig, now, processStart time.Time) *tracker {
 func (t *tracker) life(id ids.NodeID) *life {
 	l := t.lives[id]
 	if l == nil {
-		l = &life{sign: t.began, reported: t.began}
+		l = &life{sign: t.began, reported: t.began, since: t.began, reached: t.began}
 		t.lives[id] = l
 	}
 	return l
@@ -79,9 +86,31 @@ func (t *tracker) gone(id ids.NodeID, now time.Time) {
 
 func (t *tracker) reportedBy(id ids.NodeID, r *internalv1.NodeReport, now time.Time) {
 	l := t.life(id)
+	if l.report.GetIncarnation() != r.Incarnation {
+		l.fellSilent, l.steady = false, steadiness{}
+	}
+	if now.Sub(l.reported) >= t.cfg.DownAfter {
+		l.since = now
+	}
 	l.report, l.reported, l.stopping, l.broken = r, now, r.Stopping, false
-	l.alive(now)
+	switch {
+	case !t.mute(l, now):
+		l.unreached = 0
+	case l.unanswered:
+		l.unreached++
+	}
+	if l.unanswered = false; !t.unreachable(l, now) {
+		l.alive(now)
+	}
 }
+
+// mute tells that a member reports, but hasn't answered for so long that it should be probed.
+func (t *tracker) mute(l *life, now time.Time) bool {
+	return now.Sub(l.since) >= t.cfg.NoAnswerAfter && now.Sub(l.reached) >= t.cfg.NoAnswerAfter && now.Sub(l.reported) < t.cfg.DownAfter
+}
+
+// unreachable tells that a member reports, but that probes don't get through to it: a report came after each of several that had failed.
+func (t *tracker) unreachable(l *life, now time.Time) bool { return l.unreached >= 2 && t.mute(l, now) }
 
 // condemnedFor bounds how long a removal may take until the member is listened to again.
 const condemnedFor = 10 * time.Second
@@ -100,13 +129,18 @@ func (l *life) alive(now time.Time) {
 	if now.Before(l.condemned) {
 		return
 	}
-	l.down, l.downSince = false, time.Time{}
+	if l.down && l.fellSilent {
+		l.steady.faltered = now // a pause counts from its return
+	}
+	l.down, l.downSince, l.fellSilent = false, time.Time{}, false
 }
 
 // answered notes that a member has answered one of Raft's heartbeats. At rest reports are further apart than silence may last; a node that doesn't report at all
 // is probed all the same.
 func (t *tracker) answered(id ids.NodeID, now time.Time) {
-	if l := t.life(id); now.Sub(l.reported) < t.cfg.ReportLate {
+	l := t.life(id)
+	l.reached, l.unreached = now, 0
+	if now.Sub(l.reported) < t.cfg.ReportLate {
 		l.sign = now
 	}
 }
@@ -118,6 +152,9 @@ func (t *tracker) gossiped(id ids.NodeID, dead bool) { t.life(id).gossipDead = d
 func (t *tracker) probeDone(id ids.NodeID, o probeOutcome, now time.Time) {
 	l := t.life(id)
 	l.probing = false
+	if l.unanswered = o != probeOK; !l.unanswered {
+		l.reached, l.unreached = now, 0
+	}
 	switch o {
 	case probeOK:
 		// It answers, but a node that doesn't report does no work for the cluster: that is borne for a while only.
@@ -148,7 +185,7 @@ func (t *tracker) probes(members []ids.NodeID, now time.Time) []ids.NodeID {
 	var out []ids.NodeID
 	for _, id := range members {
 		l := t.life(id)
-		if t.silent(l, now) && !l.probing && now.Sub(l.probed) >= t.cfg.ProbeInterval {
+		if (t.silent(l, now) || t.mute(l, now)) && !l.probing && now.Sub(l.probed) >= t.cfg.ProbeInterval {
 			l.probing, l.probed = true, now
 			out = append(out, id)
 		}
@@ -168,15 +205,19 @@ func (t *tracker) doubted(members []ids.NodeID, now time.Time) bool {
 func (t *tracker) judge(members []ids.NodeID, now time.Time) (fell []ids.NodeID) {
 	for _, id := range members {
 		l := t.life(id)
-		if l.down || !t.silent(l, now) || !l.seen && now.Before(t.grace) {
+		unreachable := t.unreachable(l, now)
+		if l.down || !t.silent(l, now) && !unreachable || !l.seen && now.Before(t.grace) {
 			continue
 		}
 		refused := l.refusals >= t.cfg.Refusals && now.Sub(l.refusedAt) >= t.cfg.RefusedFor ||
 			l.refusals > 0 && now.Sub(l.sign) >= t.cfg.SuspectAfter
 		hung := l.failures >= 2 && now.Sub(l.sign) >= t.cfg.DownAfter
 		sick := l.failures >= 2 && now.Sub(l.reported) >= t.cfg.NoReportAfter
-		if refused || hung || sick {
-			l.down, l.downSince = true, now
+		if refused || hung || sick || unreachable {
+			l.down, l.downSince, l.fellSilent = true, now, !refused
+			if l.fellSilent {
+				l.steady.falter(now)
+			}
 			fell = append(fell, id)
 		}
 	}

@@ -83,6 +83,66 @@ func TestDetection(t *testing.T) {
 	}
 }
 
+// TestUnreachable: a member that reports, but can't be reached, as behind a firewall, is down until it can be.
+func TestUnreachable(t *testing.T) {
+	for _, probe := range []probeOutcome{probeSilent, probeRefused} {
+		r := startTracker(time.Hour)
+		r.run(time.Minute, true, probeOK)
+		if d := r.downAfter(time.Minute, true, probe); d > 6*time.Second {
+			t.Errorf("down after %v", d)
+		}
+		for range 600 {
+			if r.run(50*time.Millisecond, true, probe); r.up("b") {
+				t.Fatal("a report brings it back, though nobody can reach it")
+			}
+		}
+		r.run(100*time.Millisecond, true, probeOK)
+		if !r.up("b") {
+			t.Error("it is down although it can be reached again")
+		}
+		// Whoever comes back after a long silence counts at once.
+		r.run(time.Minute, false, probeSilent)
+		r.now = r.now.Add(50 * time.Millisecond)
+		if r.reportedBy("b", &internalv1.NodeReport{Node: "b"}, r.now); !r.up("b") {
+			t.Error("a report after a long silence doesn't bring it back")
+		}
+	}
+}
+
+// TestShutOut: a leader gives up whom most others answer, but can't reach; not for one that is cut off or busy, nor where nobody else could lead.
+func TestShutOut(t *testing.T) {
+	now := time.Unix(1000, 0)
+	for _, c := range []struct {
+		what    string
+		members map[ids.NodeID]string
+		want    bool
+	}{
+		{"all is well", map[ids.NodeID]string{"b": "reports", "c": "reports"}, false},
+		{"nobody reaches it", map[ids.NodeID]string{"b": "answers", "c": "answers"}, true},
+		{"one is sick", map[ids.NodeID]string{"b": "answers", "c": "reports"}, false},
+		{"one is sick, one down", map[ids.NodeID]string{"b": "answers", "c": ""}, false},
+		{"of two nodes", map[ids.NodeID]string{"b": "answers"}, false},
+		{"three of five", map[ids.NodeID]string{"b": "answers", "c": "answers", "d": "answers", "e": ""}, true},
+	} {
+		tr, others := newTracker(DefaultConfig().Detection, now, now.Add(-time.Hour)), []ids.NodeID(nil)
+		for later := now; later.Before(now.Add(time.Minute)); later = later.Add(250 * time.Millisecond) {
+			others = nil
+			for id, does := range c.members {
+				others = append(others, id)
+				if does != "" {
+					tr.answered(id, later)
+				}
+				if does == "reports" {
+					tr.reportedBy(id, &internalv1.NodeReport{}, later)
+				}
+			}
+		}
+		if got := tr.shutOut(others, now.Add(time.Minute)); got != c.want {
+			t.Errorf("%s: %v", c.what, got)
+		}
+	}
+}
+
 func TestNoFalseAlarm(t *testing.T) {
 	r := startTracker(time.Hour)
 	for range 20 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -57,7 +58,7 @@ func ForceMajority(store *storage.Store, log *slog.Logger) (*LostMajority, error
 	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
 	var broken error
 	machine := newFSM(func(err error) { broken = err })
-	err = raft.RecoverCluster(raftConfig(&cfg, id, newRaftLogger(log)), machine, f.stores.logs, f.stores.stable, f.stores.snapshots, trans, only)
+	err = raft.RecoverCluster(raftConfig(&cfg, id, newRaftLogger(log, strings.TrimSpace)), machine, f.stores.logs, f.stores.stable, f.stores.snapshots, trans, only)
 	if broken != nil {
 		err = broken
 	}

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -154,7 +155,16 @@ func (l *leadership) overview() *internalv1.ClusterOverview {
 		ms := &internalv1.MemberStatus{Id: m.Id, State: m.State}
 		if m.State != removed {
 			life := l.tracker.life(ids.NodeID(m.Id))
-			ms.Report, ms.Slow = life.report, o.slow[m.Id]
+			ms.Report, ms.Slow = life.report, o.slow[m.Id] || o.unsteady[m.Id] && !o.down[m.Id]
+			for p := range o.severed {
+				switch {
+				case !o.apart[m.Id]:
+				case p[0] == m.Id:
+					ms.Apart = append(ms.Apart, p[1])
+				case p[1] == m.Id:
+					ms.Apart = append(ms.Apart, p[0])
+				}
+			}
 			if m.Id != out.Leader {
 				if s := l.tracker.state(m, o.now); s != dead || m.State == dead {
 					ms.State = s
@@ -173,13 +183,36 @@ func (l *leadership) overview() *internalv1.ClusterOverview {
 func notices(st *internalv1.ClusterState, o *outlook) []string {
 	var out []string
 	serving := 0
+	var missing []string
 	for _, m := range st.Members {
-		if m.State == alive {
+		switch m.State {
+		case alive:
 			serving++
+		case dead:
+			missing = append(missing, m.Name)
 		}
 	}
-	if n := int(st.Replicas); serving < n && serving > 0 {
+	switch n := int(st.Replicas); {
+	case serving >= n || serving == 0:
+	case len(missing) > 0:
+		slices.Sort(missing)
+		out = append(out, fmt.Sprintf("%d of %d replicas are kept without %s: start what is missing, or look at its network; what won't come back is to be "+
+			"taken out (millrace cluster remove NODE), and another node added", serving, n, strings.Join(missing, ", ")))
+	default:
 		out = append(out, fmt.Sprintf("%d of %d replicas are kept, one on each node that serves; add nodes for more", serving, n))
+	}
+	for _, m := range st.Members {
+		if o.shut[m.Id] && m.State != removed {
+			out = append(out, fmt.Sprintf("%s runs, but the leader can't reach it at %s: it counts as down until that port is open, look at its firewall", m.Name, m.Grpc))
+		}
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(o.severed), func(x, y severed) int { return slices.Compare(x[:], y[:]) }) {
+		_, a := findMember(st, p[0])
+		_, b := findMember(st, p[1])
+		if o.apart[p[0]] {
+			a, b = b, a
+		}
+		out = append(out, fmt.Sprintf("%s and %s don't reach each other, though both run: %s leads no partitions until they do; look at the network and the firewalls between them", a.GetName(), b.GetName(), b.GetName()))
 	}
 	for _, m := range st.Members {
 		if o.short[m.Id] && m.State != removed {
@@ -189,6 +222,11 @@ func notices(st *internalv1.ClusterState, o *outlook) []string {
 	for _, m := range st.Members {
 		if o.slow[m.Id] && m.State != removed {
 			out = append(out, fmt.Sprintf("%s needs seconds for what other nodes do in milliseconds: others lead its partitions for now; look at its disk and its network", m.Name))
+		}
+	}
+	for _, m := range st.Members {
+		if o.unsteady[m.Id] && !o.down[m.Id] && m.State != removed {
+			out = append(out, fmt.Sprintf("%s has faltered again and again since it came back: it leads no partitions and is in no in-sync set, where others can, until it is steady; look at its load and its network", m.Name))
 		}
 	}
 	short := 0

@@ -25,6 +25,9 @@ func (c *Coordinator) Propose(ctx context.Context, cmd *internalv1.Command) (*in
 		ctx, cancel = context.WithTimeout(ctx, proposeLimit)
 		defer cancel()
 	}
+	if name, ok := c.older(versionOf(cmd)); ok { // an older leader can't tell, as not all that is new is a new field
+		return nil, olderNode(name)
+	}
 	delay := retryStep / 5
 	for {
 		res, err := c.proposeOnce(ctx, cmd)

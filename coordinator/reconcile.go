@@ -16,10 +16,14 @@ type outlook struct {
 	now      time.Time
 	down     map[string]bool // its partitions fail over
 	silent   map[string]bool // it has been probed since just now, or is down
+	shut     map[string]bool // down, as nobody can reach it, although it reports
 	gone     map[string]bool // down for so long that its replicas go to others
 	stopping map[string]bool // about to stop: no primary, and out of the in-sync sets
 	short    map[string]bool // of disk: it takes no appends, so others lead where they can
 	slow     map[string]bool // its partitions take far longer than others': the same
+	apart    map[string]bool // it doesn't reach others that the leader reaches: the same
+	severed  map[severed]bool
+	unsteady map[string]bool // it has faltered again and again since it came back: the same
 	progress map[progressKey]*internalv1.ReplicaProgress
 	held     map[progressKey]*internalv1.HeldReplica
 	refusing map[progressKey]bool // by partition and primary: it takes no appends, for want of replicas
@@ -33,7 +37,9 @@ type progressKey struct {
 func (o *outlook) serves(id string) bool { return !o.down[id] && !o.stopping[id] }
 
 // unfit tells that others should lead where they can.
-func (o *outlook) unfit(id string) bool { return o.short[id] || o.slow[id] }
+func (o *outlook) unfit(id string) bool {
+	return o.short[id] || o.slow[id] || o.apart[id] || o.unsteady[id]
+}
 
 // planner moves partitions towards what the ring assigns, in small steps: add a learner, wait until the primary takes it
 // into the in-sync set, hand over, remove. It decides from the state and the outlook alone; each step is a
@@ -59,7 +65,7 @@ func (p *planner) want(st *internalv1.ClusterState, o *outlook) [][]string {
 	var nodes []ring.Node
 	var key strings.Builder
 	for _, m := range st.Members {
-		if (m.State == alive || m.State == dead) && !o.gone[m.Id] {
+		if belongs(st, m) && !o.gone[m.Id] {
 			nodes = append(nodes, ring.Node{ID: ids.NodeID(m.Id), Zone: m.Zone, Weight: m.Weight})
 			fmt.Fprintf(&key, "%q %q %v\n", m.Id, m.Zone, m.Weight)
 		}
@@ -80,6 +86,12 @@ func (p *planner) want(st *internalv1.ClusterState, o *outlook) [][]string {
 		}
 	}
 	return p.desired
+}
+
+// belongs tells whether a member has a share of the partitions. One that was dead and has registered again is joining until its first report came: it keeps what it holds, or it would
+// delete that and copy it anew.
+func belongs(st *internalv1.ClusterState, m *internalv1.Member) bool {
+	return m.State == alive || m.State == dead || m.State == joining && holdings(st, m.Id) > 0
 }
 
 // plan returns the steps to take now, at most one for each partition.
@@ -234,16 +246,41 @@ func (r *planRound) leaveUnfit(cfg *internalv1.PartitionConfig, want []string, n
 
 // dropLearners removes replicas that nobody wants and that no commit waits for.
 func (r *planRound) dropLearners(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
+	absent := absent(r.st, cfg, want, r.o)
 	next.Replicas = slices.DeleteFunc(next.Replicas, func(id string) bool {
-		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id)
+		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id) && !slices.Contains(absent, id)
 	})
 	return len(next.Replicas) < len(cfg.Replicas)
 }
 
-// addLearners adds what is missing, within each node's bound and with at most one replica too many meanwhile.
-func (r *planRound) addLearners(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
+// absent returns the replicas that stay although their nodes are gone, until the partition has as many others as it should: for ever where
+// there is no other node. A machine that comes back after a while copies what it has missed then, and not everything.
+// None stays that would raise the number of replicas that a commit needs.
+func absent(st *internalv1.ClusterState, cfg *internalv1.PartitionConfig, want []string, o *outlook) []string {
+	whole := 0
 	for _, id := range want {
-		if slices.Contains(next.Replicas, id) || !r.o.serves(id) || r.copying[id] >= r.limit(id) || len(next.Replicas) > len(want) {
+		if slices.Contains(cfg.InSync, id) {
+			whole++
+		}
+	}
+	var out []string
+	for _, id := range cfg.Replicas {
+		if whole+len(out) >= int(st.Replicas) || !o.gone[id] || slices.Contains(want, id) || slices.Contains(cfg.InSync, id) {
+			continue
+		}
+		_, m := findMember(st, id)
+		if m != nil && belongs(st, m) && minInSync(st.Replicas, len(want)+len(out)+1) == minInSync(st.Replicas, len(want)) {
+			out = append(out, id)
+		}
+	}
+	return out
+}
+
+// addLearners adds what is missing, within each node's bound and with at most one replica too many meanwhile, of those whose nodes are there.
+func (r *planRound) addLearners(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
+	room := len(want) + len(absent(r.st, cfg, want, r.o))
+	for _, id := range want {
+		if slices.Contains(next.Replicas, id) || !r.o.serves(id) || r.copying[id] >= r.limit(id) || len(next.Replicas) > room {
 			continue
 		}
 		next.Replicas = append(next.Replicas, id)
@@ -314,6 +351,10 @@ func (p *planner) moves(st *internalv1.ClusterState, o *outlook) []*internalv1.P
 		if desired == nil {
 			break
 		}
+		if away := absent(st, cfg, desired[i], o); len(away) > 0 {
+			cfg = clonePartition(cfg)
+			cfg.Replicas = slices.DeleteFunc(cfg.Replicas, func(id string) bool { return slices.Contains(away, id) })
+		}
 		out = append(out, partitionMoves(cfg, desired[i], o)...)
 	}
 	return out
@@ -336,7 +377,7 @@ func partitionMoves(cfg *internalv1.PartitionConfig, want []string, o *outlook) 
 	}
 	for _, id := range want {
 		switch {
-		case !slices.Contains(cfg.Replicas, id):
+		case !slices.Contains(cfg.Replicas, id), !slices.Contains(cfg.InSync, id) && o.down[id]: // of the latter, what was measured before says nothing
 			add(from(), id, "queued")
 		case !slices.Contains(cfg.InSync, id):
 			m := add(from(), id, "copy")

@@ -135,7 +135,7 @@ func (r *moveRun) rest() {
 		if len(serving) < len(want[i]) {
 			continue // it waits for the member
 		}
-		if !sameSet(p.Replicas, want[i]) || !sameSet(p.InSync, want[i]) || p.Primary != want[i][0] || p.HandoverTo != "" {
+		if away := absent(r.st, p, want[i], r.o); !sameSet(p.Replicas, append(away, want[i]...)) || !sameSet(p.InSync, want[i]) || p.Primary != want[i][0] || p.HandoverTo != "" {
 			r.t.Fatalf("wanted %v: %s", want[i], showPartition(p))
 		}
 	}
@@ -200,24 +200,85 @@ func TestStopKeepsViews(t *testing.T) {
 	}
 }
 
-func TestMovesAroundADeadNode(t *testing.T) {
-	r := startMoves(t, 16, 3, newRand(t))
-	for _, id := range []string{"b", "c", "d"} {
-		r.join(id)
-	}
-	r.rest()
-	// c dies: its primaries have failed over and the others have taken it out of their in-sync sets.
-	r.o.down["c"] = true
+// dies has a member's primaries fail over, and the others take it out of their in-sync sets.
+func (r *moveRun) dies(id string) {
+	r.o.down[id] = true
 	for _, p := range r.st.Partitions {
 		want := clonePartition(p)
-		want.InSync = without(want.InSync, "c")
-		if want.Primary == "c" {
+		want.InSync = without(want.InSync, id)
+		if want.Primary == id {
 			want.Primary = want.InSync[0]
 		}
 		if len(want.InSync) < len(p.InSync) {
 			r.do(setPartition(&internalv1.PartitionChange{Config: want, ExpectedEpoch: p.Epoch, Failover: true}))
 		}
 	}
+}
+
+// TestAwayForLong: what a node held stays its own while no other node can take it, or hasn't copied it yet, so that it has to copy only what it missed.
+func TestAwayForLong(t *testing.T) {
+	for _, nodes := range []string{"bc", "bcd", "bcde"} {
+		r := startMoves(t, 16, 3, newRand(t))
+		for _, id := range nodes {
+			r.join(string(id))
+		}
+		r.rest()
+		held := func() (out []uint32) {
+			for _, p := range r.st.Partitions {
+				if slices.Contains(p.Replicas, "c") {
+					out = append(out, p.Id)
+				}
+			}
+			return out
+		}
+		before := held()
+		r.dies("c")
+		r.o.gone["c"] = true
+		if len(nodes) > 2 {
+			r.steps++
+			r.do(setPartition(r.p.plan(r.st, r.o)...)) // the others begin to copy
+		} else if r.rest(); len(r.p.moves(r.st, r.o)) != 0 {
+			t.Errorf("with nobody to take its place there are moves: %v", r.p.moves(r.st, r.o))
+		}
+		if now := held(); !slices.Equal(now, before) {
+			t.Fatalf("of %s and a, c held partitions %v, and %v once it was away", nodes, before, now)
+		}
+		r.do(setMemberState("c", dead))
+		r.do(&internalv1.Command{Op: &internalv1.Command_RegisterMember{RegisterMember: &internalv1.RegisterMember{Member: &internalv1.Member{Id: "c", Name: "c", Grpc: "c:2"}}}})
+		if len(nodes) == 2 { // nobody takes its place before its first report comes
+			r.step()
+			r.step()
+		}
+		r.o.down["c"], r.o.gone["c"] = false, false
+		for n := range 50 {
+			if n == 3 { // until then it is joining
+				r.do(setMemberState("c", alive))
+			}
+			r.step()
+			if now := held(); !slices.Equal(now, before) {
+				t.Fatalf("of %s and a, c held partitions %v, and %v after its return", nodes, before, now)
+			}
+		}
+		r.rest()
+		// Without it for good the cluster isn't held up: whoever is removed has nothing.
+		r.dies("c")
+		r.o.gone["c"] = true
+		r.rest()
+		r.do(&internalv1.Command{Op: &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: "c", Force: true}}})
+		r.rest()
+		if n := holdings(r.st, "c"); n != 0 {
+			t.Errorf("of %s and a, c holds %d partitions after it was removed", nodes, n)
+		}
+	}
+}
+
+func TestMovesAroundADeadNode(t *testing.T) {
+	r := startMoves(t, 16, 3, newRand(t))
+	for _, id := range []string{"b", "c", "d"} {
+		r.join(id)
+	}
+	r.rest()
+	r.dies("c")
 	before := showState(r.st)
 	for range 20 {
 		r.step()
@@ -598,6 +659,10 @@ func TestAppendsRefused(t *testing.T) {
 		if got := strings.Join(notices(st, &c.o), "; "); got != c.want && (c.want == "" || !strings.HasPrefix(got, c.want)) {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
+	}
+	st.Members[2].State = dead
+	if got := strings.Join(notices(st, &outlook{}), "; "); !strings.HasPrefix(got, "2 of 3 replicas are kept without c") {
+		t.Errorf("with a node that is dead: %q", got)
 	}
 }
 

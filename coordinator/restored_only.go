@@ -46,7 +46,10 @@ func CatalogOf(catalog []byte, name string) ([]byte, error) {
 			st.Views = append(st.Views, v)
 		}
 	}
-	st.Types = old.Types // which the columns are of
+	st.Types, st.Functions = old.Types, old.Functions // which the columns are of, and may call
+	for _, f := range st.Functions {
+		f.DependsOn = nil
+	}
 	for _, s := range old.Sequences {
 		if s.OwnedBy != 0 && s.OwnedBy != wanted.Id {
 			s.OwnedBy, s.OwnedColumn = 0, ""

@@ -54,6 +54,11 @@ func (l *leadership) slowNodes(now time.Time) map[string]bool {
 			commits[id] = commitNow(r)
 		}
 	}
+	// Whoever leads waits for a replica whose disk is full.
+	full := false
+	for _, life := range l.tracker.lives {
+		full = full || life.report.GetDiskShort()
+	}
 	out := map[string]bool{}
 	for id, commit := range commits {
 		var others []time.Duration
@@ -69,7 +74,7 @@ func (l *leadership) slowNodes(now time.Time) map[string]bool {
 		if l.slow[id] == nil {
 			l.slow[id] = &slowness{looked: now}
 		}
-		if l.slow[id].note(now, commit >= slowCommit && commit >= slowTimes*others[len(others)/2]) {
+		if l.slow[id].note(now, !full && commit >= slowCommit && commit >= slowTimes*others[len(others)/2]) {
 			out[string(id)] = true
 		}
 	}

@@ -31,7 +31,7 @@ func TestTLSAdvice(t *testing.T) {
 			}
 		}
 		sockets.Secure(store, mode, certs.NewDialer(store, mode, 0, testLogger(name)))
-		g, err := startGossip(sockets, "1", &internalv1.GossipMeta{ClusterId: "c", NodeId: name, Name: name}, testLogger(name), func() {})
+		g, err := startGossip(sockets, "1", &internalv1.GossipMeta{ClusterId: "c", NodeId: name, Name: name}, testLogger(name), strings.TrimSpace, func() {})
 		if err != nil {
 			t.Fatal(err)
 		}

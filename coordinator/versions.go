@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"encoding/json"
+	"regexp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -23,8 +24,8 @@ import (
 // operation that is applied in another way. After a release the next change raises these versions, and notes
 // in grown what the released one has.
 const (
-	stateVersion   = 15
-	commandVersion = 15
+	stateVersion   = 16
+	commandVersion = 16
 	firstVersion   = 1
 
 	// AlertsVersion is the first version of the state that may have alerts.
@@ -51,6 +52,10 @@ const (
 	PackedVersion = 13
 	// ComputedVersion is the first version of the state whose tables may have columns that no statement has declared: see record.ComputedName.
 	ComputedVersion = 15
+	// NetworksVersion is the first version of the state that may have columns of INET, CIDR and MACADDR, and the order of an index's columns.
+	NetworksVersion = 16
+	// FunctionsVersion is the first version of the state that may have functions, and views whose plans have a plan.ExprBind.
+	FunctionsVersion = 16
 )
 
 // commitsStream is the internal stream that node/commits keeps decisions in; whoever makes it writes batches that older versions can't read.
@@ -72,13 +77,13 @@ type reach struct {
 // number since then. Version 3 stands for 1 to 3 as well. What lies above, and what isn't here, comes with the version that is being made.
 var grown = map[protoreflect.FullName][]reach{
 	"millrace.internal.v1.Access": {{8, 6}}, "millrace.internal.v1.AccessChange": {{8, 10}}, "millrace.internal.v1.AdvisoryLock": {{12, 4}}, "millrace.internal.v1.AlertDef": {{5, 8}},
-	"millrace.internal.v1.AlterAlert": {{5, 7}}, "millrace.internal.v1.AlterColumns": {{3, 4}, {4, 5}, {12, 6}}, "millrace.internal.v1.AlterConnector": {{7, 6}},
+	"millrace.internal.v1.AlterAlert": {{5, 7}}, "millrace.internal.v1.AlterColumns": {{3, 4}, {4, 5}, {12, 6}, {15, 8}}, "millrace.internal.v1.AlterConnector": {{7, 6}},
 	"millrace.internal.v1.AlterRole": {{8, 15}}, "millrace.internal.v1.AlterSequence": {{10, 4}}, "millrace.internal.v1.AlterTopic": {{6, 4}},
 	"millrace.internal.v1.AlterType": {{10, 7}}, "millrace.internal.v1.Bootstrap": {{3, 4}, {8, 5}}, "millrace.internal.v1.Change": {{8, 3}},
 	"millrace.internal.v1.ChangeAccess": {{8, 3}}, "millrace.internal.v1.ChangeConstraints": {{10, 6}, {12, 8}}, "millrace.internal.v1.ChangeGrants": {{8, 9}},
 	"millrace.internal.v1.ChangeLocks": {{12, 3}}, "millrace.internal.v1.ChangeMembers": {{8, 4}},
 	"millrace.internal.v1.ClusterState": {{3, 12}, {4, 13}, {5, 16}, {6, 19}, {7, 22}, {8, 25}, {9, 26}, {10, 29}, {12, 30}},
-	"millrace.internal.v1.ColumnChange": {{3, 10}, {4, 11}, {5, 12}, {12, 14}},
+	"millrace.internal.v1.ColumnChange": {{3, 10}, {4, 11}, {5, 12}, {12, 14}, {15, 15}},
 	"millrace.internal.v1.Command":      {{3, 57}, {5, 62}, {6, 67}, {7, 73}, {8, 74}, {9, 76}, {10, 85}, {12, 86}}, "millrace.internal.v1.CommentOn": {{9, 4}, {11, 5}},
 	"millrace.internal.v1.ConnectionDef": {{7, 5}}, "millrace.internal.v1.Connector": {{7, 7}}, "millrace.internal.v1.CreateConnection": {{7, 3}},
 	"millrace.internal.v1.CreateIndex": {{3, 4}}, "millrace.internal.v1.CreatePlainView": {{3, 2}}, "millrace.internal.v1.CreateReceiver": {{5, 3}},
@@ -107,13 +112,14 @@ var grown = map[protoreflect.FullName][]reach{
 	"millrace.internal.v1.StreamDef": {{3, 4}, {5, 5}, {6, 6}, {7, 7}, {9, 9}, {10, 12}, {11, 13}, {12, 14}}, "millrace.internal.v1.SwapView": {{3, 1}},
 	"millrace.internal.v1.TakeNumbers": {{3, 2}}, "millrace.internal.v1.TakeProducerIds": {{6, 1}}, "millrace.internal.v1.TokenDef": {{8, 5}},
 	"millrace.internal.v1.TypeDef": {{10, 9}}, "millrace.internal.v1.UniqueDef": {{10, 6}, {12, 7}, {14, 8}}, "millrace.internal.v1.ViewDef": {{3, 17}, {5, 18}, {9, 19}},
-	"millrace.v1.Check": {{3, 4}}, "millrace.v1.Column": {{3, 8}, {10, 10}, {12, 11}}, "millrace.v1.Identity": {{3, 3}}, "millrace.v1.Reading": {{4, 3}, {11, 4}},
+	"millrace.internal.v1.ViewText": {{15, 2}},
+	"millrace.v1.Check":             {{3, 4}}, "millrace.v1.Column": {{3, 8}, {10, 10}, {12, 11}}, "millrace.v1.Identity": {{3, 3}}, "millrace.v1.Reading": {{4, 3}, {11, 4}},
 	"millrace.v1.Schema": {{3, 2}, {4, 5}}, "millrace.v1.Source": {{3, 6}}, "millrace.v1.Stream": {{3, 17}, {4, 19}, {5, 20}, {6, 22}},
 	"millrace.v1.Topic": {{6, 6}},
 }
 
 // grownPlans has the versions of plans likewise.
-var grownPlans = []reach{{3, 6}, {4, 7}, {5, 8}, {6, 9}, {SchemasVersion, 11}, {AllValuesVersion, 12}, {GroupsVersion, 13}, {PackedVersion, 14}}
+var grownPlans = []reach{{3, 6}, {4, 7}, {5, 8}, {6, 9}, {SchemasVersion, 11}, {AllValuesVersion, 12}, {GroupsVersion, 13}, {PackedVersion, 14}, {NetworksVersion, 15}}
 
 // firstWith returns the first version that knows a number.
 func firstWith(steps []reach, number int) uint32 {
@@ -148,6 +154,9 @@ func versionOf(cmd *internalv1.Command) uint32 {
 	if forTopics(cmd) {
 		need = max(need, TopicsVersion)
 	}
+	if hasNetworks(cmd.ProtoReflect()) {
+		need = max(need, NetworksVersion)
+	}
 	if slices.ContainsFunc(cmd.GetAlterColumns().GetChanges(), func(ch *internalv1.ColumnChange) bool { return record.IsComputed(ch.GetAdd().GetName()) }) {
 		need = max(need, ComputedVersion)
 	}
@@ -176,6 +185,33 @@ func versionOf(cmd *internalv1.Command) uint32 {
 	return firstVersion
 }
 
+// hasNetworks tells whether m defines a column, or a type, that holds network addresses, or a condition over some.
+func hasNetworks(m protoreflect.Message) bool {
+	found := false
+	m.Range(func(fd protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch {
+		case fd.IsMap():
+		case fd.Message() != nil && fd.IsList():
+			for i := 0; i < v.List().Len() && !found; i++ {
+				found = hasNetworks(v.List().Get(i).Message())
+			}
+		case fd.Message() != nil:
+			found = hasNetworks(v.Message())
+		case fd.Kind() == protoreflect.StringKind && !fd.IsList() && slices.Contains(typeFields, fd.Name()):
+			found = networkTypes.MatchString(v.String())
+		case fd.Name() == "condition" && fd.Kind() == protoreflect.BytesKind:
+			found = firstWith(grownPlans, headVersion(v.Bytes())) >= NetworksVersion
+		}
+		return !found
+	})
+	return found
+}
+
+// typeFields are the fields that name types, of columns, domains and what changes them.
+var typeFields = []protoreflect.Name{"type", "base", "declared", "set_declared"}
+
+var networkTypes = regexp.MustCompile(`\b(inet|cidr|macaddr)\b`)
+
 // forTopics tells whether a command has a name, or a format, that streams have had since there are topics.
 func forTopics(cmd *internalv1.Command) bool {
 	s := cmd.GetCreateStream().GetDef().GetStream()
@@ -185,8 +221,12 @@ func forTopics(cmd *internalv1.Command) bool {
 
 // planVersion returns that of the plan in cmd; 0: it has none. What isn't a plan is refused by who runs it.
 func planVersion(cmd *internalv1.Command) int {
+	return max(headVersion(cmd.GetCreateView().GetDef().GetPlan()), headVersion(cmd.GetCreateSink().GetDef().GetPlan()))
+}
+
+func headVersion(plan []byte) int {
 	var head struct{ Version int }
-	if json.Unmarshal(cmd.GetCreateView().GetDef().GetPlan(), &head) != nil {
+	if json.Unmarshal(plan, &head) != nil {
 		return 0
 	}
 	return head.Version

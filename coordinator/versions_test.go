@@ -35,6 +35,18 @@ func createView(plan string) *internalv1.Command {
 	return &internalv1.Command{Op: &internalv1.Command_CreateView{CreateView: &internalv1.CreateView{Def: &internalv1.ViewDef{Name: "v", Plan: []byte(plan)}}}}
 }
 
+func columnOf(typ, declared string) *internalv1.Command {
+	out := createStream("s")
+	out.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: typ, Declared: declared}}
+	return out
+}
+
+func conditionOf(plan string) *internalv1.Command {
+	out := createStream("s")
+	out.GetCreateStream().Def.Stream.Checks = []*millracev1.Check{{Name: "c", Condition: []byte(plan)}}
+	return out
+}
+
 func TestVersionOf(t *testing.T) {
 	declared := createStream("s")
 	declared.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: "text", Declared: "character varying(3)"}}
@@ -71,11 +83,21 @@ func TestVersionOf(t *testing.T) {
 		{"packed values", createView(`{"version":14,"stages":[]}`), PackedVersion},
 		{"a unique index with a condition", partialIndex(13, "k"), 14},
 		{"a column that goes while views read others", &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: &internalv1.AlterColumns{Name: "t", Unaffected: []*internalv1.ViewText{{Object: 1, Digest: 2}}}}}, 15},
+		{"a column of addresses", columnOf("inet", ""), NetworksVersion},
+		{"one of rows with some", columnOf("record", "struct<a cidr,b text>[]"), NetworksVersion},
+		{"a domain of them", &internalv1.Command{Op: &internalv1.Command_CreateType{CreateType: &internalv1.CreateType{Def: &internalv1.TypeDef{Name: "d", Base: "macaddr[]"}}}}, NetworksVersion},
+		{"a condition over some", conditionOf(`{"version":15}`), NetworksVersion},
+		{"a condition as ever", conditionOf(`{"version":2}`), 1},
+		{"a plan with them", createView(`{"version":15,"stages":[]}`), NetworksVersion},
+		{"the order of an index", &internalv1.Command{Op: &internalv1.Command_CreateIndex{CreateIndex: &internalv1.CreateIndex{Def: &internalv1.IndexDef{Name: "i", Order: []uint32{1}}}}}, NetworksVersion},
+		{"a function", &internalv1.Command{Op: &internalv1.Command_CreateFunction{CreateFunction: &internalv1.CreateFunction{}}}, FunctionsVersion},
 		{"a column that goes", &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: &internalv1.AlterColumns{Name: "t", Changes: []*internalv1.ColumnChange{{What: &internalv1.ColumnChange_Drop{Drop: true}}}}}}, 3},
 		{"how records are read", reading, 4},
 		{"a source that falls silent", quiet, 5},
 		{"a receiver", &internalv1.Command{Op: &internalv1.Command_CreateReceiver{CreateReceiver: &internalv1.CreateReceiver{
 			Def: &internalv1.ReceiverDef{Name: "r", Options: map[string]string{"a": "b"}}}}}, 5},
+		{"a sink", createSink(&internalv1.SinkDef{Name: "s", Reads: 1}), ConnectorsVersion},
+		{"a sink with a query of its own", createSink(&internalv1.SinkDef{Name: "s", Reads: 1, Plan: []byte(`{"version":3,"stages":[]}`), Query: "SELECT 1"}), NetworksVersion},
 		{"a topic", topic, 6},
 		{"records as they are", raw, 6},
 		{"a watermark of the times beside records", stamped, 6},
@@ -115,6 +137,10 @@ func TestVersionOf(t *testing.T) {
 			}
 		}
 	}
+}
+
+func createSink(def *internalv1.SinkDef) *internalv1.Command {
+	return &internalv1.Command{Op: &internalv1.Command_CreateSink{CreateSink: &internalv1.CreateSink{Def: def}}}
 }
 
 // TestNewerIsRefused reads what later versions may write: it is refused as that, and never taken for damage, whose remedy
@@ -211,6 +237,16 @@ const stateOf14 = "080e120163181620012801320f0a01611201612203613a31400248013a0d1
 	"6e741801500d7a0b081e1204736f6d651a016b4a15081c120176220e7b2276657273696f6e223a31347d581fa2010a08061202707722025057aa01220807120270671a0a706f7374677265" +
 	"73716c2a0e0a0870617373776f726412027077b20119080812016b20052a100a0a706f737467726573716c12027067ba011e0a0d0864120561646d696e180120010a090865120361707020" +
 	"0120662801da010708091203617070e20121080a12036964731a06626967696e74200128013001380140808080808080808040ea0111080b12046d6f6f641a026f6b1a03736164"
+
+// stateOf15 is what a node of version 15 wrote of the same cluster once its table had a column that no statement has declared.
+const stateOf15 = "080f120163181720012801320f0a01611201612203613a31400248013a0d10011a01612201612a01613001420e0a05080512017342050a00120163420b0a09080c12056170702e7342a901" +
+	"0a8501080d1201741a0f0a016b1206626967696e74180130011a1f0a0b5f636f6d7075746564203112047465787430024a086c6f776572286b296a016b78018201110a0f0a016b12066269" +
+	"67696e74180130018201320a0f0a016b1206626967696e74180130010a1f0a0b5f636f6d7075746564203112047465787430024a086c6f776572286b295214081d1204736f6d651a016b28" +
+	"1e300142031a016b6a050a001201787202706b4a23080e1201742a0d0a016b1206626967696e741801500d7a0b081e1204736f6d651a016b4a15081c120176220e7b2276657273696f6e22" +
+	"3a31347d4a4b081f1201742a0f0a016b1206626967696e74180130012a1f0a0b5f636f6d7075746564203112047465787430024a086c6f776572286b29500d600e7a0b081e1204736f6d65" +
+	"1a016b8801015820a2010a08061202707722025057aa01220807120270671a0a706f737467726573716c2a0e0a0870617373776f726412027077b20119080812016b20052a100a0a706f73" +
+	"7467726573716c12027067ba011e0a0d0864120561646d696e180120010a0908651203617070200120662801da010708091203617070e20121080a12036964731a06626967696e74200128" +
+	"013001380140808080808080808040ea0111080b12046d6f6f641a026f6b1a03736164"
 
 // partialIndex returns the command that makes a unique index with a condition.
 func partialIndex(log uint64, column string) *internalv1.Command {
@@ -374,6 +410,22 @@ func TestOlderState(t *testing.T) {
 	st = do(old, &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: &internalv1.AlterColumns{Name: "t", Changes: []*internalv1.ColumnChange{column}}}})
 	if st.Version != ComputedVersion || !proto.Equal(st.Access, old.Access) || len(st.Streams[2].Stream.Columns) != 2 {
 		t.Errorf("with a column that no statement has declared it is %v, and was %v", st, old)
+	}
+
+	old = open(stateOf15)
+	if !proto.Equal(old, st) {
+		t.Errorf("version 15 wrote %v, and this one makes %v of it", old, st)
+	}
+	if st = do(old, createStream("more")); st.Version != 15 {
+		t.Errorf("a stream as ever makes it version %d", st.Version)
+	}
+	addresses := columnOf("inet", "")
+	addresses.GetCreateStream().Def.Stream.Name = "addresses"
+	st = do(old, addresses)
+	kept = proto.CloneOf(st)
+	kept.Version, kept.Index, kept.NextObjectId, kept.Streams = old.Version, old.Index, old.NextObjectId, old.Streams
+	if st.Version != NetworksVersion || len(st.Streams) != len(old.Streams)+1 || !proto.Equal(kept, old) {
+		t.Errorf("with a column of addresses it is %v, and was %v", st, old)
 	}
 }
 

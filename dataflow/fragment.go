@@ -539,11 +539,11 @@ func (f *Fragment) push(op int, in *record.Delta) error {
 	if err := checkDelta(in, f.links[op].schema); err != nil {
 		return err
 	}
-	if in.N <= chunkRows {
+	if in.N <= pushedRows {
 		return f.pushChunk(op, in)
 	}
-	for lo := 0; lo < in.N; lo += chunkRows {
-		f.chunk.Slice(in, lo, min(lo+chunkRows, in.N))
+	for lo := 0; lo < in.N; lo += pushedRows {
+		f.chunk.Slice(in, lo, min(lo+pushedRows, in.N))
 		if err := f.pushChunk(op, &f.chunk); err != nil {
 			return err
 		}

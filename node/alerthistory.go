@@ -166,7 +166,7 @@ func (h *alertHistory) read(ctx context.Context, there bool) error {
 				if written[id] = !d.Cols[2].Null(i); !written[id] {
 					open[id] = episode{&notify.Instance{Key: id.instance, State: notify.Resolved, Fired: time.UnixMicro(id.fired), Summary: text(4)}, text(3)}
 				}
-			}, textValue(h.alert), timeValue(time.Now().Add(-time.Hour)))
+			}, textValue(h.alert), timeValue(h.n.host.Time().Add(-time.Hour)))
 		if err != nil {
 			return err
 		}
@@ -250,7 +250,7 @@ func (h *alertHistory) end(ctx context.Context) {
 	there, err := h.n.sessions.HasInternal(ctx, historyTable)
 	for ; ctx.Err() == nil && (there || err != nil); _ = retry.Pause(ctx, historyRetry) {
 		if err == nil {
-			_, err = h.n.sessions.OwnSQL(ctx, "UPDATE _alert_history SET resolved_at = $2 WHERE alert = $1 AND resolved_at IS NULL", nil, textValue(h.alert), timeValue(time.Now()))
+			_, err = h.n.sessions.OwnSQL(ctx, "UPDATE _alert_history SET resolved_at = $2 WHERE alert = $1 AND resolved_at IS NULL", nil, textValue(h.alert), timeValue(h.n.host.Time()))
 		}
 		if err == nil || !fault.Retryable(err) {
 			return
@@ -264,7 +264,7 @@ func (h *alertHistory) sweep(ctx context.Context) {
 	if there, err := h.n.sessions.HasInternal(ctx, historyTable); err != nil || !there {
 		return
 	}
-	_, err := h.n.sessions.OwnSQL(ctx, "DELETE FROM _alert_history WHERE alert = $1 AND resolved_at < $2", nil, textValue(h.alert), timeValue(time.Now().Add(-historyKept)))
+	_, err := h.n.sessions.OwnSQL(ctx, "DELETE FROM _alert_history WHERE alert = $1 AND resolved_at < $2", nil, textValue(h.alert), timeValue(h.n.host.Time().Add(-historyKept)))
 	if err != nil {
 		h.n.log.Debug("old history of an alert can't be deleted yet", "alert", h.alert, "err", err)
 	}

@@ -51,7 +51,7 @@ func (r *alertRows) Now() (*notify.Alert, <-chan struct{}) {
 	now := *r.alert
 	now.At = time.UnixMicro(int64(r.tick))
 	if now.Fresh = r.tick > 0 && r.n.TickAge(r.tick) < alertFresh; now.Ended {
-		now.Fresh, now.At = true, time.Now()
+		now.Fresh, now.At = true, r.n.host.Time()
 	}
 	r.late = !now.Fresh
 	return &now, r.changed

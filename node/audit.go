@@ -19,7 +19,6 @@ import (
 	"github.com/millrace/millrace/node/sources"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -236,7 +235,7 @@ func (au auditor) makeAudit(ctx context.Context) error {
 	if err != nil || there {
 		return err
 	}
-	return au.makeInternalStream(ctx, createAudit)
+	return au.n.sessions.MakeInternalStream(ctx, createAudit)
 }
 
 // appendAudit appends entries to the stream.
@@ -254,25 +253,6 @@ func (au auditor) appendAudit(ctx context.Context, entries []auditEntry) error {
 		text.WriteString(")")
 	}
 	_, err := au.n.sessions.OwnSQL(ctx, text.String(), nil, values...)
-	return err
-}
-
-// makeInternalStream makes a stream that only the cluster writes to.
-func (au auditor) makeInternalStream(ctx context.Context, text string) error {
-	parsed, err := syntax.Parse(text)
-	if err != nil {
-		return err
-	}
-	def, err := sql.StreamOf(parsed[0].(*syntax.CreateStream))
-	if err != nil {
-		return err
-	}
-	_, err = session.Own(au.n.sessions).Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-		Def: &internalv1.StreamDef{Stream: def, Sql: text, Internal: true}, IfNotExists: true,
-	}}})
-	if c := au.n.catalog(); err == nil && !c.Internal(c.ByName[def.Name]) {
-		return fault.SQL(fault.Exists, "42P07", "%q is there already, and isn't the cluster's; rename it", def.Name)
-	}
 	return err
 }
 

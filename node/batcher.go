@@ -282,9 +282,9 @@ func (l *lane) hand(ctx context.Context, batch *millracev1.Batch, o *openBatch, 
 	})
 }
 
-// notTaken tells whether a batch was refused because its partition is led elsewhere, and so is in no log.
+// notTaken tells whether a batch was refused because its partition is led elsewhere, or its primary has only just begun, and so is in no log.
 func notTaken(err error) bool {
-	return fault.HasReason(err, reasonNoPrimary) || fault.KindOf(err) == fault.NotPrimary && !fault.HasReason(err, "OUTCOME_UNKNOWN")
+	return fault.HasReason(err, reasonNoPrimary) || fault.HasReason(err, partition.ReasonNotOpen) || fault.KindOf(err) == fault.NotPrimary && !fault.HasReason(err, "OUTCOME_UNKNOWN")
 }
 
 // answered tells the callers what became of their records.

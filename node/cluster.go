@@ -91,6 +91,11 @@ func (s *clusterService) Describe(ctx context.Context, req *millracev1.DescribeR
 		} else {
 			overview(c, resp, others)
 		}
+		for _, name := range s.n.withoutRoom(ctx, c, func(m *internalv1.Member) bool {
+			return slices.ContainsFunc(resp.Nodes, func(n *millracev1.Node) bool { return n.Id == m.Id && (n.State == "suspect" || n.State == "dead") })
+		}) {
+			resp.Notices = append(resp.Notices, fmt.Sprintf("the disk of %s is full: it serves nothing until there is room, and then goes on by itself", name))
+		}
 	}
 	return resp, nil
 }

@@ -197,6 +197,7 @@ func (n *Node) newHost() (*partition.Host, error) {
 	cfg.GroupBytes, cfg.CopyWindow = int(min(int64(cfg.GroupBytes), n.budget.InFlight)), min(cfg.CopyWindow, n.budget.Backlog)
 	cfg.CopyLimit = n.copyLimit(cfg.MaxBatchBytes)
 	cfg.CompactBytes, cfg.CompactDelay = n.cfg.CompactBytes, views.DefaultConfig().RetainTicks
+	cfg.Vital = n.vital
 	cfg.Unresolved = func(p ids.PartitionID, id uint64) {
 		if kafka.EndsProducers(id) {
 			n.kafka.Unresolved(p, id)
@@ -300,7 +301,7 @@ func (n *Node) load() coordinator.Load {
 	out := coordinator.Load{
 		Appends: l.Appends, AppendBytes: l.AppendBytes, PendingAppends: uint64(max(l.PendingAppends, 0)), PendingBytes: uint64(max(l.PendingBytes, 0)), CommitTime: l.CommitTime,
 		TicksBehind: uint32(n.runtime.Delay() / coordinator.DefaultConfig().Ticks.Fast),
-		Waiting:     n.readers.Now.Load() > 0 || n.Changed.Waiting.Load() > 0, DiskShort: n.logStore.Short(), Appended: n.appendRates.report(),
+		Waiting:     n.readers.Now.Load() > 0 || n.Changed.Waiting.Load() > 0, DiskShort: n.logStore.Short(), Appended: n.appendRates.report(), Unreached: n.host.Unreached(),
 	}
 	type replica struct {
 		p    ids.PartitionID

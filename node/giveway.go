@@ -22,7 +22,7 @@ func (n *Node) forget(cfg *Config) error {
 		return nil
 	}
 	n.log.Warn("this node's data folder was empty, and a cluster looks for its node here: it joins that one", "dir", cfg.DataDir, "join", join)
-	if err := errors.Join(os.RemoveAll(filepath.Join(cfg.DataDir, "log")), os.RemoveAll(n.stateDir())); err != nil {
+	if err := errors.Join(os.RemoveAll(n.stateDir()), os.RemoveAll(filepath.Join(cfg.DataDir, "log"))); err != nil {
 		return fault.Wrap(fault.Unavailable, err, "the data folder %s can't be emptied", cfg.DataDir)
 	}
 	cfg.Join = []string{join}

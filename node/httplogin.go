@@ -68,7 +68,7 @@ func (dr door) cookieFor(who access.Identity, s sent) string {
 	if s.token != "" {
 		return s.token
 	}
-	end := time.Now().Add(cookieLife).Unix()
+	end := dr.n.policy().Time().Add(cookieLife).Unix()
 	return fmt.Sprintf("%d.%d.%s", who.Role, end, dr.cookieSign(who.Role, end))
 }
 
@@ -91,7 +91,7 @@ func (dr door) byCookie(ctx context.Context, s sent) (access.Identity, error) {
 	switch {
 	case p.Open():
 		return dr.n.logins.Open(s.from, "")
-	case errors.Join(err, eerr) != nil || time.Now().Unix() >= end || !r.GetLogin() || !sameText(sign, dr.cookieSign(role, end)):
+	case errors.Join(err, eerr) != nil || p.Time().Unix() >= end || !r.GetLogin() || !sameText(sign, dr.cookieSign(role, end)):
 		return access.Identity{}, fault.New(fault.Unauthenticated, "this browser's login has ended; log in again").WithReason("NO_LOGIN")
 	}
 	return access.Identity{Role: role, Name: r.Name, How: access.ByPassword, From: s.from}, nil

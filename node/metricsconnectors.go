@@ -13,7 +13,7 @@ func (s *scrape) connectors() {
 	for _, x := range append(sources, sinks...) {
 		here[x.Status.Object] = x
 	}
-	told, now := 0, time.Now()
+	told, now := 0, s.n.host.Time()
 	for _, st := range s.n.connectorStatus() {
 		x := here[st.Object]
 		if x == nil || told == mostLabels {

@@ -128,7 +128,7 @@ type Node struct {
 }
 
 // Run starts a node and blocks until ctx ends, then stops it cleanly: its primaries are handed over, calls under way
-// get ShutdownTimeout to end. ready is called once, when the node can serve. A node that has served, and ends because its disk is full, begins anew when there is room;
+// get ShutdownTimeout to end. ready is called once, when the node can serve. A node that ends because its disk is full begins anew when there is room;
 // so does one that has made a cluster of its own, and finds the one that it is of.
 func Run(ctx context.Context, cfg Config, log *slog.Logger, ready func(Addresses) error) error {
 	for served := false; ; {
@@ -147,7 +147,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger, ready func(Addresses
 			}
 			continue
 		}
-		if !served || ctx.Err() != nil || !n.filled(err) {
+		if ctx.Err() != nil || !n.filled(err) {
 			return err
 		}
 		if awaitRoom(ctx, cfg, log) != nil {
@@ -223,9 +223,18 @@ func (n *Node) open() error {
 // catalog returns the newest published state that this node has applied.
 func (n *Node) catalog() *catalog.Snapshot { return n.Current.Load() }
 
+// time is what silences, passwords and logins end by: the cluster's time. A node that is alone goes by its clock, since ticks that it has once
+// issued with a wrong one stay ahead for long.
+func (n *Node) time() time.Time {
+	if !n.others() {
+		return time.Now()
+	}
+	return n.host.Time()
+}
+
 // configure takes a published state to every part that depends on it, in Raft order.
 func (n *Node) configure(st *internalv1.ClusterState) {
-	c, err := catalog.New(st, n.Current.Load())
+	c, err := catalog.New(st, n.Current.Load(), n.time)
 	if err != nil {
 		n.fail(fault.Wrap(fault.Corrupted, err, "catalog at Raft index %d", st.Index))
 		return

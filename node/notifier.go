@@ -258,7 +258,7 @@ func (t *notifier) lane(a *alertTask, c *catalog.Snapshot, r *internalv1.Receive
 	lane := &notify.Lane{
 		Name:     c.State.ClusterId + "/" + name + "/" + e.ID,
 		Owner:    fmt.Sprintf("%s/%d/%d", t.n.id, t.n.started.UnixNano(), t.lanes.Add(1)),
-		Endpoint: e, Rows: a.rows, Poster: t.client, Report: t.report,
+		Endpoint: e, Rows: a.rows, Poster: t.client, Report: t.report, Time: t.n.time,
 		Store: &notified{n: t.n, alert: name, receiver: r.Name, endpoint: e.ID},
 	}
 	task := &laneTask{receiver: r, done: make(chan struct{})}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -78,10 +79,16 @@ func (tr triage) facts(ctx context.Context) health.Facts {
 	}
 	slices.Sort(f.Missing)
 	f.Nodes = nodeFacts(c, overview, told)
+	full := tr.n.withoutRoom(ctx, c, func(m *internalv1.Member) bool {
+		return slices.Contains(silent, m.Id) || slices.ContainsFunc(f.Nodes, func(n health.Node) bool { return n.Name == m.Name && n.Silenced() })
+	})
+	for i := range f.Nodes {
+		f.Nodes[i].NoRoom = slices.Contains(full, f.Nodes[i].Name)
+	}
 	f.Partitions = partitionFacts(c, overview)
 	f.Streams = tr.streamFacts(c, told)
 	f.Views = tr.viewFacts(ctx, c, told)
-	f.Connectors = connectorFacts(c, told)
+	f.Connectors = connectorFacts(c, told, tr.n.host.Time())
 	return f
 }
 
@@ -94,6 +101,39 @@ func (tr triage) allHealth(ctx context.Context, c *catalog.Snapshot) (told []*in
 		}
 		return client.Health(ctx, req)
 	})
+}
+
+// closedTimeout is how long silent members may take to say that they only wait for room on their disk: a process that does nothing else answers at once.
+const closedTimeout = 250 * time.Millisecond
+
+// withoutRoom asks the members that are away whether their disk is full, and returns the names of those that say so.
+func (n *Node) withoutRoom(ctx context.Context, c *catalog.Snapshot, away func(*internalv1.Member) bool) []string {
+	ctx, cancel := context.WithTimeout(ctx, closedTimeout)
+	defer cancel()
+	full := make([]bool, len(c.State.Members))
+	var g errgroup.Group
+	for i, m := range c.State.Members {
+		if m.Id == string(n.id) || m.State == internalv1.MemberState_MEMBER_STATE_REMOVED || !away(m) {
+			continue
+		}
+		g.Go(func() error {
+			client, err := n.gateway.QueryClient(ids.NodeID(m.Id))
+			if err == nil {
+				_, err = client.Health(ctx, &internalv1.HealthRequest{})
+			}
+			full[i] = fault.ReasonOf(fault.FromGRPC(err)) == coordinator.ReasonNoRoom
+			return nil
+		})
+	}
+	_ = g.Wait() // nothing in it fails
+	var names []string
+	for i, m := range c.State.Members {
+		if full[i] {
+			names = append(names, m.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // nodeFacts joins what the leader knows of the members to what they say; told is nil when they weren't asked.
@@ -110,6 +150,9 @@ func nodeFacts(c *catalog.Snapshot, o *internalv1.ClusterOverview, told []*inter
 		node := health.Node{Name: m.Name, State: stateName(m.State)}
 		if s := status[m.Id]; s != nil {
 			node.State, node.Silent, node.Slow = stateName(s.State), time.Duration(s.SilentUs)*time.Microsecond, s.Slow
+			for _, id := range s.Apart {
+				node.Apart = append(node.Apart, c.Name(id))
+			}
 			for _, h := range s.Report.GetHeld() {
 				node.Held = append(node.Held, h.Partition)
 			}
@@ -132,9 +175,10 @@ func partitionFacts(c *catalog.Snapshot, o *internalv1.ClusterOverview) []health
 		p    uint32
 		node string
 	}
-	refusing, away, copying := map[led]bool{}, map[string]bool{}, map[uint32]bool{}
+	refusing, away, short, copying := map[led]bool{}, map[string]bool{}, map[string]bool{}, map[uint32]bool{}
 	for _, m := range o.GetMembers() {
 		away[m.Id] = m.State == internalv1.MemberState_MEMBER_STATE_SUSPECT || m.State == internalv1.MemberState_MEMBER_STATE_DEAD
+		short[m.Id] = m.Report.GetDiskShort()
 		for _, p := range m.Report.GetRefusing() {
 			refusing[led{p, m.Id}] = true
 		}
@@ -148,6 +192,9 @@ func partitionFacts(c *catalog.Snapshot, o *internalv1.ClusterOverview) []health
 		for _, node := range p.InSync {
 			if !away[node] {
 				out[i].InSync++
+				if short[node] {
+					out[i].Short++
+				}
 			}
 		}
 	}
@@ -214,7 +261,7 @@ func (tr triage) viewFacts(ctx context.Context, c *catalog.Snapshot, told []*int
 		if v.State == "live" && explained < explainedViews {
 			explained++
 			if s := tr.n.sessions.Status(c, v.def, tr.n.sessions.ViewFigures(ctx, v.def.Id)[v.def.Id]); s.WaitsFor != nil {
-				v.WaitsFor = fmt.Sprint(s.WaitsFor)
+				v.WaitsFor, v.Missing = fmt.Sprint(s.WaitsFor), s.Missing
 			}
 		}
 		out[i] = v.View
@@ -291,9 +338,8 @@ func troubled(st *internalv1.ConnectorStatus) bool {
 }
 
 // connectorFacts joins the troubles of sources and sinks.
-func connectorFacts(c *catalog.Snapshot, told []*internalv1.HealthResponse) (out []health.Connector) {
+func connectorFacts(c *catalog.Snapshot, told []*internalv1.HealthResponse, now time.Time) (out []health.Connector) {
 	sources, sinks := session.ConnectedIn(c)
-	now := time.Now()
 	for _, x := range append(sources, sinks...) {
 		for _, h := range told {
 			i := slices.IndexFunc(h.GetConnectors(), func(st *internalv1.ConnectorStatus) bool { return st.Object == x.Status.Object })

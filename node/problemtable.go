@@ -3,10 +3,13 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/node/health"
 	"github.com/millrace/millrace/node/session"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -31,6 +34,15 @@ AS SELECT problem, object, severity, text, advice FROM ` + problemTable
 	// maxNoted bounds the problems in the table: the worst ones.
 	maxNoted = 1000
 )
+
+// vital tells whether a log is that of a table by which people hear of problems, as a disk that is nearly full is one, or by which sinks go on bringing out what is there.
+func (n *Node) vital(log ids.StreamID) bool {
+	c := n.catalog()
+	return c != nil && slices.ContainsFunc([]string{problemTable, notifiedTable, historyTable, sinksTable}, func(name string) bool {
+		o := c.ByName[name]
+		return c.Internal(o) && catalog.RecordsOf(o.Stream) == log
+	})
+}
 
 // problemNotes are what a leader knows to be in the table, by problem and object.
 type problemNotes struct {

@@ -152,7 +152,15 @@ func (n *Node) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*sinks.Wo
 		return nil, err
 	}
 	if reads.Kind == syntax.ObjectStream {
-		feed := &logFeed{n: n, stream: reading.FollowedLog(reads, w.Sink.Columns)}
+		read := w.Sink.Columns
+		if reads.Plan != nil {
+			q, err := newSinkQuery(reads.Plan)
+			if err != nil {
+				return nil, err
+			}
+			read, w.Query = q.read, q.run
+		}
+		feed := &logFeed{n: n, stream: reading.FollowedLog(reads, read)}
 		w.Stream, w.Feed, w.Ends = true, feed, feed.ends
 		for i := range w.Sink.Columns {
 			w.Pick = append(w.Pick, i)
@@ -238,6 +246,33 @@ func (r *sinkRunner) status() (out []*internalv1.ConnectorStatus) {
 func (n *Node) responsible(c *catalog.Snapshot, key string) bool {
 	primary, ok := c.Primary(ring.Partition([]byte(key), c.Partitions()))
 	return ok && primary == n.id
+}
+
+// retry has a sink try again at once, should it run here and wait for its next try.
+func (r *sinkRunner) retry(sink uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if t := r.tasks[sink]; t != nil {
+		t.writer.Retry()
+	}
+}
+
+// retryConnector tells the nodes that somebody has resumed a source or sink. One that doesn't hear it tries again by itself, later.
+func (n *Node) retryConnector(ctx context.Context, object uint64) {
+	req := &internalv1.RetryRequest{Object: object}
+	askAll(ctx, n, n.catalog(), statsTimeout, func(ctx context.Context, client internalv1.QueryClient) (*internalv1.RetryResponse, error) {
+		if client == nil {
+			return (&queryService{n: n}).Retry(ctx, req)
+		}
+		return client.Retry(ctx, req)
+	})
+}
+
+// Retry implements internalv1.QueryServer.
+func (s *queryService) Retry(_ context.Context, req *internalv1.RetryRequest) (*internalv1.RetryResponse, error) {
+	s.n.sources.Retry(req.Object)
+	s.n.sinks.retry(req.Object)
+	return &internalv1.RetryResponse{}, nil
 }
 
 // connectorStatus tells how the sources and sinks do that run here.

@@ -3,12 +3,14 @@ package node
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -19,6 +21,9 @@ func (n *Node) stateDir() string { return filepath.Join(n.cfg.DataDir, "state") 
 func (n *Node) openStores() error {
 	if _, err := os.Stat(filepath.Join(n.cfg.DataDir, storage.RestoreDir)); err == nil {
 		return fault.New(fault.Conflict, "a restore of the data folder %s is under way, or was interrupted: run millrace restore again", n.cfg.DataDir)
+	}
+	if err := lostLog(n.cfg.DataDir); err != nil {
+		return err
 	}
 	options := storage.DefaultOptions()
 	options.Logger = n.log
@@ -33,9 +38,23 @@ func (n *Node) openStores() error {
 		return err
 	}
 	options.OnSync = nil // it has none
+	options.Arrays = record.DeltaArrays
 	// Keys are looked up in the state alone: logs are read in large pieces, which the operating system keeps.
 	options.CacheBytes = n.budget.BlockCache - options.CacheBytes
 	return n.openState(options)
+}
+
+// lostLog refuses a folder of which only the views' state is left. The node would begin anew, where it joins nobody even as another cluster, while its
+// records may lie on a disk that isn't mounted.
+func lostLog(dir string) error {
+	if log, err := os.ReadDir(filepath.Join(dir, "log")); err != nil && !errors.Is(err, fs.ErrNotExist) || len(log) > 0 {
+		return nil // whoever opens it says what is wrong
+	}
+	if state, err := os.ReadDir(filepath.Join(dir, "state")); err != nil || len(state) == 0 {
+		return nil
+	}
+	return fault.New(fault.Corrupted, "the data folder %[1]s has the state of a node's views, but no log. If that lies on a disk of its own, mount it. If it is lost: where the cluster has other "+
+		"replicas, move %[1]s away and start the node again with its --name and --join; else restore the folder", dir)
 }
 
 // openState opens the state store, or makes it anew.
@@ -55,7 +74,10 @@ func (n *Node) openState(options storage.Options) error {
 	} else if fault.KindOf(err) != fault.Corrupted {
 		return err
 	}
-	n.log.Warn("the state of this node's views "+why+"; it is made anew and computed again from the logs", "error", err)
+	if err != nil {
+		why += " (" + err.Error() + ")"
+	}
+	n.log.Warn("the state of this node's views " + why + "; it is made anew and computed again from the logs")
 	if err := os.RemoveAll(n.stateDir()); err != nil {
 		return fault.Wrap(fault.Unavailable, err, "removing the state of views, which %s", why)
 	}

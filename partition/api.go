@@ -33,7 +33,8 @@ type AppendRequest struct {
 	Ends []ids.StreamID
 	// Prepares says that it is the transaction's last batch of the stream here.
 	Prepares bool
-	// Urgent lets a batch pass those that wait for a tick, which may wait for what it says. It isn't bounded by what is in flight.
+	// Urgent lets a batch pass those that wait for a tick, which may wait for what it says. It isn't bounded by what is in flight, and taken
+	// also when the disk is nearly full: no tick would close before it has room, and nobody could read.
 	Urgent bool
 	// Generated says that the batch holds no records: readers make its Count records from their offsets. It must begin at Base:
 	// else it is refused (fault.Conflict, ReasonChanged).
@@ -51,6 +52,9 @@ const ReasonChanged = "CHANGED_SINCE"
 
 // ReasonEnded is the reason of the refusal of a batch whose transaction has ended.
 const ReasonEnded = "TRANSACTION_ENDED"
+
+// ReasonNotOpen is the reason of the refusal of a batch for which the partition's new primary has no tick yet: it is in no log.
+const ReasonNotOpen = "NOT_OPEN"
 
 // ReasonRemoved is the reason of the error for records that retention has removed.
 const ReasonRemoved = "RECORDS_REMOVED"

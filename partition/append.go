@@ -110,10 +110,10 @@ func (r *replica) notOpen(q *appendReq) error {
 	case r.handingOver():
 		return fault.New(fault.NotPrimary, "partition %d is being handed over; retry", r.id).WithRetryAfter(20 * time.Millisecond)
 	case r.primary.open == 0:
-		return fault.New(fault.Unavailable, "partition %d waits for its first tick; retry", r.id).WithRetryAfter(50 * time.Millisecond)
+		return fault.New(fault.Unavailable, "partition %d waits for its first tick; retry", r.id).WithReason(ReasonNotOpen).WithRetryAfter(50 * time.Millisecond)
 	}
 	return fault.New(fault.Unavailable, "partition %d is at tick %d, the append has seen %d; retry", r.id, r.primary.open, q.seen).
-		WithRetryAfter(50 * time.Millisecond)
+		WithReason(ReasonNotOpen).WithRetryAfter(50 * time.Millisecond)
 }
 
 // release admits what was held, as far as it can be stamped now.

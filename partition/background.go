@@ -182,11 +182,11 @@ func (h *Host) call(ctx context.Context, q queuedCall) error {
 		what, err = "hand the partition over", c.CompleteHandover(ctx, p, q.epoch, q.node)
 	}
 	if err != nil && ctx.Err() == nil && fault.KindOf(err) != fault.Stale {
-		if h.caller.denied.news(p, q.kind, err.Error(), h.now()) {
+		if h.caller.denied.news(denialKey{p, q.kind, q.node}, err.Error(), h.now()) {
 			h.log.Warn("the coordinator didn't "+what, "partition", p, "epoch", q.epoch, "member", h.memberName(q.node), "error", err)
 		}
 	} else if err == nil {
-		h.caller.denied.forget(p, q.kind)
+		h.caller.denied.forget(denialKey{p, q.kind, q.node})
 		h.log.Info("asked the coordinator to "+what, "partition", p, "epoch", q.epoch, "member", h.memberName(q.node))
 	}
 	return err
@@ -204,7 +204,7 @@ func (h *Host) memberName(id ids.NodeID) string {
 	return string(id)
 }
 
-// denials are what the coordinator refused last of each kind and partition: what is asked for again every second, as long
+// denials are what the coordinator refused last of each kind, partition and node: what is asked for again every second, as long
 // as a node is away, is worth a line in the log now and then only.
 type denials struct {
 	mu   sync.Mutex
@@ -214,6 +214,7 @@ type denials struct {
 type denialKey struct {
 	p    ids.PartitionID
 	kind callKind
+	node ids.NodeID // that it was about
 }
 
 type denial struct {
@@ -225,10 +226,9 @@ type denial struct {
 const denialPause = 10 * time.Minute
 
 // news tells whether a refusal is to be logged, and remembers it.
-func (d *denials) news(p ids.PartitionID, kind callKind, why string, now time.Duration) bool {
+func (d *denials) news(key denialKey, why string, now time.Duration) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	key := denialKey{p, kind}
 	if last, ok := d.last[key]; ok && last.why == why && now-last.at < denialPause {
 		return false
 	}
@@ -239,9 +239,9 @@ func (d *denials) news(p ids.PartitionID, kind callKind, why string, now time.Du
 	return true
 }
 
-func (d *denials) forget(p ids.PartitionID, kind callKind) {
+func (d *denials) forget(key denialKey) {
 	d.mu.Lock()
-	delete(d.last, denialKey{p, kind})
+	delete(d.last, key)
 	d.mu.Unlock()
 }
 

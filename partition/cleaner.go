@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"context"
+	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
@@ -226,10 +227,12 @@ func (c *cleaner) flush(ctx context.Context) error {
 		err = nil
 		r.write(append(c.muts, r.stateMut())...) // a restart knows that all this is committed
 		r.onDisk(func() { close(done) })
-		for len(st.recent) > 0 && st.recent[0].base < c.end {
-			st.recentBytes -= int64(st.recent[0].payloadLen)
-			st.recent = st.recent[1:]
+		n := 0
+		for n < len(st.recent) && st.recent[n].base < c.end {
+			st.recentBytes -= st.recent[n].inMemory()
+			n++
 		}
+		st.recent = slices.Delete(st.recent, 0, n)
 	})
 	c.muts, c.size = nil, 0
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 // back, so one wrong batch would date all that follow it) nor have retention remove what isn't old.
 type clusterClock struct {
 	newest atomic.Uint64 // tick that was heard of
+	began  time.Time     // when this clock was made
+	at     atomic.Int64  // when the newest tick was heard of, in nanoseconds since began, by no clock that steps
 }
 
 // clockSlack is how far this machine's clock may be from the newest tick before that is taken for the time.
@@ -20,12 +22,25 @@ const clockSlack = 10 * time.Second
 func (c *clusterClock) heard(t ids.Tick) {
 	if uint64(t) > c.newest.Load() { // ticks come one after the other
 		c.newest.Store(uint64(t))
+		c.at.Store(int64(time.Since(c.began)))
 	}
 }
 
 // stamp is the time of a batch that came now, wall by this machine's clock; both in microseconds since the Unix epoch.
 func (c *clusterClock) stamp(wall int64) int64 {
 	tick := int64(c.newest.Load())
+	if slack := clockSlack.Microseconds(); tick != 0 && (wall < tick-slack || wall > tick+slack) {
+		return tick
+	}
+	return wall
+}
+
+// now is the time, wall by this machine's clock. Unlike stamp it goes on where no ticks come: a node that is cut off must let passwords end.
+func (c *clusterClock) now(wall int64) int64 {
+	tick := int64(c.newest.Load())
+	if tick != 0 {
+		tick += (time.Since(c.began) - time.Duration(c.at.Load())).Microseconds()
+	}
 	if slack := clockSlack.Microseconds(); tick != 0 && (wall < tick-slack || wall > tick+slack) {
 		return tick
 	}

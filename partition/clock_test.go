@@ -4,10 +4,32 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
+
+// TestTimeWithoutTicks has a clock that is a year off, and then no tick for a while: the time goes on all the same.
+func TestTimeWithoutTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clusterClock{began: time.Now()}
+		for _, off := range []time.Duration{0, 365 * 24 * time.Hour, -365 * 24 * time.Hour, 3 * time.Second} {
+			now := func() time.Duration {
+				return time.Until(time.UnixMicro(c.now(time.Now().Add(off).UnixMicro()))).Abs()
+			}
+			c.heard(ids.Tick(time.Now().UnixMicro()))
+			if d := now(); d > clockSlack {
+				t.Errorf("with a clock that is %v off the time is %v off", off, d)
+			}
+			time.Sleep(time.Hour)
+			if d := now(); d > clockSlack {
+				t.Errorf("with a clock that is %v off, after an hour without a tick, the time is %v off", off, d)
+			}
+		}
+	})
+}
 
 // TestClockSteps has the machine's clock, but not the cluster's, step by a year, forth and back, while records with a
 // retention of an hour and producers are there: nothing is removed or forgotten, and every time is the cluster's.

@@ -24,6 +24,9 @@ type Config struct {
 	// Unresolved asks for how a transaction of the cluster's own ends in a partition whose primary is here: whoever committed it may be gone.
 	// EndTransaction is to be called. It is called with locks held, and must not block. Nil: there are none.
 	Unresolved func(p ids.PartitionID, transaction uint64)
+	// Vital tells of streams that are written while nothing is appended, so that people hear what is wrong, say: small batches for them are taken when the disk is nearly full, too. They must
+	// be few. Nil: there are none.
+	Vital func(stream ids.StreamID) bool
 	// Now is the wall clock; nil: time.Now. Its steps do no harm: see clusterClock.
 	Now func() time.Time
 

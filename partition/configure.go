@@ -157,10 +157,10 @@ func (r *replica) trim(s ids.StreamID, start ids.Offset, at place, since ids.Str
 	}
 	n := 0
 	for n < len(st.recent) && st.recent[n].end() <= start {
-		st.recentBytes -= int64(st.recent[n].payloadLen)
+		st.recentBytes -= st.recent[n].inMemory()
 		n++
 	}
-	st.recent = st.recent[n:]
+	st.recent = slices.Delete(st.recent, 0, n)
 	fact := streamFact{start, at.bytes, st.committed, st.committedBytes, st.lastTick, st.lastTime}
 	r.write(
 		mutation{key: logKey(r.id, s, 0), hi: logKey(r.id, s, at.base)},

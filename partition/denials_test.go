@@ -3,33 +3,32 @@ package partition
 import (
 	"testing"
 	"time"
-
-	"github.com/millrace/millrace/internal/ids"
 )
 
 // TestDenials: what the coordinator refuses again and again is logged once in a while, and when something about it is new.
 func TestDenials(t *testing.T) {
 	var d denials
 	for i, c := range []struct {
-		p    ids.PartitionID
-		kind callKind
+		key  denialKey
 		why  string
 		at   time.Duration
 		want bool
 	}{
-		{1, callRemove, "too few", time.Second, true},
-		{1, callRemove, "too few", 2 * time.Second, false},
-		{2, callRemove, "too few", 2 * time.Second, true},
-		{1, callAdd, "too few", 2 * time.Second, true},
-		{1, callRemove, "other", 3 * time.Second, true},
-		{1, callRemove, "other", 3*time.Second + denialPause, true},
+		{denialKey{1, callRemove, "n2"}, "too few", time.Second, true},
+		{denialKey{1, callRemove, "n2"}, "too few", 2 * time.Second, false},
+		{denialKey{2, callRemove, "n2"}, "too few", 2 * time.Second, true},
+		{denialKey{1, callAdd, "n2"}, "too few", 2 * time.Second, true},
+		{denialKey{1, callRemove, "n3"}, "too few", 2 * time.Second, true}, // both are away, and asked for in turn
+		{denialKey{1, callRemove, "n2"}, "too few", 3 * time.Second, false},
+		{denialKey{1, callRemove, "n2"}, "other", 3 * time.Second, true},
+		{denialKey{1, callRemove, "n2"}, "other", 3*time.Second + denialPause, true},
 	} {
-		if got := d.news(c.p, c.kind, c.why, c.at); got != c.want {
+		if got := d.news(c.key, c.why, c.at); got != c.want {
 			t.Errorf("%d: %v", i, got)
 		}
 	}
-	d.forget(2, callRemove)
-	if !d.news(2, callRemove, "too few", 4*time.Second) {
+	d.forget(denialKey{2, callRemove, "n2"})
+	if !d.news(denialKey{2, callRemove, "n2"}, "too few", 4*time.Second) {
 		t.Error("it was done meanwhile, and is refused anew")
 	}
 }

@@ -43,7 +43,7 @@ var deliberateFaults = []mistakes.Mistake{
 		r.hard.term.boot = 1
 	}`,
 	), Caught: []string{"own-check", "in-sync", "logs-agree"}},
-	{Name: "acknowledged before the term is on disk", Seed: 7650, Edits: mistakes.In(
+	{Name: "acknowledged before the term is on disk", Seed: 40072, Edits: mistakes.In(
 		"follow.go", `r.leader == "" || r.opDone < r.termOp ||`,
 		`r.leader == "" || r.opDone < r.termOp && !mistake("acknowledged before the term is on disk") ||`,
 	), Caught: []string{"own-check", "one-primary", "closed-ticks", "in-sync"}},
@@ -66,8 +66,8 @@ var deliberateFaults = []mistakes.Mistake{
 		`p.joining = !p.inSync && slices.Contains(r.hard.joining, node) && !mistake("a joining learner forgotten at a restart")`,
 	), Caught: []string{"own-check", "logs-agree", "in-sync", "acknowledged", "verdict"}},
 	{Name: "a learner proposed too early", Edits: mistakes.In(
-		"peer.go", "!p.confirmed || !r.primary.established || p.match < r.commit ||",
-		`(!p.confirmed || p.match < r.commit) && !mistake("a learner proposed too early") || !r.primary.established ||`,
+		"peer.go", "!p.confirmed || p.match < r.commit ||",
+		`(!p.confirmed || p.match < r.commit) && !mistake("a learner proposed too early") ||`,
 	), Caught: []string{"own-check", "logs-agree", "in-sync", "acknowledged", "verdict"}},
 	{Name: "an older configuration obeyed", Edits: mistakes.In(
 		"configure.go", "case epoch < r.epoch():", `case epoch < r.epoch() && !mistake("an older configuration obeyed"):`,

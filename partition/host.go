@@ -102,6 +102,7 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 		cfg.Now = time.Now
 	}
 	h := &Host{cfg: cfg, store: store, peers: peers, log: log, start: time.Now(), cat: &catalog{}}
+	h.clock.began = h.start
 	h.opt = options{
 		holdWait: cfg.HoldWait, ackTimeout: cfg.AckTimeout, startGrace: cfg.StartGrace, commitTimeout: cfg.CommitTimeout,
 		minInSync: cfg.MinInSync, copyWindow: cfg.CopyWindow,
@@ -366,7 +367,13 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(AppendResult, er
 		return
 	}
 	size := int64(len(q.payload))
-	switch err = h.store.Room(); {
+	if err = h.store.Room(); err == nil {
+		err = h.roomOfOthers(hd)
+	}
+	if err != nil && (q.urgent || size <= vitalBytes && h.cfg.Vital != nil && h.cfg.Vital(q.stream)) {
+		err = nil // the store refuses what really has no room
+	}
+	switch {
 	case err != nil:
 	case q.urgent:
 		h.flight.force(hd, size)
@@ -395,6 +402,29 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(AppendResult, er
 	h.settle(hd, &out)
 	hd.mu.Unlock()
 	h.finish(&out)
+}
+
+// vitalBytes bounds the batches of Config.Vital.
+const vitalBytes = 64 << 10
+
+// roomOfOthers refuses what couldn't be committed without replicas whose disks are nearly full. These hold back what they are sent, and while it isn't committed nobody can read.
+func (h *Host) roomOfOthers(hd *hosted) error {
+	if h.links.short.Load() == 0 {
+		return nil
+	}
+	hd.mu.Lock()
+	defer hd.mu.Unlock()
+	var short []string
+	for _, p := range hd.r.primary.peers {
+		if k := h.links.get(p.node); p.inSync && k != nil && k.short.Load() {
+			short = append(short, string(p.node))
+		}
+	}
+	if len(short) == 0 || len(hd.r.cfg.InSync)-len(short) >= hd.r.minInSync() {
+		return nil
+	}
+	return fault.New(fault.Exhausted, "partition %d: the disks of replicas that it can't do without are nearly full; make space there, or shorten the retention of streams, and it goes on by itself: "+
+		"millrace cluster status names the nodes", hd.r.id).WithReason(storage.ReasonDiskFull).WithRetryAfter(time.Second)
 }
 
 // checkBatch refuses what can't be stored.
@@ -507,6 +537,9 @@ func (h *Host) Run(ctx context.Context) error {
 		WithReason("OUTCOME_UNKNOWN"))
 	return nil
 }
+
+// Time is what the cluster takes for the time: this machine's clock, or what has passed since the newest tick where that clock is far off. By it is dated what is kept, and judged what is old or out of date. It has no monotonic part.
+func (h *Host) Time() time.Time { return time.UnixMicro(h.clock.now(h.cfg.Now().UnixMicro())) }
 
 // Tick says that tick t was issued when the leader had applied raftIndex. The host keeps it until Configure has reached
 // that index. Ticks rise.

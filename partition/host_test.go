@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -143,6 +144,35 @@ func TestUnresponsiveIsRemoved(t *testing.T) {
 	eventually(t, "n2 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n2") })
 }
 
+// TestTwoOfThreeLost: the primary and another in-sync member are lost at once. The third one can't commit without that member, nor have it taken out as long as it would be alone. A new
+// replica elsewhere ends that, once it has everything.
+func TestTwoOfThreeLost(t *testing.T) {
+	c := newCluster(t, 4, 1, nil).startAll()
+	c.must(0, 1, batchOf(0, 0, "a"))
+	c.isolate("n1", true)
+	c.isolate("n2", true)
+	if err := c.change(0, ids.Epoch(c.config(0).Epoch), func(cfg *internalv1.PartitionConfig) error {
+		cfg.Primary, cfg.InSync, cfg.Replicas = "n3", []string{"n3", "n2"}, append(cfg.Replicas, "n4")
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	c.must(0, 1, batchOf(0, 0, "b"))
+	if in := c.config(0).InSync; !sameMembers(in, "n3", "n4") {
+		t.Errorf("in sync are %v", in)
+	}
+	for _, id := range []ids.NodeID{"n3", "n4"} {
+		eventually(t, "both records on "+string(id), func() bool {
+			all, err := c.nodes[id].readAll(0, 1, 0)
+			return err == nil && slices.Equal(values(all), []string{"a", "b"})
+		})
+	}
+}
+
+func sameMembers(in []string, want ...string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(in)), want)
+}
+
 func TestHandover(t *testing.T) {
 	c := newCluster(t, 3, 1, nil).startAll()
 	stop, failed := make(chan struct{}), make(chan error, 1)
@@ -212,6 +242,21 @@ func TestClosedTicks(t *testing.T) {
 
 // TestReadOutlivesPayloads lets a replica drop the payloads of its tail, as one does that has become a follower, while
 // somebody reads them.
+// TestRecentSmall: batches of one small record take far more memory than their bytes, and what is kept for readers is bounded by that.
+func TestRecentSmall(t *testing.T) {
+	const most = 64 << 10
+	c := newCluster(t, 1, 1, func(cfg *Config) { cfg.CacheBytes = most }).startAll()
+	for i := range 300 {
+		c.must(0, 2, batchOf(7, uint64(i+1), "r"))
+	}
+	hd := c.nodes["n1"].host.slot(0)
+	hd.mu.Lock()
+	defer hd.mu.Unlock()
+	if n := len(hd.r.streams[2].recent); n == 0 || n > most/int(unsafe.Sizeof(entry{})) {
+		t.Errorf("%d batches are kept in %d bytes", n, most)
+	}
+}
+
 func TestReadOutlivesPayloads(t *testing.T) {
 	c := newCluster(t, 1, 1, nil).startAll()
 	for i := range 20 {

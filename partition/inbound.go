@@ -36,6 +36,9 @@ type inbound struct {
 	closed bool
 	full   bool // a reply found no room: the stream ends, and the primary asks again on the next
 	notify chan struct{}
+
+	short    func() bool // whether this node's disk is nearly full
+	heldBack time.Time   // since when entries are, or were until it took them all the same; zero: they aren't
 }
 
 // maxReplies bounds the answers that wait for a primary to take them.
@@ -105,7 +108,7 @@ func (s *replicationService) Replicate(stream grpc.BidiStreamingServer[internalv
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	defer context.AfterFunc(s.h.stopCtx, cancel)()
-	in := &inbound{from: ids.NodeID(hello.From), bulk: hello.Bulk, notify: make(chan struct{}, 1)}
+	in := &inbound{from: ids.NodeID(hello.From), bulk: hello.Bulk, short: s.h.store.Short, notify: make(chan struct{}, 1)}
 	received := make(chan error, 1)
 	s.h.serving.Go(func() { received <- s.h.receive(ctx, in, first, stream) })
 	sent := make(chan error, 1)
@@ -138,11 +141,17 @@ func (s *replicationService) Replicate(stream grpc.BidiStreamingServer[internalv
 // send sends answers until ctx ends; what gathers while one message is being sent goes in the next.
 func (in *inbound) send(ctx context.Context, stream grpc.BidiStreamingServer[internalv1.ReplicateRequest, internalv1.ReplicateResponse]) error {
 	var acks []*hosted
-	for {
+	var room <-chan time.Time // while the primary believes that there is none: nothing else may be on its way to it then
+	for short := false; ; {
 		select {
 		case <-in.notify:
+		case <-room:
 		case <-ctx.Done():
 			return nil
+		}
+		was := short
+		if short = in.short(); short {
+			room = time.After(roomTold)
 		}
 		in.mu.Lock()
 		acks, in.acks = in.acks, acks[:0]
@@ -160,10 +169,10 @@ func (in *inbound) send(ctx context.Context, stream grpc.BidiStreamingServer[int
 			hd.mu.Unlock()
 		}
 		clear(acks)
-		if len(replies) == 0 {
+		if len(replies) == 0 && short == was {
 			continue
 		}
-		if err := stream.Send(&internalv1.ReplicateResponse{Replies: replies}); err != nil {
+		if err := stream.Send(&internalv1.ReplicateResponse{Replies: replies, DiskShort: short}); err != nil {
 			return err
 		}
 	}
@@ -182,7 +191,7 @@ func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.Replicate
 		if full {
 			return fault.New(fault.Exhausted, "node %s doesn't take its %d answers", in.from, maxReplies)
 		}
-		if err := h.waitForRoom(ctx, m); err != nil {
+		if err := h.waitForRoom(ctx, in, m); err != nil {
 			return err
 		}
 		for _, a := range m.Appends {
@@ -203,27 +212,57 @@ func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.Replicate
 	}
 }
 
-// roomInterval is how often a follower whose disk is nearly full looks for room.
-const roomInterval = 100 * time.Millisecond
+const (
+	// roomInterval is how often a follower whose disk is nearly full looks for room.
+	roomInterval = 100 * time.Millisecond
+	// roomTold is how often it looks whether the primary can be told that there is room again.
+	roomTold = 500 * time.Millisecond
+)
 
 // waitForRoom holds a primary's entries back while there is hardly any room for them: the primary then goes on without this
 // replica. What is left of the disk is for this node's own deletions, which would have to wait behind the entries.
-func (h *Host) waitForRoom(ctx context.Context, m *internalv1.ReplicateRequest) error {
+//
+// If the replica is in sync after all that time, the primary can't go on without it. Then it takes what was appended before the primary heard that there is no room: that isn't much,
+// and until it is committed no tick closes and nobody can read.
+func (h *Host) waitForRoom(ctx context.Context, in *inbound, m *internalv1.ReplicateRequest) error {
 	entries := slices.ContainsFunc(m.Appends, func(a *internalv1.LogAppend) bool { return len(a.Entries) > 0 })
-	if !entries || h.store.Spare() == nil {
+	if !entries {
+		return nil
+	}
+	if h.store.Spare() == nil {
+		in.heldBack = time.Time{}
 		return nil
 	}
 	ticker := time.NewTicker(roomInterval)
 	defer ticker.Stop()
-	h.log.Warn("this node's disk is nearly full; it takes no more from the primary for now", "primary", m.Hello.GetFrom(), "error", h.store.Spare())
+	if in.heldBack.IsZero() {
+		in.heldBack = time.Now()
+		poke(in.notify) // the primary should know
+		h.log.Warn("this node's disk is nearly full; it takes no more from the primary where that can do without it", "primary", in.from, "error", h.store.Spare())
+	}
 	for h.store.Spare() != nil {
+		if time.Since(in.heldBack) > 3*h.cfg.AckTimeout && slices.ContainsFunc(m.Appends, h.inSyncFor) {
+			return nil
+		}
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
+	in.heldBack = time.Time{}
 	return nil
+}
+
+// inSyncFor tells whether commits of what a message is about wait for this node.
+func (h *Host) inSyncFor(a *internalv1.LogAppend) bool {
+	hd := h.slot(ids.PartitionID(a.Partition))
+	if hd == nil {
+		return false
+	}
+	hd.mu.Lock()
+	defer hd.mu.Unlock()
+	return slices.Contains(hd.r.cfg.InSync, string(h.cfg.Node))
 }
 
 func (h *Host) receiveAppend(in *inbound, a *internalv1.LogAppend) error {

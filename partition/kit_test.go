@@ -474,12 +474,17 @@ func (n *node) append(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch, se
 
 func (n *node) request(req AppendRequest) (AppendResult, error) {
 	ch := make(chan outcomeOf, 1)
-	n.host.Append(req, func(r AppendResult, err error) { ch <- outcomeOf{r, err} })
+	n.host.Append(req, func(r AppendResult, err error) { ch <- outcomeOf{r, n.heard(err)} })
 	o := <-ch
-	if n.crashed.Load() {
-		return AppendResult{}, fault.New(fault.Unavailable, "no power")
-	}
 	return o.res, o.err
+}
+
+// heard is what gets out of an answer. It is called as the host gives that: whoever waits may wake only when the crash is over.
+func (n *node) heard(err error) error {
+	if n.crashed.Load() {
+		return fault.New(fault.Unavailable, "no power")
+	}
+	return err
 }
 
 // must appends at the primary until it is acknowledged.

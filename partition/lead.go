@@ -24,6 +24,7 @@ type primaryState struct {
 	copying     int  // peers in modeCopying
 
 	newest       ids.Tick // that the host has given
+	together     LSN      // the last batch that is there if others are in other partitions; see AppendTogether
 	open, closed ids.Tick
 	hasClosed    bool
 	closing      []pendingClose

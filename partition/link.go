@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,6 +24,7 @@ type links struct {
 	host   *Host           // set while running
 	ctx    context.Context // of run
 	wg     sync.WaitGroup
+	short  atomic.Int32 // nodes whose disk is nearly full
 }
 
 // link is the stream to one node, and a second one for copies. Replicas are queued, not messages: what is sent is
@@ -33,10 +35,12 @@ type link struct {
 	cancel context.CancelFunc
 
 	mu    sync.Mutex
-	dirty []linkItem // messageFor may have something; these and no others are marked as queued
-	copy  []linkItem // copyNext may; marked as copyWait
+	dirty []linkItem  // messageFor may have something; these and no others are marked as queued
+	copy  []linkItem  // copyNext may; marked as copyWait
+	short atomic.Bool // the node's disk is nearly full
 	up    bool
-	ended bool // takes nothing any more
+	since time.Time // it is up, or isn't
+	ended bool      // takes nothing any more
 
 	running sync.WaitGroup
 
@@ -79,7 +83,7 @@ func (l *links) reconcile(wanted map[ids.NodeID]bool) {
 			continue
 		}
 		ctx, cancel := context.WithCancel(l.ctx)
-		k := &link{h: l.host, node: node, cancel: cancel, notify: make(chan struct{}, 1), notifyCopy: make(chan struct{}, 1)}
+		k := &link{h: l.host, node: node, cancel: cancel, since: time.Now(), notify: make(chan struct{}, 1), notifyCopy: make(chan struct{}, 1)}
 		l.byNode[node] = k
 		before := l.closed[node]
 		delete(l.closed, node)
@@ -100,6 +104,23 @@ func (l *links) get(node ids.NodeID) *link {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.byNode[node]
+}
+
+// unreachedFor is how long a node must have been out of reach for others to hear of it: by then it is known whether it is down.
+const unreachedFor = 5 * time.Second
+
+// Unreached returns the nodes that have replicas of partitions led here, and that haven't been reached for some seconds.
+func (h *Host) Unreached() (out []ids.NodeID) {
+	h.links.mu.RLock()
+	defer h.links.mu.RUnlock()
+	for node, k := range h.links.byNode {
+		k.mu.Lock()
+		if !k.up && time.Since(k.since) >= unreachedFor {
+			out = append(out, node)
+		}
+		k.mu.Unlock()
+	}
+	return out
 }
 
 // connect tells a new primary which peers can be reached already. The replica's lock is held: a link that goes up or
@@ -210,11 +231,26 @@ func unqueueCopies(items []linkItem) {
 	}
 }
 
+// setShort notes whether the node's disk is nearly full.
+func (k *link) setShort(short bool) {
+	if k.short.Swap(short) == short {
+		return
+	}
+	if short {
+		k.h.links.short.Add(1)
+	} else {
+		k.h.links.short.Add(-1)
+	}
+}
+
 // setUp tells all replicas that the peer can, or can't, be reached.
 func (k *link) setUp(up bool) {
 	k.mu.Lock()
-	k.up = up
+	if up != k.up {
+		k.up, k.since = up, time.Now()
+	}
 	k.mu.Unlock()
+	k.setShort(false) // until it says so
 	k.h.all(func(hd *hosted) {
 		k.h.do(hd, func(r *replica) {
 			if up {
@@ -249,16 +285,17 @@ func (k *link) open(ctx context.Context, bulk bool) (s grpc.BidiStreamingClient[
 				end <- err
 				return
 			}
-			k.take(m.Replies)
+			k.take(m)
 		}
 	})
 	return s, end, nil
 }
 
 // take gives answers to their replicas.
-func (k *link) take(replies []*internalv1.LogReply) {
+func (k *link) take(answer *internalv1.ReplicateResponse) {
+	k.setShort(answer.DiskShort)
 	var out outcome
-	for _, m := range replies {
+	for _, m := range answer.Replies {
 		if hd := k.h.slot(ids.PartitionID(m.Partition)); hd != nil {
 			k.h.event(hd, &out, func(r *replica) { r.receiveReply(k.h.now(), k.node, m) })
 			k.h.finish(&out)

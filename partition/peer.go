@@ -279,8 +279,11 @@ func (r *replica) askRemoval(now time.Duration, p *progress) {
 
 // maybeJoin proposes a learner that has everything committed for the in-sync set. From then on commits wait for it:
 // as soon as the coordinator agrees it may be chosen as primary, before this node hears of it.
+//
+// The primary needn't be established: who is confirmed has the whole log as it was at the term's start, and so all that may have been acknowledged. Where other in-sync members are gone
+// it never would be without a new one, in whose place they can be taken out.
 func (r *replica) maybeJoin(now time.Duration, p *progress) {
-	if p.counts() || p.asking || p.mode != modeStreaming || !p.confirmed || !r.primary.established || p.match < r.commit ||
+	if p.counts() || p.asking || p.mode != modeStreaming || !p.confirmed || p.match < r.commit || r.commit < r.primary.together ||
 		now < p.rejoinAt || p.askedAt != 0 && now-p.askedAt < retryPause {
 		return
 	}

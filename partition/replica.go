@@ -388,10 +388,10 @@ func (r *replica) remember(st *streamLog, e *entry) {
 		return
 	}
 	st.recent = append(st.recent, e)
-	st.recentBytes += int64(e.payloadLen)
+	st.recentBytes += e.inMemory()
 	n := 0
 	for st.recentBytes > r.opt.recentBytes.Load() {
-		st.recentBytes -= int64(st.recent[n].payloadLen)
+		st.recentBytes -= st.recent[n].inMemory()
 		st.recent[n] = nil
 		n++
 	}
@@ -413,9 +413,10 @@ func (r *replica) trimTail() {
 				floor = min(floor, p.next)
 			}
 		}
+		most := LSN(max(r.opt.copyWindow/entryMemory, 1024))
 		for floor < keep {
 			first := r.tail.at(max(floor, r.tail.first))
-			if first == nil || int64(r.endBytes-first.totalBytes) <= r.opt.copyWindow {
+			if first == nil || int64(r.endBytes-first.totalBytes) <= r.opt.copyWindow && r.end-first.lsn <= most {
 				break
 			}
 			floor = first.lsn + 1

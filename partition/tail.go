@@ -17,6 +17,12 @@ type entry struct {
 	first   [1]waiter // room for the usual number
 }
 
+// entryMemory is about what an entry takes besides its payload: most of it where each batch has one small record.
+const entryMemory = 640
+
+// inMemory is what an entry takes.
+func (e *entry) inMemory() int64 { return entryMemory + int64(e.payloadLen) }
+
 // waiter is who wants to know that an entry is committed.
 type waiter struct {
 	done      func(AppendResult, error)

@@ -45,6 +45,7 @@ const (
 type queuedWrite struct {
 	hd *hosted
 	write
+	joined bool // the next one goes into the same group: both are there after a crash, or neither
 }
 
 // groupEnd says that a replica's writes up to op are in a group.
@@ -76,10 +77,38 @@ func (w *logWriter) enqueue(hd *hosted, writes []write, copies bool) {
 		w.promote(hd)
 	}
 	for _, x := range writes {
-		*to = append(*to, queuedWrite{hd, x})
+		*to = append(*to, queuedWrite{hd: hd, write: x})
 		w.bytes[n] += x.size()
 	}
 	hd.queued[n] += len(writes)
+	w.mu.Unlock()
+	select {
+	case w.notify <- struct{}{}:
+	default:
+	}
+}
+
+// enqueueTogether takes what some replicas have to write, whose locks the caller holds, for one group.
+func (w *logWriter) enqueueTogether(all []*hosted) {
+	w.mu.Lock()
+	for _, hd := range all {
+		if hd.queued[queueCopies] > 0 {
+			w.promote(hd)
+		}
+	}
+	for _, hd := range all {
+		fx := &hd.r.fx
+		for _, x := range fx.writes {
+			w.queue = append(w.queue, queuedWrite{hd: hd, write: x, joined: true})
+			w.bytes[queueCommits] += x.size()
+		}
+		hd.queued[queueCommits] += len(fx.writes)
+		clear(fx.writes)
+		fx.writes = fx.writes[:0]
+	}
+	if n := len(w.queue); n > 0 {
+		w.queue[n-1].joined = false
+	}
 	w.mu.Unlock()
 	select {
 	case w.notify <- struct{}{}:
@@ -229,12 +258,14 @@ func (w *logWriter) fill(ctx context.Context, free <-chan *writeGroup, filled fu
 			return
 		}
 		first := next
-		for next < len(queue) && g.batch.Len() < w.groupBytes {
+		for next < len(queue) && (g.batch.Len() < w.groupBytes || next > first && queue[next-1].joined) {
 			g.add(&queue[next])
 			next++
 		}
 		w.release(queue[first:next])
-		w.addCopies(g)
+		if !w.addCopies(g) {
+			g.batch.Owed() // until it is committed no tick closes; what comes after it isn't taken while the disk is nearly full
+		}
 		if !filled(g) {
 			g.batch.Close()
 			return
@@ -253,8 +284,8 @@ func (w *logWriter) release(taken []queuedWrite) {
 	w.freed()
 }
 
-// addCopies puts a share of the copies into a group.
-func (w *logWriter) addCopies(g *writeGroup) {
+// addCopies puts a share of the copies into a group, and tells whether there were any.
+func (w *logWriter) addCopies(g *writeGroup) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n, limit := 0, g.batch.Len()+w.groupBytes/copyShare
@@ -270,6 +301,7 @@ func (w *logWriter) addCopies(g *writeGroup) {
 		w.copies = nil
 	}
 	w.freed()
+	return n > 0
 }
 
 // freed wakes those that wait for room. mu is held.

@@ -21,8 +21,10 @@ func Castable(from, to record.Type) bool {
 	case from.IsArray() && to.IsArray():
 		return Castable(from.Elem(), to.Elem())
 	}
-	return timeCasts[[2]record.Type{from, to}]
+	return timeCasts[[2]record.Type{from, to}] || isNetwork(from) && isNetwork(to)
 }
+
+func isNetwork(t record.Type) bool { return t == record.Inet || t == record.CIDR }
 
 // timeCasts are the casts between times. A TIMESTAMPTZ without its zone is its time in UTC.
 var timeCasts = map[[2]record.Type]bool{

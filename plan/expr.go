@@ -26,6 +26,10 @@ const (
 	ExprField ExprKind = "field"        // field Col, from 0, of the Row Args[0]; NULL of a NULL
 	// ExprSystem is a function of PostgreSQL's catalog, Func over Args, which the node that was asked knows alone: in an ad-hoc query's last stage.
 	ExprSystem ExprKind = "system"
+	// ExprBind evaluates its Args for each row, and of these the last one over the values of the others, for which ExprArg stands there: so what is named
+	// several times is computed once. ExprArg is argument Col of the innermost ExprBind in whose last argument it is.
+	ExprBind ExprKind = "bind"
+	ExprArg  ExprKind = "arg"
 )
 
 // Expr is a typed expression over the columns of one operator's input. In a live view an expression that fails
@@ -50,6 +54,12 @@ func (e Expr) callsNew() bool {
 	t, ok := newFunctions[e.Func]
 	return ok && e.Type == t || slices.ContainsFunc(e.Args, Expr.callsNew)
 }
+
+// binds tells whether e has an ExprBind, which came with version 15.
+func (e Expr) binds() bool { return e.Kind == ExprBind || slices.ContainsFunc(e.Args, Expr.binds) }
+
+// HasBinds tells whether anything in the stages is computed once for several uses of it.
+func HasBinds(stages []Stage) bool { return anyExpr(stages, Expr.binds) }
 
 func (e Expr) hasRows() bool {
 	return e.Type.Elem() == record.Row || slices.ContainsFunc(e.Args, Expr.hasRows)

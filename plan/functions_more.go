@@ -9,7 +9,7 @@ import (
 // moreFunctions returns the functions of dates and times without a zone, comparisons of the types that came with them, and the functions of
 // arrays, one overload for each type of element.
 func moreFunctions() []string {
-	out := slices.Concat(dateFunctions, numberFunctions, bytesFunctions, textFunctions, timeFunctions, jsonFunctions)
+	out := slices.Concat(dateFunctions, numberFunctions, bytesFunctions, textFunctions, timeFunctions, jsonFunctions, networkFunctions)
 	for _, t := range record.Types() {
 		n := t.String()
 		if t > record.JSONB {
@@ -23,7 +23,7 @@ func moreFunctions() []string {
 			out = append(out, "assign("+n+", text) "+n) // what a column takes that was declared so: assign(v, 'character varying(20)')
 		}
 	}
-	for _, t := range []record.Type{record.Timestamp, record.Date, record.Time, record.Row} {
+	for _, t := range []record.Type{record.Timestamp, record.Date, record.Time, record.Row, record.Inet, record.CIDR, record.MACAddr} {
 		n := t.String()
 		out = append(out, "nullcall greatest("+n+"...) "+n, "nullcall least("+n+"...) "+n)
 	}

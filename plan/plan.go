@@ -19,7 +19,7 @@ import (
 
 // Version is the codec's version; Unmarshal refuses newer ones. Version 1 had fewer operators. A plan that is kept has the least
 // version that knows all of it (see VersionOf), so that nodes of an older build read it too.
-const Version = 14
+const Version = 15
 
 // SupersededVersion is the version of an ad-hoc plan whose scans leave rows out that a transaction has changed. Its stages say nothing of
 // it, but a node that doesn't know of such rows must not run them.
@@ -64,6 +64,9 @@ func VersionOf(stages []Stage) int {
 	if hasPacked(stages) {
 		version = max(version, 14)
 	}
+	if HasNetworks(stages) || HasBinds(stages) {
+		version = max(version, 15)
+	}
 	return version
 }
 
@@ -88,7 +91,7 @@ func (op Op) hasRows() bool {
 
 // NeedsVersion tells whether an ad-hoc query has what nodes of an older build don't know, so that it is to have the version that does.
 func NeedsVersion(stages []Stage) bool {
-	return HasRows(stages) || anyExpr(stages, Expr.callsNew) || hasLocales(stages) || looksByRow(stages) || anyExpr(stages, Expr.hasLater) || aggregatesArrays(stages)
+	return HasRows(stages) || anyExpr(stages, Expr.callsNew) || hasLocales(stages) || looksByRow(stages) || anyExpr(stages, Expr.hasLater) || aggregatesArrays(stages) || HasNetworks(stages) || HasBinds(stages)
 }
 
 // looksByRow tells whether there are window functions that came with version 11: what they look at depends on what the rows have.
@@ -166,6 +169,19 @@ type Plan struct {
 	Times []EventTime `json:"times,omitempty"`
 	// Notes is what the planner did to the query and why, for EXPLAIN.
 	Notes []string `json:"notes,omitempty"`
+	// Order is by which columns of the last stage the node that was asked puts a small result of an ad-hoc query in order that has no ORDER BY, as
+	// people expect the rows that they have written; nil: it comes as it comes. Columns behind those of Output are there for that alone.
+	Order []int `json:"-"`
+	// Unmatched is the output columns that are NULL where an outer join finds no match. It is known of what EXPLAIN (FORMAT JSON) explains alone.
+	Unmatched []int `json:"-"`
+	// Origins says of which columns of which objects those of an ad-hoc query's Output are, as they stand there; nil: nothing is known.
+	Origins []Origin `json:"-"`
+}
+
+// Origin is a column of an object; the zero value is none: the column is computed.
+type Origin struct {
+	Object uint64
+	Column int // from 1
 }
 
 // Placed says that a view's rows are where an Exchange by Cols, in this order, would bring them: without Cols all in
@@ -322,6 +338,9 @@ type Scan struct {
 	// KeyPrefix is a view's leading Key columns that the query fixes by equality, in order: a point or prefix read.
 	// The filter above the scan checks the same columns again, so a reader may ignore it.
 	KeyPrefix []record.Value `json:"key_prefix,omitempty"`
+	// KeyLow and KeyHigh, if any, bound the Key column behind KeyPrefix; both are within reach (ad-hoc only). They are checked above, too.
+	KeyLow  *record.Value `json:"key_low,omitempty"`
+	KeyHigh *record.Value `json:"key_high,omitempty"`
 	// KeyAmong, if any, is values of which the query wants the Key column behind KeyPrefix to be one, where that is the last (ad-hoc
 	// only). It is checked above, too.
 	KeyAmong []record.Value `json:"key_among,omitempty"`
@@ -371,6 +390,9 @@ const (
 	// in its own partition's log (highest event time so far less the stream's delay), NULL while there is none.
 	ColWatermark = "_watermark"
 )
+
+// Arrival is the hidden columns that order a stream's records as they came.
+var Arrival = []string{ColTick, ColPartition, ColOffset}
 
 // Input reads what an earlier stage sends.
 type Input struct {

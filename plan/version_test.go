@@ -23,6 +23,9 @@ func TestVersionOf(t *testing.T) {
 		{"a cast of before", []Op{{Kind: OpFilter, Filter: &Filter{Pred: Expr{Kind: ExprCast, Type: record.Numeric, Args: []Expr{{Type: record.Text}}}}}}, 3},
 		{"rows in groups", []Op{{Kind: OpAggregate, Aggregate: &Aggregate{Rows: true}}}, 13},
 		{"packed values", []Op{{Kind: OpAggregate, Aggregate: &Aggregate{Rows: true, Packed: true}}}, 14},
+		{"an address", []Op{{Kind: OpFilter, Filter: &Filter{Pred: Expr{Kind: ExprCast, Type: record.Inet, Args: []Expr{{Type: record.Text}}}}}}, 15},
+		{"a row with one", []Op{{Kind: OpScan, Schema: record.Schema{{Type: record.Row, Declared: record.Declared{Kind: record.DeclaredRow, Fields: record.Schema{{Type: record.ArrayOf(record.CIDR)}}}}}}}, 15},
+		{"what is computed once", []Op{{Kind: OpFilter, Filter: &Filter{Pred: Expr{Kind: ExprNot, Args: []Expr{{Kind: ExprBind}}}}}}, 15},
 		{"an alert", []Op{call("to_date@2"), {Kind: OpAlert, Alert: &Alert{}}}, 8},
 	} {
 		if got := VersionOf([]Stage{{Ops: c.ops}}); got != c.want {

@@ -121,9 +121,15 @@ func (f *decodeFile) stream(d *datadriven.TestData) *millracev1.Stream {
 	}
 	for line := range strings.SplitSeq(d.Input, "\n") {
 		name, typ, _ := strings.Cut(line, " ")
+		typ, value, _ := strings.Cut(typ, " default ")
+		typ, numbered := strings.CutSuffix(typ, " serial")
 		typ, notNull := strings.CutSuffix(typ, " not null")
 		typ, declared, _ := strings.Cut(typ, " as ")
-		s.Columns = append(s.Columns, &millracev1.Column{Name: name, Type: typ, Declared: declared, NotNull: notNull})
+		c := &millracev1.Column{Name: name, Type: typ, Declared: declared, NotNull: notNull, Default: value}
+		if numbered {
+			c.Identity = millracev1.Identity_IDENTITY_SERIAL
+		}
+		s.Columns = append(s.Columns, c)
 	}
 	return s
 }

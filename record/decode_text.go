@@ -104,6 +104,16 @@ func (r *textReader) syntax(t Type, s []byte, v *Value) (err error) {
 		r.buf, err = appendUUIDText(r.buf, unsafeString(s))
 		v.Bytes = r.since(start)
 		return err
+	case Inet, CIDR:
+		start := len(r.buf)
+		r.buf, err = appendNetworkFrom(r.buf, t, string(s))
+		v.Bytes = r.since(start)
+		return err
+	case MACAddr:
+		start := len(r.buf)
+		r.buf, err = appendMACText(r.buf, string(s))
+		v.Bytes = r.since(start)
+		return err
 	}
 	if t.IsArray() {
 		start := len(r.buf)

@@ -254,22 +254,13 @@ func (r *deltaReader) header(s Schema) (*Delta, []varlenHead, error) {
 	}
 	varlen := make([]varlenHead, cols)
 	for k := range d.Cols {
-		c := &d.Cols[k]
-		c.Type, c.N = Type(r.byte()), int(rows)
-		if c.Type != s[k].Type {
+		c, valid := &d.Cols[k], false
+		c.N = int(rows)
+		if c.Type, valid, varlen[k] = r.columnHead(version); c.Type != s[k].Type {
 			return nil, nil, fault.New(fault.Corrupted, "encoded delta's column %d is not of type %s", k, s[k].Type)
 		}
-		flags := r.byte()
-		if flags&deltaHasValidity != 0 {
+		if valid {
 			c.Validity = Bitmap{}
-		}
-		share := flags&deltaIsShared != 0
-		r.bad = r.bad || flags&^(deltaHasValidity|deltaIsShared) != 0 || share && (version != sharedVersion || !c.Type.Varlen())
-		if c.Type.Varlen() {
-			varlen[k].bytes = r.uvarint()
-		}
-		if share {
-			varlen[k].shared = &sharedHead{values: r.uvarint(), bytes: r.uvarint()}
 		}
 		if r.bad {
 			return nil, nil, badDelta(r.at)
@@ -277,6 +268,21 @@ func (r *deltaReader) header(s Schema) (*Delta, []varlenHead, error) {
 	}
 	r.skipPadding()
 	return d, varlen, nil
+}
+
+// columnHead reads what the header says of a column: its type, whether it has a validity bitmap, and what there is of a varlen one.
+func (r *deltaReader) columnHead(version byte) (t Type, valid bool, v varlenHead) {
+	t = Type(r.byte())
+	flags := r.byte()
+	share := flags&deltaIsShared != 0
+	r.bad = r.bad || flags&^(deltaHasValidity|deltaIsShared) != 0 || share && (version != sharedVersion || !t.Varlen())
+	if t.Varlen() {
+		v.bytes = r.uvarint()
+	}
+	if share {
+		v.shared = &sharedHead{values: r.uvarint(), bytes: r.uvarint()}
+	}
+	return t, flags&deltaHasValidity != 0, v
 }
 
 func (r *deltaReader) skipPadding() {

@@ -49,6 +49,10 @@ func ParseText(t Type, s string) (Value, error) {
 		v.Int, err = parseTime([]byte(s))
 	case UUID:
 		v.Bytes, err = appendUUIDText(nil, s)
+	case Inet, CIDR:
+		v.Bytes, err = appendNetworkFrom(nil, t, s)
+	case MACAddr:
+		v.Bytes, err = appendMACText(nil, s)
 	case Row:
 		v.Bytes, err = parseRow(nil, s, nil)
 	default:

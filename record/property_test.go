@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -77,6 +78,16 @@ func someValue(t *rapid.T, typ Type, nulls bool) Value {
 		v.Int = rapid.Int64Range(0, microsPerDay).Draw(t, "clock")
 	case UUID:
 		v.Bytes = rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "uuid")
+	case Inet, CIDR:
+		size := rapid.SampledFrom([]int{4, 16}).Draw(t, "family")
+		addr, _ := netip.AddrFromSlice(rapid.OneOf(rapid.SliceOfN(rapid.Byte(), size, size), rapid.SliceOfN(rapid.SampledFrom([]byte{0, 0, 1, 0xff}), size, size)).Draw(t, "address"))
+		p := netip.PrefixFrom(addr, rapid.IntRange(0, 8*size).Draw(t, "prefix"))
+		if typ == CIDR {
+			p = p.Masked()
+		}
+		v.Bytes = AppendNetwork(nil, p)
+	case MACAddr:
+		v.Bytes = rapid.SliceOfN(rapid.Byte(), 6, 6).Draw(t, "mac")
 	case Boolean:
 		v.Int = int64(rapid.IntRange(0, 1).Draw(t, "bool"))
 	case BigInt:
@@ -526,7 +537,8 @@ func TestEncodeDecode(t *testing.T) {
 	set := compile(t, `syntax = "proto3"; package test; import "google/protobuf/timestamp.proto"; import "google/protobuf/struct.proto";
 		message M { optional bool c0 = 1; optional sint64 c1 = 2; optional double c2 = 3; optional string c3 = 4; optional string c4 = 5;
 		optional bytes c5 = 6; google.protobuf.Timestamp c6 = 7; optional string c7 = 8; optional string c8 = 9;
-		optional string c9 = 10; optional string c10 = 11; optional string c11 = 12; optional string c12 = 13; }`)
+		optional string c9 = 10; optional string c10 = 11; optional string c11 = 12; optional string c12 = 13;
+		optional string c14 = 14; optional string c15 = 15; optional string c16 = 16; }`)
 	for _, format := range []string{FormatJSON, FormatCSV, FormatProtobuf} {
 		t.Run(format, func(t *testing.T) {
 			s := &millracev1.Stream{Name: "s", Format: format, DescriptorSet: set, Message: "test.M", Reading: NewestReading()}

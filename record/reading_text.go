@@ -90,6 +90,10 @@ func advice(t Type, s string) string {
 		return "write it as '1 day 02:03:04' or P1DT2H3M4S"
 	case UUID:
 		return "write it as 32 hexadecimal digits with hyphens"
+	case Inet:
+		return "write it as 192.0.2.7 or 2001:db8::7, without a port"
+	case CIDR:
+		return "write it as 192.0.2.0/24 or 2001:db8::/32"
 	}
 	return ""
 }

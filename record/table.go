@@ -27,6 +27,7 @@ func keyColumns(s *millracev1.Stream) []string {
 // tableKey reads the records of a table: rows, and tombstones, which have no value but the primary key as their key.
 type tableKey struct {
 	cols    []declared
+	columns []*millracev1.Column
 	key     []int // declared columns of the primary key
 	notNull []int // and all that must not be NULL
 	field   int   // the value that says whether the record is a tombstone, or -1
@@ -39,7 +40,7 @@ type tableKey struct {
 
 // newTableKey marks the columns of the primary key as needed.
 func newTableKey(s *millracev1.Stream, cols []declared) (*tableKey, error) {
-	t := &tableKey{cols: cols, field: -1}
+	t := &tableKey{cols: cols, columns: s.Columns, field: -1}
 	for _, name := range s.PrimaryKey {
 		i := slices.IndexFunc(cols, func(c declared) bool { return c.name == name })
 		if i < 0 {
@@ -83,10 +84,22 @@ func (t *tableKey) read(format recordFormat, fits *fitter, it *Iter, values []Va
 	}
 	for _, k := range notNull {
 		if values[k].Null {
-			return fault.SQL(fault.Invalid, "23502", "null value in column %s violates its not-null constraint", quote(t.cols[k].name))
+			return t.missing(k)
 		}
 	}
 	return nil
+}
+
+// missing says that a record lacks what its column must have, and who would have given it a value.
+func (t *tableKey) missing(k int) error {
+	var instead string
+	switch c := t.columns[k]; {
+	case c.Identity != millracev1.Identity_IDENTITY_UNSPECIFIED:
+		instead = ": a record brings its own number, and only INSERT and COPY number rows"
+	case c.Default != "":
+		instead = ": a record brings its own value, and only INSERT and COPY take the DEFAULT"
+	}
+	return fault.SQL(fault.Invalid, "23502", "null value in column %s violates its not-null constraint%s", quote(t.cols[k].name), instead)
 }
 
 // readKey sets the primary key's values from the key of a tombstone.

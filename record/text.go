@@ -56,6 +56,12 @@ func AppendTextValue(dst []byte, v Value) []byte {
 		return appendBytea(dst, v.Bytes)
 	case UUID:
 		return appendUUID(dst, v.Bytes)
+	case Inet:
+		return appendInet(dst, v.Bytes)
+	case CIDR:
+		return AppendNetworkText(dst, v.Bytes)
+	case MACAddr:
+		return appendMAC(dst, v.Bytes)
 	case Numeric, Text, JSONB:
 		return append(dst, v.Bytes...)
 	case Row:
@@ -69,7 +75,7 @@ func AppendTextValue(dst []byte, v Value) []byte {
 
 // AppendJSON appends value i of c as JSON, the way results are printed with --format json: BIGINT, DOUBLE PRECISION and
 // NUMERIC as numbers with all their digits (NaN and the infinities as strings), TIMESTAMPTZ as RFC 3339 in UTC with
-// microseconds, TIMESTAMP the same without the Z, DATE, TIME, UUID and INTERVAL as PostgreSQL prints them, BYTEA as
+// microseconds, TIMESTAMP the same without the Z, DATE, TIME, UUID, INTERVAL and network addresses as PostgreSQL prints them, BYTEA as
 // "\\x...", JSONB as it is, arrays as JSON arrays, NULL as null.
 func AppendJSON(dst []byte, c *Column, i int) []byte {
 	if c.Null(i) {
@@ -118,7 +124,7 @@ func AppendJSONValue(dst []byte, v Value) []byte {
 		return append(appendRFC3339(append(dst, '"'), v.Int), '"')
 	case Timestamp:
 		return append(appendLocal(append(dst, '"'), v.Int, 'T', true), '"')
-	case IntervalT, Date, Time, UUID:
+	case IntervalT, Date, Time, UUID, Inet, CIDR, MACAddr:
 		return append(AppendTextValue(append(dst, '"'), v), '"')
 	}
 	if v.Type.IsArray() {

@@ -19,6 +19,9 @@ const (
 	Timestamp               // LayoutInts: microseconds since 1970-01-01 00:00, in no time zone
 	UUID                    // LayoutBytes: 16 bytes
 	Row                     // LayoutBytes: see rowvalue.go; what its fields are called, the column's Declared says
+	Inet                    // LayoutBytes: see network.go
+	CIDR                    // LayoutBytes, as Inet
+	MACAddr                 // LayoutBytes: 6 bytes
 
 	scalarTypes // how many there are, Unknown included
 )
@@ -72,6 +75,9 @@ var scalars = [scalarTypes]struct {
 	Timestamp:   {"timestamp", LayoutInts},
 	UUID:        {"uuid", LayoutBytes},
 	Row:         {"record", LayoutBytes},
+	Inet:        {"inet", LayoutBytes},
+	CIDR:        {"cidr", LayoutBytes},
+	MACAddr:     {"macaddr", LayoutBytes},
 }
 
 // layouts is Layout of every type, for speed.
@@ -84,6 +90,9 @@ var layouts = func() (out [256]Layout) {
 	}
 	return out
 }()
+
+// IsNetwork tells whether t is one of the types of network addresses, which came with version 16 of what the cluster's state holds.
+func (t Type) IsNetwork() bool { return t == Inet || t == CIDR || t == MACAddr }
 
 // IsInstant tells whether values are microseconds since the Unix epoch: those of TimestampTZ, and of Timestamp, whose zone is UTC.
 func (t Type) IsInstant() bool { return t == TimestampTZ || t == Timestamp }

@@ -285,6 +285,10 @@ func anyValue(t record.Type) string {
 		return "00:00"
 	case record.UUID:
 		return "00000000-0000-0000-0000-000000000000"
+	case record.Inet, record.CIDR:
+		return "0.0.0.0"
+	case record.MACAddr:
+		return "000000000000"
 	}
 	if t.IsArray() {
 		return "{}"

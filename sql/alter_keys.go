@@ -174,7 +174,7 @@ func UniqueIndex(s *syntax.CreateIndex, name string, o *Object, c Catalog) (*Dec
 	}
 	keys, err := addedKeys(s.Src, o, o.Name, o.Columns, []syntax.UniqueDef{d}, nil, c)
 	if err == nil {
-		keys.Uniques[0].Bare = true
+		keys.Uniques[0].Bare, keys.Uniques[0].Order = true, s.Order
 	}
 	return keys, err
 }

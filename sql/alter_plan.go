@@ -153,7 +153,7 @@ func (x *alteration) action(a syntax.ColumnAction) error {
 		return nil
 	case syntax.ActionSetDefault:
 		f := x.columns[at]
-		text := x.s.Src.Text[a.Expr.From:a.Expr.To]
+		text := x.s.Src.Kept(a.Expr)
 		_, err = bindDefault(x.s.Src, a.Expr, syntax.ColumnDef{Name: f.Name, Type: f.Type, Limit: f.Declared})
 		text = syntax.KeptDefault(text, f.Type, false) // which is right for all
 		ch.Default = &text
@@ -197,7 +197,7 @@ func (x *alteration) add(a syntax.ColumnAction, ch *ColumnChange) error {
 	ch.Later = ch.Later || a.Generated != ""
 	field := record.Field{Name: a.Name, Type: a.Type, Declared: a.Limit}
 	if a.Def != "" && !ch.Later {
-		one := &Object{Kind: x.obj.Kind, Columns: record.Schema{field}, Stream: &millracev1.Stream{Columns: []*millracev1.Column{ch.Add}}}
+		one := &Object{Kind: x.obj.Kind, Functions: x.s.Src.Functions(), Columns: record.Schema{field}, Stream: &millracev1.Stream{Columns: []*millracev1.Column{ch.Add}}}
 		var err error
 		if ch.Fill, err = PlanDefaults(one, nil); err != nil {
 			return err
@@ -251,7 +251,7 @@ func (x *alteration) rename(a syntax.ColumnAction, ch ColumnChange) []ColumnChan
 		if !slices.Contains(c.Columns, a.Name) {
 			continue
 		}
-		if is, err := renamedCheck(c, x.obj.Bare(), x.columns, a.Name, a.To); err == nil { // else the catalog says that it stands in the way
+		if is, err := renamedCheck(x.s.Src, c, x.obj.Bare(), x.columns, a.Name, a.To); err == nil { // else the catalog says that it stands in the way
 			drop, add = append(drop, ColumnChange{Column: c.Name, DropCheck: true}), append(add, ColumnChange{Column: c.Name, AddCheck: is, Kept: true})
 		}
 	}

@@ -23,6 +23,7 @@ type analyzer struct {
 	rels       int                               // relations in FROM so far
 	change     *changeQuery                      // of a statement that changes rows; else nil
 	asOf       uint64                            // within a plain view that is read AS OF a tick: that; else 0
+	calling    *calling                          // the function whose query is being checked; nil: none
 	through    *Object                           // the plain view whose text is being checked, which reads with its owner's rights; nil: none
 	recursions int                               // recursive queries around the one that is being checked
 	windowed   map[*tree.WindowRel][]scopeColumn // the columns that windows are over
@@ -42,7 +43,7 @@ func newAnalyzer(src *syntax.Source, c Catalog, params *parameters) *analyzer {
 const maxRelations = 256
 
 func (a *analyzer) binder(s *scope, noAggs string) *binder {
-	b := &binder{a: a, src: a.Src, scope: s, noAggs: noAggs, noOver: noAggs, live: a.Live, params: a.params}
+	b := &binder{a: a, src: a.Src, scope: s, noAggs: noAggs, noOver: noAggs, live: a.Live, params: a.params, calling: a.calling}
 	if a.through == nil {
 		b.locale = a.Locale()
 	}

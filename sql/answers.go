@@ -17,6 +17,7 @@ type sessionCatalog interface {
 	SystemCatalog
 	SinkCatalog
 	TypeCatalog
+	FunctionCatalog
 	Guard
 	Localized
 	tree.Folder // computes the same for everybody
@@ -26,6 +27,7 @@ type sessionCatalog interface {
 type answers struct {
 	objects []nameOf[*Object]
 	types   []nameOf[*syntax.UserType]
+	made    []nameOf[[]*syntax.Function]
 	allowed []allowed
 	calls   []answeredCall
 	locale  *record.Locale
@@ -61,6 +63,11 @@ func (a *answers) hold(c sessionCatalog) bool {
 	}
 	for _, t := range a.types {
 		if c.UserType(t.name) != t.is {
+			return false
+		}
+	}
+	for _, f := range a.made {
+		if !slices.Equal(c.MadeFunctions(f.name), f.is) {
 			return false
 		}
 	}
@@ -109,6 +116,19 @@ func (a asking) UserType(name string) *syntax.UserType {
 	t := a.sessionCatalog.UserType(name)
 	a.said.types = append(a.said.types, nameOf[*syntax.UserType]{name, t})
 	return t
+}
+
+// MadeFunctions implements FunctionCatalog.
+func (a asking) MadeFunctions(name string) []*syntax.Function {
+	list := a.sessionCatalog.MadeFunctions(name)
+	a.said.made = append(a.said.made, nameOf[[]*syntax.Function]{name, list})
+	return list
+}
+
+// NamesOf implements FunctionCatalog.
+func (a asking) NamesOf(function uint64) map[string]Former {
+	a.said.others = true
+	return a.sessionCatalog.NamesOf(function)
 }
 
 // Allow implements Guard.

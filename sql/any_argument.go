@@ -258,8 +258,8 @@ func (b *binder) typeOf(n *tree.Node) string {
 		}
 		return name
 	}
-	if n.Kind == plan.ExprCol && b.a != nil {
-		switch d := b.a.Cols.Of(n.Col).Limit; d.Kind {
+	if b.a != nil {
+		switch d := b.modifierOf(n); d.Kind {
 		case record.DeclaredVarchar, record.DeclaredChar:
 			d.Size = 0
 			if n.Type.IsArray() {

@@ -34,8 +34,12 @@ type binder struct {
 	once bool
 	// live is for a view, whose result may depend on nothing but its input.
 	live   bool
-	params *parameters    // nil: there are none
-	locale *record.Locale // of literals
+	params *parameters // nil: there are none
+	// calling is the function in whose body the expression stands; nil: in none.
+	calling *calling
+	// functions are those that it may call; nil: the catalog or the text tells.
+	functions *syntax.Functions
+	locale    *record.Locale // of literals
 }
 
 // bind checks e.
@@ -96,6 +100,8 @@ func (b *binder) bindAny(e syntax.Expr) (*tree.Node, error) {
 		return b.quantified(e)
 	case *syntax.JsonQuery:
 		return b.jsonQuery(e)
+	case *syntax.NamedArg:
+		return nil, b.src.Unsupported(e.Pos(), "give the arguments in order", "named arguments are not supported")
 	case *syntax.Star:
 		return nil, b.src.Fail(e.Pos(), syntax.StateSyntax, "", "* is not allowed here")
 	case *syntax.DefaultValue:
@@ -280,7 +286,7 @@ func amongConstants(tests []*tree.Node, pos int) *tree.Node {
 	}
 	x := tests[0].Args[0]
 	switch x.Type {
-	case record.BigInt, record.Text, record.Bytea, record.UUID, record.TimestampTZ, record.Timestamp, record.Date, record.Time:
+	case record.BigInt, record.Text, record.Bytea, record.UUID, record.Inet, record.CIDR, record.MACAddr, record.TimestampTZ, record.Timestamp, record.Date, record.Time:
 	default:
 		return nil
 	}

@@ -12,6 +12,11 @@ import (
 
 // call checks a function call, and what PostgreSQL has a syntax of its own for.
 func (b *binder) call(e *syntax.Call) (*tree.Node, error) {
+	if e.Made != "" {
+		if n, done, err := b.made(e); done {
+			return n, err
+		}
+	}
 	e = b.rowArgument(e)
 	if e.Over != nil {
 		return b.overCall(e)
@@ -56,6 +61,8 @@ func (b *binder) call(e *syntax.Call) (*tree.Node, error) {
 		return b.volatile(e)
 	case "nextval", "currval", "lastval", "setval":
 		return b.sequenceCall(e)
+	case "pg_listening_channels":
+		return b.bind(syntax.ListeningChannels(e.At))
 	case "_pg_expandarray":
 		if len(e.Args) == 1 {
 			return b.expandedArray(e)
@@ -237,6 +244,11 @@ func (b *binder) allText(args []*tree.Node) error {
 	for i := range args {
 		var err error
 		boolean := args[i].Type == record.Boolean
+		if args[i].Type == record.Inet { // likewise: a cast has the length of each prefix
+			if args[i], err = b.function("abbrev", args[i].Pos, args[i:i+1]); err != nil {
+				return err
+			}
+		}
 		if args[i], err = b.coerce(args[i], record.Text); err != nil {
 			return err
 		}

@@ -55,6 +55,10 @@ type Object struct {
 	Alert *syntax.AlertSettings
 	// Reads is what names in Text mean that mean something else by now, as what they named was renamed or got more columns; nil: none.
 	Reads map[string]Former
+	// Calls has the functions that Text calls and that its names don't mean any more, by these; nil: there are none.
+	Calls map[string][]*syntax.Function
+	// Functions are those that the expressions of a table or stream may call.
+	Functions *syntax.Functions
 }
 
 // Bare is the object's name within its schema, which names of constraints begin with.

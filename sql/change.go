@@ -185,6 +185,7 @@ func (c *changeQuery) apply(q *selection, b *binder) error {
 func planRows(s *syntax.Select, ps *parameters, c Catalog, change *changeQuery) (*plan.Plan, error) {
 	a := newAnalyzer(s.Src, c, ps)
 	a.change, a.Changes, a.Shows = change, true, true
+	a.ByKey = change.name == "INSERT" // so that rows that are copied are numbered in their order
 	q, err := a.query(s, &env{})
 	if err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ import (
 
 // assignable tells whether INSERT casts from one type to another by itself.
 func assignable(from, to record.Type) bool {
-	return tree.Implicit(from, to) || to == record.Text || tree.IsNumber(from) && tree.IsNumber(to) || tree.IsTime(from) && tree.IsTime(to)
+	return tree.Implicit(from, to) || to == record.Text || tree.IsNumber(from) && tree.IsNumber(to) || tree.IsTime(from) && tree.IsTime(to) || from == record.Inet && to == record.CIDR
 }
 
 // coerce makes n of type t. The caller knows that the cast may be. Literals are converted here and now.
@@ -151,7 +151,11 @@ func (b *binder) cast(e *syntax.CastTo) (*tree.Node, error) {
 		return b.toWidth(n, kind)
 	}
 	if e.Elems.Kind != record.DeclaredNothing {
-		return b.fitElements(n, e.Elems)
+		if n, err = b.fitElements(n, e.Elems); err != nil {
+			return nil, err
+		}
+	} else if n, err = b.fit(n, e); err != nil {
+		return nil, err
 	}
-	return b.fit(n, e)
+	return withModifier(n, castModifier(e)), nil
 }

@@ -221,6 +221,9 @@ func (a *analyzer) setOperation(s *syntax.Select, e *env) (*tree.Query, error) {
 		}
 		// What is known of a column holds for the result where it holds in both branches.
 		info := tree.ColumnInfo{Name: l.Name, Type: t, Limit: settled(b.declared(pair[0]))}
+		if d := b.modifierOf(pair[0]); d.String() == b.modifierOf(pair[1]).String() && hasModifier(d) {
+			info.Limit = d
+		}
 		if w, v := a.Cols.Of(r.From[0][i]).Window, a.Cols.Of(r.From[1][i]).Window; w != nil && v != nil && w.End == v.End {
 			info.Window = &tree.WindowColumn{End: w.End, Size: w.Size}
 			if w.Size != v.Size {

@@ -33,7 +33,7 @@ func valueOfDefault(obj *Object, i, pos int) (*tree.Node, error) {
 		return tree.Null(t, pos), nil
 	}
 	text := obj.Stream.Columns[i].Default
-	n, err := bindDefault(&syntax.Source{Text: text}, syntax.Span{To: len(text)}, syntax.ColumnDef{Name: obj.Columns[i].Name, Type: t, Limit: obj.Columns[i].Declared})
+	n, err := bindDefault(&syntax.Source{Text: text, Made: obj.Functions}, syntax.Span{To: len(text)}, syntax.ColumnDef{Name: obj.Columns[i].Name, Type: t, Limit: obj.Columns[i].Declared})
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func keptDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) string
 			}
 		}
 	}
-	return src.Stored(s.From, s.To)
+	return src.Kept(s)
 }
 
 // toOwnEnum tells whether a cast is to the enum that a column is of, which takes the value anyway.

@@ -20,7 +20,9 @@ func PlanExplain(e *syntax.ExplainStatement, c Catalog) (p *plan.Plan, err error
 			p = ch.Plan
 		}
 	case *syntax.Select:
-		p, err = PlanSelect(s, c)
+		a := newAnalyzer(s.Src, c, valuesOf(s.Base))
+		a.Shows, a.ByKey, a.Joins = true, true, e.JSON
+		p, err = planAdHoc(a, s)
 	default:
 		var o *Object
 		if o, err = ExplainedObject(e, c); err == nil {

@@ -110,6 +110,9 @@ func (a *analyzer) scopeOf(outs []tree.Output, table string) []scopeColumn {
 }
 
 func (a *analyzer) fromSubquery(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn, error) {
+	if r, cols, done, err := a.madeRows(f, e); done {
+		return r, cols, err
+	}
 	q, err := a.subqueryRel(f.Sub, e.around(f))
 	if err != nil {
 		return nil, nil, err
@@ -177,7 +180,7 @@ func (a *analyzer) scan(f *syntax.FromItem, obj *Object) (*tree.Rel, []scopeColu
 			id := a.NewColumn(c.Name, c.Type)
 			if !hidden && f.Kind != syntax.FromDead {
 				info := a.Cols.Of(id)
-				info.Origin, info.Limit = tree.Origin{Object: origin, Column: i + 1}, c.Declared
+				info.Origin, info.Limit = plan.Origin{Object: origin, Column: i + 1}, c.Declared
 			}
 			s.Cols, s.Names = append(s.Cols, id), append(s.Names, c.Name)
 			cols = append(cols, scopeColumn{table: syntax.TableName(f), name: c.Name, typ: c.Type, hidden: hidden || f.Kind != syntax.FromDead && obj.Hides(i) || f.Given && obj.isGenerated(i), id: id})

@@ -32,7 +32,7 @@ func PlanGenerated(obj *Object) (*Generated, error) {
 	if obj.Stream == nil || !slices.ContainsFunc(obj.Stream.Columns, func(c *millracev1.Column) bool { return c.Generated != "" }) {
 		return nil, nil
 	}
-	r := newRowScope(&syntax.Source{}, noCatalog{}, nil, "a generated column")
+	r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "a generated column")
 	outs := []selected{{name: "ordinal", node: tree.Column(r.add("", ordinalField), record.BigInt, 0)}}
 	r.add(obj.Name, obj.Columns)
 	out := &Generated{}
@@ -52,7 +52,7 @@ func PlanGenerated(obj *Object) (*Generated, error) {
 
 // generatedValue binds the expression of a generated column over the row's columns in r.
 func generatedValue(r *rowScope, f record.Field, text string) (*tree.Node, error) {
-	src := &syntax.Source{Text: text}
+	src := r.a.Src.Again(text)
 	e, err := syntax.ParseExpression(src, syntax.Span{To: len(text)}, "the expression of a generated column")
 	if err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func regenerate(obj *Object, become []*tree.Node) error {
 		if c.Generated == "" {
 			continue
 		}
-		r := newRowScope(&syntax.Source{}, noCatalog{}, nil, "a generated column") // to which literals mean the same in every session
+		r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "a generated column") // to which literals mean the same in every session
 		first := r.add(obj.Name, obj.Columns)
 		n, err := generatedValue(r, obj.Columns[i], c.Generated)
 		if err == nil {
@@ -162,7 +162,7 @@ func generatedFrom(obj *Object, column string) (users []string, err error) {
 		if c.Generated == "" {
 			continue
 		}
-		r := newRowScope(&syntax.Source{}, noCatalog{}, nil, "a generated column")
+		r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "a generated column")
 		first := r.add(obj.Name, obj.Columns)
 		n, err := generatedValue(r, obj.Columns[i], c.Generated)
 		if err != nil {

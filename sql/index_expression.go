@@ -29,7 +29,7 @@ func IndexExpressions(s *syntax.CreateIndex, c Catalog) (*syntax.CreateIndex, []
 	var made []*millracev1.Column
 	next := 1
 	for _, e := range s.Exprs {
-		text := syntax.PlainNames(s.Src.Text[e.Text.From:e.Text.To])
+		text := syntax.PlainNames(s.Src.Kept(e.Text))
 		same := func(c *millracev1.Column) bool {
 			return record.IsComputed(c.Name) && !record.IsComing(c.Name) && c.Generated == text
 		}
@@ -91,7 +91,7 @@ func (a *analyzer) findComputed(obj *Object, s *tree.ScanRel) error {
 		if !record.IsComputed(c.Name) || !slices.ContainsFunc(obj.Indexes, func(ix tree.Index) bool { return slices.Contains(ix.Columns, i) }) {
 			continue
 		}
-		r := newRowScope(&syntax.Source{}, noCatalog{}, nil, "an index")
+		r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "an index")
 		first := r.add(obj.Name, obj.Columns)
 		n, err := generatedValue(r, obj.Columns[i], c.Generated)
 		if err == nil {

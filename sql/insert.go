@@ -144,7 +144,7 @@ func insertRow(s *syntax.Insert, ps *parameters, l *record.Locale, obj *Object, 
 		}
 		out[i] = n.Expr(nil)
 	}
-	b := &binder{src: s.Src, scope: newScope(nil), noAggs: "VALUES", noOver: "VALUES", params: ps, once: true, locale: l}
+	b := &binder{src: s.Src, scope: newScope(nil), noAggs: "VALUES", noOver: "VALUES", params: ps, once: true, locale: l, functions: obj.Functions}
 	b.scope.none = "text is written in single quotes"
 	for i, e := range row {
 		n, err := insertValue(s, b, obj, targets[i], e)

@@ -19,9 +19,10 @@ import (
 // They are kept too, and what was made of them is used again only for who gets the same ones.
 type Kept struct {
 	mu     sync.Mutex
-	texts  map[textKey]*list.Element // of *keptText
-	latest list.List                 // the text that was used last comes first
-	bytes  int                       // of all texts
+	texts  map[textKey]*list.Element     // of *keptText
+	latest list.List                     // the text that was used last comes first
+	ends   map[string][]syntax.Statement // of texts that begin or end a transaction, which every transaction has
+	bytes  int                           // of all texts
 	trees  map[syntax.Statement]*keptTree
 }
 
@@ -41,12 +42,14 @@ type textKey struct {
 type keptText struct {
 	key   textKey
 	trees []syntax.Statement // by what the names in it mean
+	none  bool               // of a shape: it isn't one of a statement
 }
 
 // keptTree is what was made of a statement.
 type keptTree struct {
-	plans []made[*plan.Plan]
-	told  []made[*Description]
+	plans     []made[*plan.Plan]
+	told      []made[*Description]
+	templates []madeTemplate
 }
 
 // made is something that was made for whoever gets the same answers.
@@ -58,11 +61,20 @@ type made[T any] struct {
 
 // NewKept returns one that is empty.
 func NewKept() *Kept {
-	return &Kept{texts: map[textKey]*list.Element{}, trees: map[syntax.Statement]*keptTree{}}
+	return &Kept{ends: map[string][]syntax.Statement{}, texts: map[textKey]*list.Element{}, trees: map[syntax.Statement]*keptTree{}}
 }
 
 // Parse is p.Parse. Nobody may change the statements.
 func (k *Kept) Parse(p *syntax.Parser, text string) ([]syntax.Statement, error) {
+	return k.parse(p, text, false)
+}
+
+// ParseToRun is Parse for who runs the statements as they are: they may have values for parameters that stand for literals.
+func (k *Kept) ParseToRun(p *syntax.Parser, text string) ([]syntax.Statement, error) {
+	return k.parse(p, text, true)
+}
+
+func (k *Kept) parse(p *syntax.Parser, text string, runs bool) ([]syntax.Statement, error) {
 	if len(text) > maxKeptText {
 		return p.Parse(text)
 	}
@@ -72,11 +84,117 @@ func (k *Kept) Parse(p *syntax.Parser, text string) ([]syntax.Statement, error) 
 			return []syntax.Statement{st}, nil
 		}
 	}
+	if out := k.end(text); out != nil {
+		return out, nil
+	}
+	if runs {
+		if st := k.shaped(p, key); st != nil {
+			return []syntax.Statement{st}, nil
+		}
+	}
 	out, err := p.Parse(text)
-	if err == nil && syntax.Share(out) {
+	switch {
+	case err != nil || len(out) != 1:
+	case syntax.Share(out):
 		k.keep(key, out[0])
+	default:
+		k.keepEnd(text, out)
 	}
 	return out, err
+}
+
+// maxEnds bounds the texts of transactions' ends.
+const maxEnds = 64
+
+func (k *Kept) end(text string) []syntax.Statement {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.ends[text]
+}
+
+// keepEnd keeps BEGIN, COMMIT and the like, which mean the same to everybody.
+func (k *Kept) keepEnd(text string, list []syntax.Statement) {
+	t, ok := list[0].(*syntax.Transaction)
+	if !ok || t.Name != "" { // savepoints have many
+		return
+	}
+	t.Src.Names = nil // a session's
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.ends) < maxEnds {
+		k.ends[text] = list
+	}
+}
+
+// shaped returns the statement of a text whose shape has come before, with its literals as values of parameters; nil: it has to be parsed as it is.
+func (k *Kept) shaped(p *syntax.Parser, key textKey) syntax.Statement {
+	shape, values, ok := shapeOf(key.text)
+	if !ok {
+		return nil
+	}
+	text := key.text
+	written := func() (syntax.Statement, error) {
+		out, err := p.Parse(text)
+		if err != nil {
+			return nil, err
+		}
+		return out[0], nil
+	}
+	key.text = shape
+	for _, st := range k.parsed(key) {
+		if syntax.Means(st, p.Names) {
+			if !k.worthwhile(st) {
+				return nil
+			}
+			return bindWritten(st, values, written)
+		}
+	}
+	if !k.cameBefore(key) {
+		return nil
+	}
+	out, err := p.Parse(shape)
+	if err != nil || !syntax.Share(out) {
+		k.refuse(key)
+		return nil
+	}
+	k.keep(key, out[0])
+	return bindWritten(out[0], values, written)
+}
+
+// worthwhile tells whether a statement has a template, or may get one: else its plan is rather kept for each text.
+func (k *Kept) worthwhile(st syntax.Statement) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	t := k.trees[st]
+	return t != nil && (len(t.templates) == 0 || slices.ContainsFunc(t.templates, func(m madeTemplate) bool { return m.it != nil }))
+}
+
+// cameBefore tells whether a shape has come before that may be a statement's, and notes that it came.
+func (k *Kept) cameBefore(key textKey) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if e := k.texts[key]; e != nil {
+		return !e.Value.(*keptText).none
+	}
+	k.note(key)
+	k.drop()
+	return false
+}
+
+func (k *Kept) refuse(key textKey) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if e := k.texts[key]; e != nil {
+		e.Value.(*keptText).none = true
+	}
+}
+
+// note adds a text. The lock is held.
+func (k *Kept) note(key textKey) *list.Element {
+	e := k.latest.PushFront(&keptText{key: key})
+	k.texts[key] = e
+	k.bytes += len(key.text) + keptOverhead
+	return e
 }
 
 func (k *Kept) parsed(key textKey) []syntax.Statement {
@@ -96,9 +214,7 @@ func (k *Kept) keep(key textKey, st syntax.Statement) {
 	defer k.mu.Unlock()
 	e := k.texts[key]
 	if e == nil {
-		e = k.latest.PushFront(&keptText{key: key})
-		k.texts[key] = e
-		k.bytes += len(key.text) + keptOverhead
+		e = k.note(key)
 	}
 	t := e.Value.(*keptText)
 	if len(t.trees) == maxKeptAnswer {
@@ -107,6 +223,11 @@ func (k *Kept) keep(key textKey, st syntax.Statement) {
 	}
 	t.trees = append(slices.Clip(t.trees), st) // others read the slice
 	k.trees[st] = &keptTree{}
+	k.drop()
+}
+
+// drop forgets texts that came long ago. The lock is held.
+func (k *Kept) drop() {
 	for k.bytes > maxKeptBytes {
 		last := k.latest.Remove(k.latest.Back()).(*keptText)
 		k.bytes -= len(last.key.text) + keptOverhead
@@ -119,6 +240,13 @@ func (k *Kept) keep(key textKey, st syntax.Statement) {
 
 // PlanSelect is the function of that name. Nobody may change the plan.
 func (k *Kept) PlanSelect(s *syntax.Select, c Catalog) (*plan.Plan, error) {
+	if s.Bound != nil {
+		p, err := k.planBound(s, c, func(s syntax.Statement, c Catalog) (planned, error) {
+			p, err := PlanSelect(s.(*syntax.Select), c)
+			return planned{plan: p}, err
+		})
+		return p.plan, err
+	}
 	return keptOf(k, s, nil, c, func(t *keptTree) *[]made[*plan.Plan] { return &t.plans }, func(c Catalog) (*plan.Plan, error) { return PlanSelect(s, c) })
 }
 

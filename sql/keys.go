@@ -16,10 +16,11 @@ type Unique struct {
 	ID         uint64
 	Name       string
 	Columns    []int
-	NullsEqual bool   // else rows with a NULL among them differ from all others
-	Index      uint64 // by which rows are found
-	Bare       bool   // made by CREATE UNIQUE INDEX: PostgreSQL has it as no constraint
-	Primary    bool   // a primary key that was added to the table
+	Order      []uint32 // of a unique index that is made: see syntax.IndexOrderText
+	NullsEqual bool     // else rows with a NULL among them differ from all others
+	Index      uint64   // by which rows are found
+	Bare       bool     // made by CREATE UNIQUE INDEX: PostgreSQL has it as no constraint
+	Primary    bool     // a primary key that was added to the table
 
 	// Where is the condition of a unique index: rows for which it isn't true may have any values. nil: it is of all rows.
 	Where *millracev1.Check

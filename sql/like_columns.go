@@ -114,6 +114,7 @@ func LikeIndexes(t *syntax.CreateTable, on string, c Catalog) []string {
 				if texts[i] = syntax.NameText(o.Columns[c].Name); record.IsComputed(o.Columns[c].Name) {
 					texts[i] = "(" + o.ColumnText(c) + ")"
 				}
+				texts[i] += syntax.IndexOrderText(ix.Order, i)
 			}
 			out = append(out, kind+on+" ("+strings.Join(texts, ", ")+")"+end)
 		}

@@ -13,6 +13,7 @@ import (
 type testNames struct {
 	path, relations []string
 	temporary       string
+	functions       *syntax.Functions
 }
 
 func (n *testNames) HasSchema(name string) bool {
@@ -33,6 +34,17 @@ func (n *testNames) Existing(name string) string {
 
 func (n *testNames) Creating() string  { return n.path[0] }
 func (n *testNames) Temporary() string { return n.temporary }
+
+func (n *testNames) Function(name string) string {
+	for _, schema := range n.path {
+		if stored := syntax.StoredName(schema, name); n.functions.Named(stored) != nil {
+			return stored
+		}
+	}
+	return name
+}
+
+func (n *testNames) Functions() *syntax.Functions { return n.functions }
 
 // TestStoredText holds what is kept of a text that was written with a search_path: it means the same without one.
 func TestStoredText(t *testing.T) {

@@ -18,7 +18,7 @@ type Description struct {
 	Params record.Schema // $1, $2, ..., of the types that their places ask for; text where nothing does. They have no names
 	Output record.Schema // of a *Select's result and of RETURNING; nil for statements without rows
 	// Origins says which column of which object each one of Output is, as it stands there; nil: nothing is known.
-	Origins []tree.Origin
+	Origins []plan.Origin
 }
 
 // Prepare checks a statement whose parameters have no values yet: a *Select, *Insert, *Update, *Delete, or what an
@@ -90,19 +90,19 @@ func Bind(s syntax.Statement, values []record.Value) syntax.Statement {
 	switch s := s.(type) {
 	case *syntax.Select:
 		bound := *s
-		bound.Params = values
+		bound.Params, bound.Bound = values, &syntax.Bound{Of: s}
 		return &bound
 	case *syntax.Insert:
 		bound := *s
-		bound.Params = values
+		bound.Params, bound.Bound = values, &syntax.Bound{Of: s}
 		return &bound
 	case *syntax.Update:
 		bound := *s
-		bound.Params = values
+		bound.Params, bound.Bound = values, &syntax.Bound{Of: s}
 		return &bound
 	case *syntax.Delete:
 		bound := *s
-		bound.Params = values
+		bound.Params, bound.Bound = values, &syntax.Bound{Of: s}
 		return &bound
 	case *syntax.WithChanges:
 		bound := *s
@@ -200,6 +200,9 @@ func (b *binder) constant(n *tree.Node, meanwhile record.Value) *tree.Node {
 // parameter checks $n.
 func (b *binder) parameter(e *syntax.Parameter) (*tree.Node, error) {
 	ps, i := b.params, e.Number-1
+	if b.calling != nil {
+		return b.argumentNumber(e)
+	}
 	switch {
 	case i < 0 || i >= MaxParameters:
 		return nil, b.src.Fail(e.Pos(), syntax.StateNoParameter, "", "there is no parameter $%d", e.Number)

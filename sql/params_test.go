@@ -14,7 +14,10 @@ import (
 func paramCatalog(t *testing.T) memory {
 	t.Helper()
 	m := memory{}
-	if _, err := m.run(`CREATE STREAM s (k TEXT, n BIGINT, p DOUBLE PRECISION, at TIMESTAMPTZ, j JSONB, i INTEGER, r REAL)`); err != nil {
+	if _, err := m.run(`CREATE STREAM s (k TEXT, n BIGINT, p DOUBLE PRECISION, at TIMESTAMPTZ, j JSONB, i INTEGER, r REAL);
+		CREATE FUNCTION label(a INT, b TEXT) RETURNS TEXT LANGUAGE SQL AS 'SELECT a || b || a';
+		CREATE FUNCTION how_many(x TEXT) RETURNS BIGINT LANGUAGE SQL AS 'SELECT count(*) FROM s WHERE k = x';
+		CREATE FUNCTION of_key(x TEXT) RETURNS TABLE (n BIGINT) LANGUAGE SQL AS 'SELECT n FROM s WHERE k = x'`); err != nil {
 		t.Fatal(err)
 	}
 	return m
@@ -40,6 +43,8 @@ func TestPrepare(t *testing.T) {
 		{"SELECT sum(n) OVER (ORDER BY n ROWS $1 PRECEDING), max(n) OVER (ORDER BY at RANGE BETWEEN $2 PRECEDING AND $3 FOLLOWING) FROM s", "bigint, interval, interval",
 			"sum numeric, max bigint"},
 		{"SELECT window_start FROM HOP(s, at, $1, $2, $3)", "interval, interval, interval", "window_start timestamptz"},
+		{"SELECT label($1, b => $2), how_many($3)", "integer, text, text", "label text, how_many bigint"},
+		{"SELECT n FROM of_key($1) WHERE n > $2", "text, bigint", "n bigint"},
 		{"SHOW STREAMS", "", ""},
 	} {
 		stmts, err := syntax.Parse(c.text)

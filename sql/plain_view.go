@@ -34,7 +34,7 @@ func (a *analyzer) plainView(f *syntax.FromItem, obj *Object) (*tree.Rel, []scop
 	}
 	outer := *a
 	restore := func() {
-		a.Src, a.catalog, a.params, a.asOf, a.through = outer.Src, outer.catalog, outer.params, outer.asOf, outer.through
+		a.Src, a.catalog, a.params, a.asOf, a.through, a.calling = outer.Src, outer.catalog, outer.params, outer.asOf, outer.through, outer.calling
 	}
 	defer restore()
 	if f.Past != nil {
@@ -69,6 +69,9 @@ func (a *analyzer) viewQuery(obj *Object) (*tree.Query, error) {
 		return nil, fault.New(fault.Corrupted, "the statement that made view %q is another one", obj.Name)
 	}
 	a.Src, a.catalog, a.params, a.through = v.Src, obj.namesThen(a.catalog), nil, obj
+	if a.calling != nil { // the view sees nothing of the function that reads it, which it may call all the same
+		a.calling = &calling{fn: &syntax.Function{}, around: a.calling}
+	}
 	q, err := a.subqueryRel(v.Query, &env{})
 	if err == nil && len(q.Outs) < len(obj.Columns) {
 		return nil, fault.New(fault.Corrupted, "view %q has %d columns, and its query gives %d", obj.Name, len(obj.Columns), len(q.Outs))
@@ -85,7 +88,8 @@ type Former struct {
 // catalogThen is a catalog in which names mean what they did when a view was made.
 type catalogThen struct {
 	Catalog
-	then map[string]Former
+	then  map[string]Former
+	calls map[string][]*syntax.Function // the functions that a text has under other names than they have by now, or as they were
 }
 
 func (c catalogThen) Lookup(name string) (*Object, bool) {
@@ -106,8 +110,8 @@ func (o *Object) namesThen(c Catalog) Catalog {
 	if then, nested := c.(catalogThen); nested {
 		c = then.Catalog
 	}
-	if len(o.Reads) == 0 {
+	if len(o.Reads) == 0 && len(o.Calls) == 0 {
 		return c
 	}
-	return catalogThen{c, o.Reads}
+	return catalogThen{c, o.Reads, o.Calls}
 }

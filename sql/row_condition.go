@@ -40,7 +40,7 @@ func rowConditionAt(src *syntax.Source, at syntax.Span, table string, columns re
 	}
 	out, err := conditionOf(src, e, at.From, table, columns, clause)
 	if err == nil {
-		out.Expression = src.Text[at.From:at.To]
+		out.Expression = src.Kept(at)
 	}
 	return out, err
 }
@@ -57,9 +57,13 @@ func conditionOf(src *syntax.Source, e syntax.Expr, pos int, table string, colum
 	for _, f := range schema {
 		out.Columns = append(out.Columns, f.Name)
 	}
-	out.Condition, err = plan.Marshal(&plan.Plan{Version: plan.AdHocVersion, Output: schema, Stages: []plan.Stage{{
+	p := &plan.Plan{Version: plan.AdHocVersion, Output: schema, Stages: []plan.Stage{{
 		Ops: []plan.Op{{Kind: plan.OpFilter, Schema: schema, Filter: &plan.Filter{Pred: cond}}},
-	}}})
+	}}}
+	if plan.HasNetworks(p.Stages) || plan.HasBinds(p.Stages) {
+		p.Version = plan.VersionOf(p.Stages)
+	}
+	out.Condition, err = plan.Marshal(p)
 	return out, err
 }
 
@@ -89,8 +93,8 @@ func boundCondition(src *syntax.Source, e syntax.Expr, pos int, table string, co
 }
 
 // renamedCheck returns what becomes of a CHECK constraint when a column of the table, which has these so far, gets another name.
-func renamedCheck(c *millracev1.Check, table string, columns record.Schema, from, to string) (*millracev1.Check, error) {
-	src := &syntax.Source{Text: c.Expression}
+func renamedCheck(of *syntax.Source, c *millracev1.Check, table string, columns record.Schema, from, to string) (*millracev1.Check, error) {
+	src := of.Again(c.Expression)
 	e, err := syntax.ParseExpression(src, syntax.Span{To: len(src.Text)}, "the condition of CHECK")
 	if err != nil {
 		return nil, err

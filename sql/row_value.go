@@ -41,6 +41,9 @@ func (a *analyzer) declaredOf(n *tree.Node) record.Declared {
 	if e := b.enumOf(n); e != nil {
 		return e.Declared()
 	}
+	if d := b.modifierOf(n); d.Kind != record.DeclaredNothing {
+		return d
+	}
 	if kind := b.width(n); kind != record.DeclaredNothing {
 		return record.Declared{Kind: kind}
 	}
@@ -168,6 +171,9 @@ func (b *binder) columnRef(e *syntax.ColumnRef) (*tree.Node, error) {
 	c, err := b.scope.resolve(b.src, e)
 	if err == nil {
 		return tree.Column(c.id, c.typ, e.Pos()), nil
+	}
+	if n := b.argumentNamed(e); n != nil {
+		return n, nil
 	}
 	if e.Table == "" {
 		n, rowErr := b.relationValue(e)

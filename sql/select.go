@@ -15,7 +15,7 @@ import (
 // literals.
 func PlanSelect(s *syntax.Select, c Catalog) (*plan.Plan, error) {
 	a := newAnalyzer(s.Src, c, valuesOf(s.Base))
-	a.Shows = true
+	a.Shows, a.ByKey = true, true
 	return planAdHoc(a, s)
 }
 
@@ -27,11 +27,25 @@ func planAdHoc(a *analyzer, s *syntax.Select) (*plan.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	return planner.Select(&a.Analysis, q)
+	origins := a.origins(q)
+	p, err := planner.Select(&a.Analysis, q)
+	if err == nil {
+		p.Origins = origins
+	}
+	return p, err
+}
+
+// origins returns where the columns of a query's result stand.
+func (a *analyzer) origins(q *tree.Query) []plan.Origin {
+	out := make([]plan.Origin, len(q.Outs))
+	for i, o := range q.Outs {
+		out[i] = a.Cols.Of(o.ID).Origin
+	}
+	return out
 }
 
 // describeSelect returns the result's columns.
-func describeSelect(s *syntax.Select, ps *parameters, c Catalog) (record.Schema, []tree.Origin, error) {
+func describeSelect(s *syntax.Select, ps *parameters, c Catalog) (record.Schema, []plan.Origin, error) {
 	a := newAnalyzer(s.Src, c, ps)
 	a.Shows = true
 	q, err := a.query(s, &env{})
@@ -41,10 +55,9 @@ func describeSelect(s *syntax.Select, ps *parameters, c Catalog) (record.Schema,
 	if err != nil {
 		return nil, nil, err
 	}
-	out, origins := record.Schema{}, []tree.Origin(nil)
+	out := record.Schema{}
 	for _, o := range q.Outs {
-		origins = append(origins, a.Cols.Of(o.ID).Origin)
 		out = append(out, a.Field(o.Name, o.ID))
 	}
-	return out, origins, nil
+	return out, a.origins(q), nil
 }

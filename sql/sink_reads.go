@@ -2,17 +2,79 @@ package sql
 
 import (
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/tree"
 )
 
+// SinkInput is what a sink reads.
+type SinkInput struct {
+	Object uint64 // id of a view, table or stream
+	Name   string
+	// Plan, if set, makes the sink's rows of the records of a stream: see plan.ByRecord. Query is its text.
+	Plan      *plan.Plan
+	Query     string
+	DependsOn []uint64 // ids of all that is named
+}
+
 // SinkReads returns what the sink is to read.
-func SinkReads(s *syntax.CreateSink, c Catalog) (*Object, error) {
+func SinkReads(s *syntax.CreateSink, c Catalog) (*SinkInput, error) {
+	if s.Query != nil {
+		return sinkQuery(s, s.Query, c)
+	}
 	o, ok := c.Lookup(s.Reads)
 	switch {
 	case !ok:
 		return nil, s.Src.Fail(s.ReadsAt, syntax.StateNoRelation, syntax.Suggest(s.Reads, c.Names()), "unknown stream, table or view %q", s.Reads)
-	case o.Kind == syntax.ObjectPlainView:
-		return nil, s.Src.Fail(s.ReadsAt, syntax.StateWrongObject, "make it with CREATE MATERIALIZED VIEW", "view %q has no rows of its own that a sink could follow,", s.Reads)
+	case o.Kind != syntax.ObjectPlainView:
+		return &SinkInput{Object: o.ID, Name: o.Name, DependsOn: []uint64{o.ID}}, allow(c, o, access.Select, nil)
 	}
-	return o, allow(c, o, access.Select, nil)
+	all, err := syntax.Parse("SELECT * FROM " + syntax.NameText(o.Name))
+	if err != nil {
+		return nil, err
+	}
+	in, err := sinkQuery(s, all[0].(*syntax.Select), c)
+	if err != nil {
+		return nil, inView(s.Src, s.ReadsAt, s.Reads, err)
+	}
+	return in, nil
+}
+
+// sinkQuery plans a query whose rows are sent as they come, and kept nowhere.
+func sinkQuery(s *syntax.CreateSink, q *syntax.Select, c Catalog) (*SinkInput, error) {
+	a := newAnalyzer(q.Src, c, nil)
+	a.Live = true
+	checked, err := a.query(q, &env{})
+	if err != nil {
+		return nil, err
+	}
+	if err := nameOutputs(&syntax.CreateView{Base: q.Base, Query: q}, checked); err != nil {
+		return nil, err
+	}
+	oneLog(checked.Rel)
+	p, err := planner.View(&a.Analysis, checked)
+	if err != nil {
+		return nil, err
+	}
+	ops, ok := p.ByRecord()
+	if !ok {
+		view := syntax.NameText(s.Name + "_rows")
+		return nil, q.Src.Unsupported(q.At, "keep its rows: CREATE MATERIALIZED VIEW "+view+" AS SELECT ...; CREATE SINK "+syntax.NameText(s.Name)+" FROM "+view+" WITH (...)",
+			"a sink's own query that does more than choose and change the records of one stream, each by itself, is not supported")
+	}
+	scan := ops[0].Scan
+	return &SinkInput{Object: scan.Object, Name: scan.Name, Plan: p, Query: q.Text(), DependsOn: a.used}, nil
+}
+
+// oneLog has a topic's records read as those of one log: who follows a stream reads all that it has.
+func oneLog(r *tree.Rel) {
+	if r.Kind == tree.RelScan {
+		scan, object := *r.Scan, *r.Scan.Object
+		object.Lanes, object.Partitions = nil, 0
+		scan.Object, r.Scan = &object, &scan
+	}
+	for _, in := range r.In {
+		oneLog(in)
+	}
 }

@@ -34,11 +34,28 @@ func (m memory) Lookup(name string) (*Object, bool) { o, ok := m[name]; return o
 func (m memory) Names() []string {
 	var out []string
 	for n := range m {
+		if n == madeFunctions {
+			continue
+		}
 		out = append(out, n)
 	}
 	slices.Sort(out)
 	return out
 }
+
+// madeFunctions is the name of the object that has the functions.
+const madeFunctions = "(functions)"
+
+// MadeFunctions implements FunctionCatalog.
+func (m memory) MadeFunctions(name string) []*syntax.Function {
+	if o := m[madeFunctions]; o != nil {
+		return o.Functions.Named(name)
+	}
+	return nil
+}
+
+// NamesOf implements FunctionCatalog.
+func (m memory) NamesOf(uint64) map[string]Former { return nil }
 
 // Fold computes a constant as a node does.
 func (m memory) Fold(e *plan.Expr) (record.Value, error) { return compiled.Evaluate(e) }
@@ -142,6 +159,28 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		if k := s.Connector; k != nil {
 			fmt.Fprintf(out, "from %s\n", strings.Join((&syntax.Connected{Type: k.Type, Connection: k.Connection, Options: k.Options, Secrets: k.Secrets}).Items(), ", "))
 		}
+	case *syntax.CreateFunction:
+		uses, err := CheckFunction(s, m)
+		if err != nil {
+			return err
+		}
+		fn, err := MadeFunction(uint64(len(m)+1), s.Signature(), s.Text(), s.Body.Text(), func(string) *syntax.UserType { return nil })
+		if err != nil {
+			return err
+		}
+		if m[madeFunctions] == nil {
+			m[madeFunctions] = &Object{}
+		}
+		m[madeFunctions].Functions = m[madeFunctions].Functions.With(fn)
+		fmt.Fprintf(out, "function %s uses %v replace=%v\n", fn.Signature(), uses, s.Replace)
+	case *syntax.DropFunction:
+		for _, f := range s.Functions {
+			fmt.Fprintf(out, "drop function %s all=%v if_exists=%v cascade=%v\n", f.Signature(), f.All, s.IfExists, s.Cascade)
+		}
+	case *syntax.AlterFunction:
+		fmt.Fprintf(out, "alter function %s to %q schema %q owner %v\n", s.Function.Signature(), s.To, s.Schema, s.Owner)
+	case *syntax.CommentFunction:
+		fmt.Fprintf(out, "comment on function %s: %q\n", s.Function.Signature(), s.Remark)
 	case *syntax.CreatePlainView:
 		columns, uses, err := CheckPlainView(s, m)
 		if err != nil {
@@ -263,7 +302,11 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 			return err
 		}
 		k := s.Connector
-		fmt.Fprintf(out, "if_not_exists=%v %s\n", s.IfNotExists, syntax.SinkDefinition(s.Name, o.Name, &syntax.Connected{Type: k.Type, Connection: k.Connection, Options: k.Options, Secrets: k.Secrets}))
+		by := &syntax.Connected{Type: k.Type, Connection: k.Connection, Options: k.Options, Secrets: k.Secrets}
+		fmt.Fprintf(out, "if_not_exists=%v %s\n", s.IfNotExists, syntax.SinkDefinition(s.Name, o.Query, o.Name, by))
+		if o.Plan != nil {
+			return m.explain(out, o.Plan)
+		}
 	case *syntax.AlterConnector:
 		fmt.Fprintf(out, "%s %s if_exists=%v paused=%v start=%q\n", s.Kind, s.Name, s.IfExists, s.Paused, s.Start)
 	case *syntax.CreateReceiver:
@@ -346,7 +389,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		fmt.Fprintf(out, "deallocate %q\n", s.Name)
 	case *syntax.Discard:
 		fmt.Fprintf(out, "discard %s\n", s.What)
-	case *syntax.LockTable, *syntax.CreateSchema, *syntax.DropSchema, *syntax.RenameSchema, *syntax.CreateRole, *syntax.AlterRole, *syntax.DropRole, *syntax.GrantRoles, *syntax.Grant, *syntax.ChangeOwner, *syntax.Comment, *syntax.CreateEnum, *syntax.AlterEnum, *syntax.CreateDomain, *syntax.ReassignOwned, *syntax.DropOwned, *syntax.CreateToken:
+	case *syntax.Listen, *syntax.Unlisten, *syntax.Notify, *syntax.LockTable, *syntax.CreateSchema, *syntax.DropSchema, *syntax.RenameSchema, *syntax.CreateRole, *syntax.AlterRole, *syntax.DropRole, *syntax.GrantRoles, *syntax.Grant, *syntax.ChangeOwner, *syntax.Comment, *syntax.CreateEnum, *syntax.AlterEnum, *syntax.CreateDomain, *syntax.ReassignOwned, *syntax.DropOwned, *syntax.CreateToken:
 		said := ""
 		if base := reflect.ValueOf(s).Elem().FieldByName("Base"); base.IsValid() {
 			base.SetZero() // what it says, without where it stands
@@ -442,288 +485,4 @@ func describe(err error) string {
 		return "NOT A FAULT: " + err.Error() + "\n"
 	}
 	return fmt.Sprintf("%s %s: %s\n", e.GetSQLState(), e.Kind, e.Error())
-}
-
-// check holds p against what package plan says of plans, and sends it through the codec.
-func check(p *plan.Plan) error {
-	b, err := plan.Marshal(p)
-	if err != nil {
-		return err
-	}
-	back, err := plan.Unmarshal(b)
-	if err != nil {
-		return err
-	}
-	if !reflect.DeepEqual(normal(p), normal(back)) {
-		return fmt.Errorf("codec changed the plan:\n%s", b)
-	}
-	if again, err := plan.Marshal(back); err != nil || !bytes.Equal(b, again) {
-		return fmt.Errorf("codec isn't stable: %v\n%s\n%s", err, b, again)
-	}
-	for i := range p.Stages {
-		if err := checkStage(p, i); err != nil {
-			return fmt.Errorf("stage %d: %w in %s", i, err, b)
-		}
-	}
-	last := p.Stages[len(p.Stages)-1]
-	schema := last.Ops[len(last.Ops)-1].Schema
-	if len(schema) != len(p.Output) {
-		return fmt.Errorf("output %v of a stage with %v", p.Output, schema)
-	}
-	for i := range schema {
-		if schema[i].Type != p.Output[i].Type {
-			return fmt.Errorf("output %v of a stage with %v", p.Output, schema)
-		}
-	}
-	return nil
-}
-
-// normal returns the plan's text, in which nil and empty slices that mean the same look the same.
-func normal(p *plan.Plan) string {
-	b, _ := json.Marshal(p)
-	return strings.ReplaceAll(string(b), "null", "[]")
-}
-
-func checkStage(p *plan.Plan, i int) error {
-	s := p.Stages[i]
-	if (s.Exchange == nil) != (i == len(p.Stages)-1) {
-		return errors.New("every stage but the last has an exchange")
-	}
-	for j := range s.Ops {
-		op := &s.Ops[j]
-		var in record.Schema
-		var ins []record.Schema
-		for _, k := range op.Inputs {
-			if k >= j || k < 0 {
-				return fmt.Errorf("operator %d reads %d", j, k)
-			}
-			ins = append(ins, s.Ops[k].Schema)
-		}
-		if len(ins) > 0 {
-			in = ins[0]
-		}
-		if err := checkShape(&s, j, ins); err != nil {
-			return fmt.Errorf("operator %d (%s): %w", j, op.Kind, err)
-		}
-		if err := checkOp(p, i, op, in); err != nil {
-			return fmt.Errorf("operator %d (%s): %w", j, op.Kind, err)
-		}
-	}
-	if s.Exchange != nil {
-		for _, k := range s.Exchange.Key {
-			if k < 0 || k >= len(s.Ops[len(s.Ops)-1].Schema) {
-				return fmt.Errorf("exchange key %d", k)
-			}
-		}
-	}
-	return nil
-}
-
-func checkOp(p *plan.Plan, stage int, op *plan.Op, in record.Schema) error {
-	col := func(i int, t record.Type) error {
-		if i < 0 || i >= len(in) || t != record.Unknown && in[i].Type != t {
-			return fmt.Errorf("column %d of %v, as %s", i, in, t)
-		}
-		return nil
-	}
-	switch op.Kind {
-	case plan.OpScan:
-		if len(op.Scan.Columns) != len(op.Schema) {
-			return errors.New("columns are not the schema's")
-		}
-		for i, c := range op.Scan.Columns {
-			if op.Schema[i].Name != c {
-				return errors.New("columns are not the schema's")
-			}
-		}
-	case plan.OpInput:
-		from := p.Stages[op.Input.Stage]
-		if op.Input.Stage >= stage || !reflect.DeepEqual(op.Schema, from.Ops[len(from.Ops)-1].Schema) {
-			return errors.New("schema is not the input stage's")
-		}
-	case plan.OpFilter:
-		if op.Filter.Pred.Type != record.Boolean || !reflect.DeepEqual(op.Schema, in) {
-			return errors.New("predicate or schema")
-		}
-		return checkExpr(&op.Filter.Pred, in)
-	case plan.OpProject:
-		return checkRow(op.Project.Exprs, in, op.Schema)
-	case plan.OpValues:
-		for _, row := range op.Values.Rows {
-			if err := checkRow(row, nil, op.Schema); err != nil {
-				return err
-			}
-		}
-	case plan.OpTumble:
-		if w := op.Tumble.Watermark; w >= 0 {
-			if err := col(w, record.TimestampTZ); err != nil || in[w].Name != plan.ColWatermark {
-				return fmt.Errorf("watermark: %v", err)
-			}
-		}
-		if op.Tumble.Size <= 0 || op.Tumble.Offset < 0 || op.Tumble.Offset >= op.Tumble.Size || len(op.Schema) != len(in)+2 {
-			return errors.New("size, offset or schema")
-		}
-		return col(op.Tumble.Time, record.TimestampTZ)
-	case plan.OpAggregate:
-		return checkAggregate(op, in, col)
-	case plan.OpEmitFinal:
-		return col(op.EmitFinal.WindowEnd, record.TimestampTZ)
-	case plan.OpSort:
-		for _, k := range op.Sort.Keys {
-			if err := col(k.Col, record.Unknown); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func checkAggregate(op *plan.Op, in record.Schema, col func(int, record.Type) error) error {
-	a := op.Aggregate
-	want, position := []record.Type{}, len(a.Keys)
-	for i, k := range a.Keys {
-		if err := col(k, op.Schema[i].Type); err != nil {
-			return err
-		}
-		if a.Phase == plan.AggFinal && k != i {
-			return errors.New("keys of phase final are not the first columns")
-		}
-		want = append(want, in[k].Type)
-	}
-	for _, g := range a.Aggs {
-		partial := g.PartialTypes()
-		switch {
-		case a.Phase == plan.AggFinal:
-			for _, t := range partial {
-				if err := col(position, t); err != nil {
-					return err
-				}
-				position++
-			}
-		case g.Func != plan.AggCountStar:
-			if err := col(g.Arg, g.ArgType); err != nil {
-				return err
-			}
-		}
-		if t, ok := g.Func.Result(g.ArgType); !ok || t != g.Type {
-			return fmt.Errorf("type of %s", g.Func)
-		}
-		if a.Phase == plan.AggPartial {
-			want = append(want, partial...)
-		} else {
-			want = append(want, g.Type)
-		}
-	}
-	if a.Phase == plan.AggPartial {
-		want = append(want, record.BigInt)
-	}
-	if a.Phase == plan.AggFinal {
-		if err := col(position, record.BigInt); err != nil {
-			return err
-		}
-	}
-	if len(want) != len(op.Schema) {
-		return fmt.Errorf("schema %v, want %v", op.Schema, want)
-	}
-	for i := range want {
-		if op.Schema[i].Type != want[i] {
-			return fmt.Errorf("schema %v, want %v", op.Schema, want)
-		}
-	}
-	return nil
-}
-
-func checkRow(exprs []plan.Expr, in, out record.Schema) error {
-	if len(exprs) != len(out) {
-		return errors.New("number of expressions")
-	}
-	for i := range exprs {
-		if exprs[i].Type != out[i].Type {
-			return fmt.Errorf("expression %d is of type %s, not %s", i, exprs[i].Type, out[i].Type)
-		}
-		if err := checkExpr(&exprs[i], in); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-var signatures = func() map[string][]plan.Function {
-	out := map[string][]plan.Function{}
-	for _, f := range plan.Functions() {
-		out[f.Name] = append(out[f.Name], f)
-	}
-	return out
-}()
-
-// checkExpr holds types against what each kind of expression takes.
-func checkExpr(e *plan.Expr, in record.Schema) error {
-	for i := range e.Args {
-		if err := checkExpr(&e.Args[i], in); err != nil {
-			return err
-		}
-	}
-	ok := e.Type != record.Unknown
-	switch e.Kind {
-	case plan.ExprCol:
-		ok = ok && e.Col >= 0 && e.Col < len(in) && in[e.Col].Type == e.Type
-	case plan.ExprConst:
-		ok = ok && e.Const != nil && e.Const.Type == e.Type
-	case plan.ExprSystem:
-		ok = ok && e.Func != ""
-	case plan.ExprCall:
-		if t, volatile := plan.Volatile(e.Func); volatile {
-			ok = ok && t == e.Type && len(e.Args) == 0
-			break
-		}
-		name, _ := plan.Plain(e.Func)
-		ok = ok && slices.ContainsFunc(signatures[name], func(f plan.Function) bool {
-			if f.Result != e.Type || len(e.Args) != len(f.Args) && (!f.Variadic || len(e.Args) < len(f.Args)) {
-				return false
-			}
-			for i := range e.Args {
-				if e.Args[i].Type != f.Args[min(i, len(f.Args)-1)] {
-					return false
-				}
-			}
-			return true
-		})
-	case plan.ExprAnd, plan.ExprOr, plan.ExprNot:
-		ok = ok && e.Type == record.Boolean && len(e.Args) > 0
-		for _, a := range e.Args {
-			ok = ok && a.Type == record.Boolean
-		}
-	case plan.ExprCase:
-		ok = ok && len(e.Args)%2 == 1 && len(e.Args) > 2
-		for i := range e.Args {
-			want := e.Type
-			if i%2 == 0 && i < len(e.Args)-1 {
-				want = record.Boolean
-			}
-			ok = ok && e.Args[i].Type == want
-		}
-	case plan.ExprCoal:
-		for _, a := range e.Args {
-			ok = ok && a.Type == e.Type
-		}
-	case plan.ExprRow:
-		ok = ok && e.Type == record.Row
-	case plan.ExprField:
-		ok = ok && len(e.Args) == 1 && e.Args[0].Type == record.Row && e.Type != record.Unknown
-	case plan.ExprIsNil:
-		ok = ok && e.Type == record.Boolean && len(e.Args) == 1
-	case plan.ExprCast:
-		ok = ok && len(e.Args) == 1 && plan.Castable(e.Args[0].Type, e.Type)
-	case plan.ExprTick:
-		ok = e.Type == record.BigInt
-	case plan.ExprNow:
-		ok = e.Type == record.TimestampTZ
-	default:
-		ok = false
-	}
-	if !ok {
-		b, _ := json.Marshal(e)
-		return fmt.Errorf("malformed expression over %v: %s", in, b)
-	}
-	return nil
 }

@@ -80,7 +80,7 @@ func domainChecks(t *syntax.CreateTable, columns record.Schema, taken []string, 
 			continue
 		}
 		for _, check := range c.User.Checks {
-			src := &syntax.Source{Text: syntax.ReplaceWord(check.Expression, "value", syntax.NameText(c.Name))}
+			src := t.Src.Again(syntax.ReplaceWord(check.Expression, "value", syntax.NameText(c.Name)))
 			def := &syntax.CheckDef{Name: check.Name, Expr: syntax.Span{To: len(src.Text)}}
 			for i := 1; slices.Contains(taken, def.Name); i++ {
 				def.Name = fmt.Sprint(check.Name, i)

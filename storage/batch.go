@@ -26,12 +26,13 @@ type Batch struct {
 	ranges    []keyRange // deleted, in a log store
 	err       error
 	committed bool
+	isOwed    bool
 
-	// large are values that go to value files. They are written by Prepare, or Commit.
+	// large are values that go to value files. They are written by Prepare, or Commit; in a state store they are already.
 	large      []largeWrite
 	largeBytes int
 	prepared   bool
-	replaces   bool // what may have been in one
+	replaces   bool // or deletes what may have been in one
 }
 
 // NewBatch returns an empty batch of this store.
@@ -53,9 +54,26 @@ func (b *Batch) fits(n int) bool {
 	return b.err == nil
 }
 
+// Owed says that others have been promised these writes, or wait for them: until Reset they are taken down to half of Options.ReserveBytes. What is owed must be bounded, and far less than that.
+func (b *Batch) Owed() { b.isOwed = true }
+
+func (b *Batch) urgency() urgency {
+	switch {
+	case b.deletes == b.Count():
+		return deletions
+	case b.isOwed:
+		return owed
+	}
+	return ordinary
+}
+
 // Set makes key hold value. It copies both.
 func (b *Batch) Set(key, value []byte) {
-	b.replaces = b.replaces || b.s.values != nil && isLogKey(key)
+	if b.s.kind == kindState && b.s.liesApart(key, len(value)) {
+		b.setWritten(key, nil, value)
+		return
+	}
+	b.replaces = b.replaces || isLogKey(key)
 	k, v := b.SetDeferred(len(key), len(value))
 	copy(k, key)
 	copy(v, value)
@@ -79,23 +97,73 @@ func (b *Batch) SetParts(key, head, payload []byte) { b.setParts(key, head, payl
 func (b *Batch) SetReplica(key, head, payload []byte) { b.setParts(key, head, payload, true) }
 
 func (b *Batch) setParts(key, head, payload []byte, replica bool) {
-	if b.s.values == nil || len(payload) < b.s.values.least || len(head) > maxHead || !isLogKey(key) || !b.fits(len(key)+len(head)+len(payload)) {
+	apart := b.s.liesApart(key, len(payload)) && len(head) <= maxHead
+	if apart && b.s.kind == kindState {
+		b.setWritten(key, head, payload)
+		return
+	}
+	if !apart || !b.fits(len(key)+len(head)+len(payload)) {
 		k, v := b.SetDeferred(len(key), len(head)+len(payload))
 		copy(k, key)
 		copy(v[copy(v, head):], payload)
 		return
 	}
-	w := b.s.values.reserve(b.large, payload)
-	w.replica = replica
+	w := b.s.values.reserve(b.large, len(payload))
+	w.value, w.replica = payload, replica
+	w.ref = reference{place: place{w.file.number, w.offset, w.length}, head: head}
 	b.large, b.largeBytes, b.prepared = append(b.large, w), b.largeBytes+len(payload), false
-	k, v := b.SetDeferred(len(key), refLen+len(head))
-	copy(k, key)
-	at := place{w.file.number, w.offset, len(payload)}
-	copy(v[len(at.append(v[:0])):], head)
-	k, v = b.SetDeferred(placeKeyLen, 4+len(key))
+	b.refer(key, &w)
+}
+
+// setWritten is a Set whose value goes to a value file at once.
+func (b *Batch) setWritten(key, head, payload []byte) {
+	if isRowBlockKey(key) {
+		size := len(head) + len(payload)
+		if p := b.s.Place(key, size, func(dst []byte) { copy(dst[copy(dst, head):], payload) }); p != nil {
+			b.SetPlaced(key, p)
+			p.Drop()
+			return
+		}
+		k, v := b.SetDeferred(len(key), size)
+		copy(k, key)
+		copy(v[copy(v, head):], payload)
+		return
+	}
+	v := b.SetLong(key, len(head)+len(payload))
+	v.Add(head)
+	v.Add(payload)
+	v.End()
+}
+
+// refer adds what stands for a value in a value file: under its key its place and what comes with that, and whose it is under the place.
+func (b *Batch) refer(key []byte, w *largeWrite) {
+	w.from = b.b.Len()
+	at := w.ref.place
+	if b.s.kind == kindState {
+		k, v := b.SetDeferred(len(key), stateRefLen)
+		copy(k, key)
+		w.ref.appendTo(v[:0], b.s.values.later.seal.Load())
+	} else {
+		k, v := b.SetDeferred(len(key), refLen+len(w.ref.head))
+		copy(k, key)
+		copy(v[len(at.append(v[:0], refVersion)):], w.ref.head)
+	}
+	k, v := b.SetDeferred(placeKeyLen, 4+len(key))
 	appendPlaceKey(k[:0], at.file, at.offset)
-	binary.LittleEndian.PutUint32(v, uint32(len(payload)))
+	binary.LittleEndian.PutUint32(v, uint32(at.length))
 	copy(v[4:], key)
+	w.to = b.b.Len()
+}
+
+// liesApart tells whether a value of so many bytes goes to a value file.
+func (s *Store) liesApart(key []byte, length int) bool {
+	if length < s.values.least {
+		return false
+	}
+	if s.kind == kindState {
+		return isBlockKey(key)
+	}
+	return isLogKey(key)
 }
 
 // Delete removes key, which needn't be there.
@@ -116,7 +184,9 @@ func (b *Batch) DeleteRange(lo, hi []byte) {
 	copy(op.Key, lo)
 	copy(op.Value, hi)
 	b.deletes++
-	if b.s.kind == kindLog && bytes.Compare(lo, hi) < 0 {
+	if b.s.kind == kindState {
+		b.replaces = b.replaces || b.s.values.any()
+	} else if bytes.Compare(lo, hi) < 0 {
 		b.ranges = append(b.ranges, keyRange{bytes.Clone(lo), bytes.Clone(hi)})
 	}
 }
@@ -138,7 +208,7 @@ func (b *Batch) Reset() {
 	} else {
 		b.b.Reset()
 	}
-	b.deletes, b.ranges, b.err, b.committed = 0, nil, nil, false
+	b.deletes, b.ranges, b.err, b.committed, b.isOwed = 0, nil, nil, false, false
 	b.settle()
 }
 

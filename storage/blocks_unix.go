@@ -8,6 +8,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// nameless tells whether a file is in no folder any more.
+func nameless(info vfs.FileInfo) bool {
+	st, ok := info.Sys().(*syscall.Stat_t)
+	return ok && st.Nlink == 0
+}
+
+// shorten cuts a file off after so many bytes.
+func shorten(f vfs.File, bytes int64) error { return syscall.Ftruncate(int(f.Fd()), bytes) }
+
 // bytesOnDisk is what a file takes, which is less than its size if it has holes.
 func bytesOnDisk(info vfs.FileInfo) int64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -20,12 +21,43 @@ const changesVersion = 1
 // batchHeader is what Pebble puts before the ops of a batch, in bytes.
 const batchHeader = 12
 
-// Changes returns the batch's writes in memory of their own. Call it before Commit.
+// Changes returns the batch's writes in memory of their own, with the values that lie in value files. Call it before Commit. It returns nil where that
+// will fail.
 func (b *Batch) Changes() []byte {
-	ops := b.b.Repr()[batchHeader:]
-	out := make([]byte, 0, 1+len(ops)+chunkFooter)
-	out = append(append(out, changesVersion), ops...)
+	if b.err != nil {
+		return nil
+	}
+	repr := b.b.Repr()
+	size := 0
+	for i := range b.large {
+		size += b.large[i].ref.full
+	}
+	out := make([]byte, 0, 1+len(repr)-batchHeader+size+chunkFooter)
+	out = append(out, changesVersion)
+	from := batchHeader
+	for i := range b.large {
+		w := &b.large[i]
+		out = append(out, repr[from:w.from]...)
+		if out = b.appendLarge(out, repr[w.from:w.to], w); b.err != nil {
+			return nil
+		}
+		from = w.to
+	}
+	out = append(out, repr[from:]...)
 	return binary.LittleEndian.AppendUint32(out, crc32.Checksum(out, castagnoli))
+}
+
+// appendLarge appends the op that stands for those by which a batch refers to a value.
+func (b *Batch) appendLarge(dst, ops []byte, w *largeWrite) []byte {
+	key, _, _ := cutBytes(ops[1:])
+	dst = binary.AppendUvarint(append(dst, byte(pebble.InternalKeyKindSet)), uint64(len(key)))
+	dst = binary.AppendUvarint(append(dst, key...), uint64(w.ref.full))
+	at := len(dst)
+	dst = slices.Grow(dst, w.ref.full)[:at+w.ref.full]
+	if _, err := b.s.values.load(dst[at:], w.ref); err != nil {
+		b.err = b.s.readError(err)
+	}
+	return dst
 }
 
 // AddChanges adds the writes of changes to the batch, leaving out what lies outside [lo, hi); nil is open. bounds is the

@@ -82,33 +82,57 @@ func (m model) String() string {
 	return strings.TrimSpace(out.String())
 }
 
-// randomKey is one of some hundred keys, half of them of batches of a stream's log.
-func randomKey(rng *rand.Rand) string {
-	if rng.IntN(2) == 0 {
+// randomKey is one of some hundred keys, half of them of what a store has in value files: batches of a stream's log, or blocks of a view's output deltas and rows.
+func randomKey(rng *rand.Rand, kind string) string {
+	switch {
+	case rng.IntN(2) == 0:
 		return fmt.Sprintf("k%03d", rng.IntN(200))
+	case kind == kindLog:
+		return string(LogKey(1, 1, ids.Offset(rng.IntN(100))))
 	}
-	return string(LogKey(1, 1, ids.Offset(rng.IntN(100))))
+	if rng.IntN(2) == 0 {
+		return string(rowBlockKey(rng.IntN(100)))
+	}
+	return string(deltaKey(rng.IntN(100)))
+}
+
+// setInPieces is a Set by way of SetLong.
+func setInPieces(rng *rand.Rand, b *Batch, key, value []byte) {
+	v := b.SetLong(key, len(value))
+	for len(value) > 0 {
+		n := 1 + rng.IntN(len(value))
+		if rng.IntN(2) == 0 {
+			v.Add(value[:n])
+		} else {
+			copy(v.Room(n), value)
+		}
+		value = value[n:]
+	}
+	v.End()
 }
 
 // randomBatch fills b and applies the same to m. Values are of both sides of the limits for blob files and value files.
 func randomBatch(rng *rand.Rand, b *Batch, m model, number int) {
 	put := func(k, v string) {
-		if head := rng.IntN(20); head < len(v) && rng.IntN(4) > 0 {
+		switch head := rng.IntN(20); {
+		case rng.IntN(4) == 0:
+			setInPieces(rng, b, []byte(k), []byte(v))
+		case head < len(v) && rng.IntN(4) > 0:
 			b.SetParts([]byte(k), []byte(v[:head]), []byte(v[head:]))
-		} else {
+		default:
 			b.Set([]byte(k), []byte(v))
 		}
 		m[k] = v
 	}
 	put("number", fmt.Sprint(number))
 	for range 1 + rng.IntN(5) {
-		k := randomKey(rng)
+		k := randomKey(rng, b.s.kind)
 		switch rng.IntN(10) {
 		case 0:
 			b.Delete([]byte(k))
 			delete(m, k)
 		case 1:
-			hi := randomKey(rng)
+			hi := randomKey(rng, b.s.kind)
 			if hi > k && hi[0] == k[0] { // between the two kinds lies what the store notes for itself
 				b.DeleteRange([]byte(k), []byte(hi))
 				for have := range m {

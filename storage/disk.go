@@ -36,13 +36,16 @@ type disk struct {
 	onSync func(time.Duration)
 	frozen chan struct{}
 	closed chan struct{} // no compaction waits any longer
+	opened atomic.Bool   // Pebble has opened the store
 
 	overlay *vfs.MemFS // files made since the disk froze
 	mu      sync.Mutex
 	names   map[string]bool // of the overlay
 
-	journals *journals // nil in a state store
-	zeros    []byte    // see fillAhead
+	removals    *removals
+	journals    *journals    // nil in a state store
+	beforeTable func() error // called before a table that a flush has made is synced; nil in a log store
+	zeros       []byte       // see fillAhead
 
 	syncs     atomic.Int64 // of the write-ahead log and of value files
 	syncNanos atomic.Int64
@@ -53,7 +56,7 @@ type ioError struct{ err error }
 func newDisk(fs vfs.FS, dir string) *disk {
 	return &disk{
 		fs: fs, dir: dir, frozen: make(chan struct{}), closed: make(chan struct{}),
-		overlay: vfs.NewMem(), names: map[string]bool{},
+		overlay: vfs.NewMem(), names: map[string]bool{}, removals: newRemovals(),
 	}
 }
 
@@ -119,7 +122,10 @@ func isJournal(name string) bool {
 		strings.HasPrefix(base, "OPTIONS") || strings.HasPrefix(base, "temporary.")
 }
 
-const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
+const (
+	compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
+	flushCategory      vfs.DiskWriteCategory = "pebble-memtable-flush"
+)
 
 func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if d.failed() == nil {
@@ -131,7 +137,9 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 				d.freeze(syncDir(d.fs, d.fs.PathDir(name)))
 			}
 			d.listJournal(name)
-			return d.wrap(f, name), nil
+			w := d.wrap(f, name)
+			w.flushed = category == flushCategory && strings.HasSuffix(name, ".sst")
+			return w, nil
 		}
 		d.freeze(err)
 	}
@@ -143,7 +151,9 @@ func (d *disk) createFrozen(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	case isJournal(name):
 		return d.wrap(nil, name), nil
 	case category == compactionCategory:
-		<-d.closed
+		if d.opened.Load() { // until then Pebble waits for it, and doesn't begin another one
+			<-d.closed
+		}
 		return nil, d.failed()
 	}
 	d.mu.Lock()
@@ -241,7 +251,7 @@ func (d *disk) Remove(name string) error {
 	if d.failed() != nil {
 		return nil
 	}
-	return d.fs.Remove(name)
+	return d.removals.remove(d.fs, name)
 }
 
 func (d *disk) RemoveAll(name string) error {
@@ -290,6 +300,7 @@ type diskFile struct {
 	name         string
 	journal, wal bool
 	manifest     bool
+	flushed      bool  // a table that a flush makes
 	written      int64 // bytes
 	ahead        fillAhead
 	copy         vfs.File // of a table that was being written when the disk froze: its copy in memory, where it goes on
@@ -374,6 +385,9 @@ func (f *diskFile) Sync() error {
 func (f *diskFile) SyncData() error { return f.timed(vfs.File.SyncData) }
 
 func (f *diskFile) timed(sync func(vfs.File) error) error {
+	if f.flushed && f.d.beforeTable != nil {
+		_ = f.d.beforeTable() // after an error the disk is frozen
+	}
 	start := time.Now()
 	err := f.change(sync)
 	if f.wal {

@@ -76,7 +76,7 @@ func stillReads(t *testing.T, s *Store, h *history, cause error) {
 	wantFault(t, s.Healthy(), kind, reason)
 	select {
 	case <-s.Failed():
-	default:
+	case <-time.After(10 * time.Second): // another goroutine may have met the error just before
 		t.Error("Failed isn't closed")
 	}
 	b := s.NewBatch()
@@ -233,5 +233,61 @@ func TestCorruption(t *testing.T) {
 			}
 			wantFault(t, err, fault.Corrupted, ReasonCorrupted)
 		})
+	}
+}
+
+// askingFS is a file system that asks before a compaction makes a file.
+type askingFS struct {
+	vfs.FS
+	create func() error
+}
+
+func (c askingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == compactionCategory {
+		if err := c.create(); err != nil {
+			return nil, err
+		}
+	}
+	return c.FS.Create(name, category)
+}
+
+// TestOpenOnFullDisk: a store whose tables wait for a compaction is opened on a full disk. Pebble, which is told nothing of the failure, must get to its end all the same.
+func TestOpenOnFullDisk(t *testing.T) {
+	mem := vfs.NewCrashableMem()
+	held := make(chan struct{})
+	o := openers[0]
+	s := mustOpen(t, o, askingFS{mem, func() error { <-held; return nil }})
+	b := s.NewBatch()
+	defer b.Close()
+	for i := range 10 {
+		b.Reset()
+		b.Set(fmt.Appendf(nil, "a%d", i), []byte("x"))
+		b.Set(fmt.Appendf(nil, "z%d", i), []byte("x"))
+		if err := s.Commit(b, true); err != nil {
+			t.Fatal(err)
+		}
+		if i < 9 { // the last one stays in the write-ahead log
+			if err := s.Flush(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	left := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
+	close(held)
+	mustClose(t, s)
+	opened := make(chan error, 1)
+	go func() {
+		s, err := o.open("data", small(askingFS{left, func() error { return syscall.ENOSPC }}))
+		if err == nil { // it was done before its compaction began
+			<-s.Failed()
+			err = s.Close()
+		}
+		opened <- err
+	}()
+	select {
+	case err := <-opened:
+		wantFault(t, err, fault.Exhausted, ReasonDiskFull)
+	case <-time.After(30 * time.Second):
+		t.Fatal("the store isn't open after 30 s, nor refused")
 	}
 }

@@ -12,7 +12,7 @@ func (s *Store) Finder(lo, hi []byte) (Finder, error) {
 		return Finder{}, err
 	}
 	defer s.leave()
-	age := s.enterAge()
+	age := s.values.ages.enter()
 	at, err := s.db.NewIter(finderOptions(lo, hi))
 	it, err := s.newIter(at, age, err)
 	return Finder{it}, err
@@ -27,9 +27,7 @@ func (n *Snapshot) Finder(lo, hi []byte) (Finder, error) {
 	if n.snap == nil {
 		return Finder{}, errClosed
 	}
-	if n.s.values != nil {
-		n.s.values.ages.join(n.age)
-	}
+	n.s.values.ages.join(n.age)
 	at, err := n.snap.NewIter(finderOptions(lo, hi))
 	it, err := n.s.newIter(at, n.age, err)
 	return Finder{it}, err

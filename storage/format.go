@@ -25,6 +25,18 @@ import (
 // Version 1 is what was written up to December 2026.
 const formatVersion = 3
 
+// valuesVersion is that of a state store from its first value file on: older versions would take the place of a view's rows or output deltas for these. Other
+// stores don't get it. The next version of all is 5.
+const valuesVersion = 4
+
+// knownVersion is the highest that a store of a kind may have.
+func knownVersion(kind string) int {
+	if kind == kindState {
+		return valuesVersion
+	}
+	return formatVersion
+}
+
 // A folder of ours holds a file with one line that says so: "millrace log 1", the kind of store and the format version.
 // It is a file and not a key so that a folder that isn't ours is refused before Pebble touches it. While a store is made
 // for the first time the line ends in " new"; so a folder whose Pebble files are gone is told from one that never had
@@ -36,35 +48,35 @@ const (
 	formatPending = " new"
 )
 
-func formatLine(kind string) string { return fmt.Sprintf("millrace %s %d", kind, formatVersion) }
+func formatLine(kind string, version int) string { return fmt.Sprintf("millrace %s %d", kind, version) }
 
-// checkFormat refuses a folder that isn't a store of this kind and of a version that this program knows. raise: the store
-// is made here for the first time, or has an older format, and finishFormat is to be called once it is open.
-func checkFormat(fs vfs.FS, dir, kind string) (raise bool, err error) {
+// checkFormat refuses a folder that isn't a store of this kind and of a version that this program knows. It returns the store's; below formatVersion
+// finishFormat is to be called once it is open: 0 is for one that is made here for the first time.
+func checkFormat(fs vfs.FS, dir, kind string) (has int, err error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return false, classify(err, "read the folder %s", dir)
+		return 0, classify(err, "read the folder %s", dir)
 	}
 	line, err := readLine(fs, fs.PathJoin(dir, formatFile))
 	if oserror.IsNotExist(err) {
 		for _, n := range names {
 			if n != "LOCK" && n != formatTemp {
-				return false, fault.New(fault.Conflict,
+				return 0, fault.New(fault.Conflict,
 					"%s isn't a Millrace %s store: it holds %q; give an empty or new folder", dir, kind, n).
 					WithReason("FOREIGN_FOLDER")
 			}
 		}
-		return true, writeLine(fs, dir, formatLine(kind)+formatPending)
+		return 0, writeLine(fs, dir, formatLine(kind, formatVersion)+formatPending)
 	}
 	if err != nil {
-		return false, classify(err, "read %s in %s", formatFile, dir)
+		return 0, classify(err, "read %s in %s", formatFile, dir)
 	}
 	line, fresh := strings.CutSuffix(line, formatPending)
-	has, err := checkLine(fs, line, dir, kind)
+	has, err = checkLine(fs, line, dir, kind)
 	if err != nil || fresh {
-		return fresh, err
+		return 0, err
 	}
-	return has < formatVersion, checkPebble(fs, dir)
+	return has, checkPebble(fs, dir)
 }
 
 func checkLine(fs vfs.FS, line, dir, kind string) (has int, err error) {
@@ -80,8 +92,8 @@ func checkLine(fs vfs.FS, line, dir, kind string) (has int, err error) {
 	if err != nil || has < 1 {
 		return 0, fault.New(fault.Corrupted, "%s in %s has no format version: %.60q; restore it", formatFile, dir, line)
 	}
-	if has > formatVersion {
-		return 0, newer(fs, dir, fmt.Sprintf("format %d", has), fmt.Sprintf("format %d", formatVersion))
+	if most := knownVersion(kind); has > most {
+		return 0, newer(fs, dir, fmt.Sprintf("format %d", has), fmt.Sprintf("format %d", most))
 	}
 	return has, nil
 }
@@ -110,12 +122,12 @@ func newer(fs vfs.FS, dir, has, knows string) error {
 		"Nothing was changed: start that version or a later one on it", dir, by, has, version.String(), knows).WithReason(version.ReasonNewerFormat)
 }
 
-// finishFormat notes that the store is there, in this format.
-func finishFormat(fs vfs.FS, dir, kind string) error {
+// finishFormat notes that the store is there, in a format.
+func finishFormat(fs vfs.FS, dir, kind string, format int) error {
 	if err := replaceFile(fs, dir, formatTemp, writerFile, version.String()+"\n"); err != nil {
 		return classify(err, "write %s in %s", writerFile, dir)
 	}
-	return writeLine(fs, dir, formatLine(kind))
+	return writeLine(fs, dir, formatLine(kind, format))
 }
 
 // maxLine bounds what is read of a format file; a valid one is far shorter.

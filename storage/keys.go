@@ -22,6 +22,7 @@ import (
 //	  00 name                                        meta
 //	  01 view:8 partition:4 space:1 suffix           state of a view's last stage
 //	  01 view:8 partition:4 00 stage:1 space:1 suffix  state of its earlier stages
+//	  04 file:8 offset:8                             as in the log store
 const (
 	prefixMeta       = 0x00
 	prefixRaftLog    = 0x01
@@ -46,6 +47,7 @@ const (
 	RaftLogKeyLen  = 1 + 8
 	placeKeyLen    = 1 + 8 + 8
 	StatePrefixLen = 1 + 8 + 4 + 1 // of a state key, before its suffix
+	RowBlockKeyLen = 8 + 8         // of the suffix where a view's rows are stored in blocks: tick, number
 )
 
 // MetaKey is the key of a fact about the node itself, such as its identity. Both stores have it.
@@ -226,6 +228,21 @@ func ParseStateKey(key []byte) (view ids.StreamID, p ids.PartitionID, space byte
 	}
 	return ids.StreamID(binary.BigEndian.Uint64(key[1:])), ids.PartitionID(binary.BigEndian.Uint32(key[9:])),
 		key[13], key[StatePrefixLen:], true
+}
+
+// isBlockKey tells the keys of blocks of output deltas, of the last stage and of earlier ones, and those of blocks of rows. The keys of some single rows are as long:
+// they may be taken for blocks.
+func isBlockKey(key []byte) bool {
+	if len(key) < StatePrefixLen+2 || key[0] != prefixState {
+		return false
+	}
+	space := key[StatePrefixLen-1]
+	return space == SpaceDeltas || space == earlierStages && key[StatePrefixLen+1] == SpaceDeltas || isRowBlockKey(key)
+}
+
+// isRowBlockKey tells the keys of blocks of rows among those of a view's rows.
+func isRowBlockKey(key []byte) bool {
+	return len(key) == StatePrefixLen+RowBlockKeyLen && key[StatePrefixLen-1] == SpaceRows && key[0] == prefixState
 }
 
 // StateRange holds one space of a view's state in one partition.

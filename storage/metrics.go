@@ -11,7 +11,7 @@ type Metrics struct {
 	Flushes      int64         // counter
 	Compactions  int64         // counter
 	CommitWaits  int64         // counter: commits that waited for compactions
-	Reclaims     int64         // counter: rounds of freeing what range deletes cover; log store
+	Reclaims     int64         // counter: rounds of freeing what deletions leave
 	SpaceRefused int64         // counter: commits, and questions of Room, refused because the disk is nearly full
 
 	DiskFreeBytes         uint64 // of the disk, when it was looked at last
@@ -51,10 +51,8 @@ func (s *Store) Metrics() Metrics {
 	m.DiskBytes, m.WALBytes = p.DiskSpaceUsage(), p.WAL.Size
 	m.TableBytes = p.Table.Local.LiveSize
 	m.BlobBytes, m.BlobLiveBytes = p.BlobFiles.LiveSize, p.BlobFiles.ReferencedValueSize
-	if s.values != nil {
-		bytes, live := s.values.usage()
-		m.DiskBytes, m.BlobBytes, m.BlobLiveBytes = m.DiskBytes+uint64(bytes), m.BlobBytes+uint64(bytes), m.BlobLiveBytes+uint64(live)
-	}
+	bytes, live := s.values.usage()
+	m.DiskBytes, m.BlobBytes, m.BlobLiveBytes = m.DiskBytes+uint64(bytes), m.BlobBytes+uint64(bytes), m.BlobLiveBytes+uint64(live)
 	m.MemTableBytes, m.CompactionDebt = p.MemTable.Size, p.Compact.EstimatedDebt
 	m.L0Sublevels = p.Levels[0].Sublevels
 	m.CacheBytes, m.CacheHits, m.CacheMisses = p.BlockCache.Size, p.BlockCache.Hits, p.BlockCache.Misses

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -24,8 +25,8 @@ type Options struct {
 	// MemTableBytes is the size of one table in memory, in bytes, on top of the cache. A log store has up to four of them, a
 	// state store three; while the oldest is being flushed, writes go to the next.
 	MemTableBytes int
-	// LargeValueBytes is from how many bytes on a value that Batch.SetParts adds to a log store lies in a file of its own kind, and not in the write-ahead
-	// log and a blob file. Small ones are better off there, where one fsync does all.
+	// LargeValueBytes is from how many bytes on a value that Batch.SetParts adds to a stream's log, or a block of a view's rows or output deltas, lies in a file of its own
+	// kind, and not in the write-ahead log and a blob file. Small ones are better off there, where one fsync does all.
 	LargeValueBytes int
 	// HighWaterBytes is the free space of the disk, in bytes, below which Room says that nothing new should be taken, which
 	// ends by itself once there is an eighth more. 0, or anything below ReserveBytes: that is the mark.
@@ -34,6 +35,8 @@ type Options struct {
 	// deletions are refused with Exhausted DISK_FULL (which ends by itself once there is space again), so that retention
 	// and Raft still have room to make space. 0 turns it off.
 	ReserveBytes uint64
+	// Arrays tells what a block of a view's rows consists of, which makes it smaller on the disk; nil: that isn't known.
+	Arrays func(block []byte) []arrays.Array
 	// Logger gets Pebble's warnings and errors, and its events at debug level.
 	Logger *slog.Logger
 	// OnSync, if not nil, hears how long each fsync of the write-ahead log took. It must not block.
@@ -44,7 +47,11 @@ type Options struct {
 	rewriteAfter   time.Duration // in a state store
 	valueFileBytes int
 	replicasCached int64
+	ledCached      int64
 }
+
+// LargeBytes is Options.LargeValueBytes unless told.
+const LargeBytes = 32 << 10
 
 // DefaultOptions are good for a machine with some GiB of memory.
 func DefaultOptions() Options {
@@ -52,7 +59,7 @@ func DefaultOptions() Options {
 		FS:              vfs.Default,
 		CacheBytes:      64 << 20,
 		MemTableBytes:   64 << 20,
-		LargeValueBytes: 32 << 10,
+		LargeValueBytes: LargeBytes,
 		HighWaterBytes:  512 << 20,
 		ReserveBytes:    256 << 20,
 		Logger:          slog.Default(),

@@ -1,5 +1,7 @@
 package storage
 
+import "time"
+
 // pageCache bounds what replicas take of the operating system's cache. A log is read from its partition's primary, which is another node; here it is
 // wanted when that is lost, and then from where readers were. So what was written last stays, and what came before leaves its memory to the logs
 // that this node leads, and to the views' state. The next writes find pages at once, instead of taking memory that has never been used: on a virtual machine that
@@ -17,7 +19,8 @@ type cachedPart struct {
 }
 
 const (
-	// replicasCached is how much of what replicas wrote last stays in the cache, in bytes: some seconds of the most that a node takes.
+	// replicasCached is how much of what replicas wrote last stays in the cache, in bytes: some seconds of the most that a node takes. It is as much of logs that are
+	// read here, where memory is dear (see pagePrice).
 	replicasCached = 512 << 20
 	// cachedPiece is how much leaves it at once, at most.
 	cachedPiece = 4 << 20
@@ -46,15 +49,51 @@ func (c *pageCache) trim() (old []cachedPart) {
 	return old
 }
 
+// pagePrice finds out whether memory that was never used is dear: writes to the operating system's cache show it. On a virtual machine that gives back to its host what it
+// doesn't use, such a page takes 4 µs, and one that was just used 0.5 µs. There, what is read here is worth less in the cache than its memory for the next writes, after a while;
+// on other machines it stays as long as the operating system has room.
+type pagePrice struct {
+	slow, all int // writes
+	dear      bool
+}
+
+const (
+	// dearPage is the time for each page from which on a write counts as slow, and pricedWrites of how many half must be.
+	dearPage     = 2 * time.Microsecond
+	pricedWrites = 512
+)
+
+// note takes in a write of so many bytes.
+func (p *pagePrice) note(bytes int, took time.Duration) {
+	p.all++
+	if took > dearPage*time.Duration(1+bytes/4096) {
+		p.slow++
+	}
+}
+
+// add takes in others. Once memory was dear it stays so: the next pages are cheap because of that.
+func (p *pagePrice) add(o pagePrice) {
+	if p.dear {
+		return
+	}
+	p.slow += o.slow
+	if p.all += o.all; p.all >= pricedWrites {
+		*p = pagePrice{dear: 2*p.slow > p.all}
+	}
+}
+
 // trimCache notes which of the values that are on the disk are replicas, and takes older ones out of the cache.
-func (v *values) trimCache(writes []largeWrite) {
+func (v *values) trimCache(writes []largeWrite, price pagePrice) {
 	v.mu.Lock()
+	v.price.add(price)
 	for _, w := range writes {
-		if w.replica {
-			v.replicas.add(w.file.number, w.offset, w.offset+int64(len(w.value)))
+		if from, to := w.offset, w.offset+int64(len(w.value)); w.replica {
+			v.replicas.add(w.file.number, from, to)
+		} else if v.price.dear {
+			v.led.add(w.file.number, from, to)
 		}
 	}
-	old := v.replicas.trim()
+	old := append(v.replicas.trim(), v.led.trim()...)
 	v.mu.Unlock()
 	for _, p := range old {
 		if r, err := v.acquire(p.file); err == nil { // else it has been removed

@@ -5,6 +5,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// makeHole gives a part of a file back to the file system; it reads as zeros then.
+func makeHole(f vfs.File, from, length int64) error {
+	fd := f.Fd()
+	if fd == vfs.InvalidFd {
+		return vfs.ErrUnsupported
+	}
+	return unix.Fallocate(int(fd), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, from, length)
+}
+
 // dropCached takes a part of a file out of the operating system's cache. It only helps.
 func dropCached(f vfs.File, from, length int64) {
 	if fd := f.Fd(); fd != vfs.InvalidFd {

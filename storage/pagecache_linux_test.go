@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"testing"
+	"time"
 	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -94,5 +95,46 @@ func TestReplicasCache(t *testing.T) {
 			t.Fatalf("batch %d: %.20x, %v", i, v, err)
 		}
 		mustClose(t, c)
+	}
+}
+
+// TestDearMemory: where new pages are dear, also what is read here takes a bounded part of the cache, and is there when it is read.
+func TestDearMemory(t *testing.T) {
+	dir := t.TempDir()
+	o := small(vfs.Default)
+	o.valueFileBytes, o.ledCached = 8<<20, 4<<20
+	s, err := OpenLog(dir, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mustClose(t, s)
+	s.values.price.dear = true
+	const size, batches = 256 << 10, 60
+	appendBatches(t, s, 0, batches, size)
+	if got := s.values.led.bytes; got > o.ledCached || got < o.ledCached-cachedPiece-size {
+		t.Errorf("%d bytes count as cached, of %d that may be", got, o.ledCached)
+	}
+	wantBatches(t, s, 0, batches, size)
+}
+
+// TestPagePrice: some slow writes don't make memory dear, most do, and for good.
+func TestPagePrice(t *testing.T) {
+	var p pagePrice
+	write := func(n int, perPage time.Duration) {
+		for range n {
+			var one pagePrice
+			one.note(64*4096, 64*perPage)
+			p.add(one)
+		}
+	}
+	write(pricedWrites/3, 10*dearPage)
+	if write(pricedWrites, dearPage/4); p.dear {
+		t.Error("memory is dear though most writes were quick")
+	}
+	if write(2*pricedWrites, 2*dearPage); !p.dear {
+		t.Error("memory isn't dear though writes were slow")
+	}
+	if write(2*pricedWrites, dearPage/4); !p.dear {
+		t.Error("memory is cheap again because less of it is used")
 	}
 }

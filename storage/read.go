@@ -10,6 +10,8 @@ import (
 type Reader interface {
 	// Get returns the value of key, valid until the closer is closed; NotFound when there is none.
 	Get(key []byte) ([]byte, io.Closer, error)
+	// Load is Get into memory of the caller's: dst if the value fits, else more.
+	Load(dst, key []byte) ([]byte, error)
 	// Iter walks the keys from lo, inclusive, to hi, exclusive; nil is open. It sees one moment, that of the call.
 	Iter(lo, hi []byte) (*Iter, error)
 	// Finder looks many keys of that range up. It sees one moment, too.
@@ -22,14 +24,14 @@ func (s *Store) Iter(lo, hi []byte) (*Iter, error) {
 		return nil, err
 	}
 	defer s.leave()
-	age := s.enterAge()
+	age := s.values.ages.enter()
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	return s.newIter(it, age, err)
 }
 
 func (s *Store) newIter(it *pebble.Iterator, age uint64, err error) (*Iter, error) {
 	if err != nil {
-		s.leaveAge(age)
+		s.values.ages.leave(age)
 		return nil, s.readError(err)
 	}
 	s.open.Add(1)
@@ -76,7 +78,7 @@ func (i *Iter) Key() []byte { return i.it.Key() }
 // ValueLen returns the length of the value, which it doesn't read.
 func (i *Iter) ValueLen() int {
 	v := i.it.LazyValue()
-	if n := v.Len(); n > refLen+maxHead || i.s.values == nil {
+	if n := v.Len(); n > refLen+maxHead || !mayLieApart(i.it.Key()) {
 		return n
 	}
 	stored, err := i.it.ValueAndErr()
@@ -84,8 +86,8 @@ func (i *Iter) ValueLen() int {
 		i.err = err
 		return 0
 	}
-	if at, head, elsewhere, err := i.s.placeOf(i.it.Key(), stored); elsewhere && err == nil {
-		return len(head) + at.length
+	if ref, elsewhere, err := i.s.values.referenceOf(i.it.Key(), stored); elsewhere && err == nil {
+		return ref.size()
 	}
 	return len(stored)
 }
@@ -98,9 +100,9 @@ func (i *Iter) Value() []byte {
 		i.err = err
 		return nil
 	}
-	at, head, elsewhere, err := i.s.placeOf(i.it.Key(), v)
+	ref, elsewhere, err := i.s.values.referenceOf(i.it.Key(), v)
 	if elsewhere && err == nil {
-		i.buf, err = i.s.values.load(i.buf, at, head)
+		i.buf, err = i.s.values.load(i.buf, ref)
 		v = i.buf
 	}
 	if err != nil {
@@ -125,7 +127,7 @@ func (i *Iter) Close() error {
 	}
 	err := i.it.Close()
 	i.it = nil
-	i.s.leaveAge(i.age)
+	i.s.values.ages.leave(i.age)
 	i.s.open.Done()
 	if i.err != nil {
 		err = i.err
@@ -147,7 +149,7 @@ func (s *Store) Snapshot() *Snapshot {
 	}
 	defer s.leave()
 	s.open.Add(1)
-	age := s.enterAge()
+	age := s.values.ages.enter()
 	return &Snapshot{s: s, snap: s.db.NewSnapshot(), age: age}
 }
 
@@ -164,6 +166,19 @@ func (n *Snapshot) Get(key []byte) ([]byte, io.Closer, error) {
 	return n.s.held(key, v, c, err)
 }
 
+// Load is Store.Load as of the snapshot.
+func (n *Snapshot) Load(dst, key []byte) ([]byte, error) {
+	if err := n.s.enter(); err != nil {
+		return nil, err
+	}
+	defer n.s.leave()
+	if n.snap == nil {
+		return nil, errClosed
+	}
+	v, c, err := n.snap.Get(key)
+	return n.s.loaded(dst, key, v, c, err)
+}
+
 // Iter is Store.Iter as of the snapshot.
 func (n *Snapshot) Iter(lo, hi []byte) (*Iter, error) {
 	if err := n.s.enter(); err != nil {
@@ -173,9 +188,7 @@ func (n *Snapshot) Iter(lo, hi []byte) (*Iter, error) {
 	if n.snap == nil {
 		return nil, errClosed
 	}
-	if n.s.values != nil {
-		n.s.values.ages.join(n.age)
-	}
+	n.s.values.ages.join(n.age)
 	it, err := n.snap.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	return n.s.newIter(it, n.age, err)
 }
@@ -187,7 +200,7 @@ func (n *Snapshot) Close() error {
 	}
 	err := n.snap.Close()
 	n.snap = nil
-	n.s.leaveAge(n.age)
+	n.s.values.ages.leave(n.age)
 	n.s.open.Done()
 	return n.s.readError(err)
 }

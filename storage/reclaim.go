@@ -14,12 +14,16 @@ import (
 
 // reclaimer frees what range deletes in a log store cover. Left to itself, Pebble does that when later writes push the
 // deletes down its levels: on a quiet store never, and on a disk that is too full for later writes never either. Only
-// keys are read and written for it (see logOptions), so it costs little.
+// keys are read and written for it (see logOptions), so it costs little. In either store it has the value files freed.
 type reclaimer struct {
 	after time.Duration // from a delete to its compaction
 	low   func() bool   // whether there is no time to lose
+	much  chan struct{} // tells that much was written since: what is deleted may be as much
 	// sweep frees the value files; again: it is to be called again.
-	sweep  func(ctx context.Context, all bool) (again bool, err error)
+	sweep func(ctx context.Context, all bool) (again bool, err error)
+	// sweepWhole frees value files of which nothing is in use, if that helps those who append; nil in a state store.
+	sweepWhole func(ctx context.Context) error
+
 	runs   atomic.Int64
 	mu     sync.Mutex
 	ranges []keyRange // deleted and not yet compacted
@@ -50,14 +54,20 @@ func (r *reclaimer) start(db *pebble.DB, report func(error)) {
 			case <-r.wake:
 			}
 			// With room on the disk, compaction waits for more ranges to come together.
-			for range reclaimLooks {
-				if r.low() {
-					break
-				}
+			for look, soon := 0, r.low(); look < reclaimLooks && !soon; look++ {
 				select {
 				case <-ctx.Done():
 					return
+				case <-r.much:
+					soon = true
 				case <-time.After(r.after / reclaimLooks):
+					soon = r.low()
+				}
+				if r.sweepWhole == nil {
+					continue
+				}
+				if err := r.sweepWhole(ctx); err != nil {
+					report(err)
 				}
 			}
 			r.mu.Lock()

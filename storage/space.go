@@ -39,8 +39,17 @@ func (w *spaceWatch) init(d *disk, dir string, mark, reserve uint64) {
 	w.looked.Store(int64(-spacePause))
 }
 
-// admit tells whether so many bytes may be written, or deletions.
-func (w *spaceWatch) admit(size int64, deletions bool) error {
+// urgency is what a write is for.
+type urgency uint8
+
+const (
+	ordinary  urgency = iota
+	owed              // see Batch.Owed
+	deletions         // nothing else: they make room
+)
+
+// admit tells whether so many bytes may be written.
+func (w *spaceWatch) admit(size int64, what urgency) error {
 	written := w.written.Add(size)
 	if w.reserve == 0 {
 		return nil
@@ -48,7 +57,7 @@ func (w *spaceWatch) admit(size int64, deletions bool) error {
 	if written >= spaceStep || w.low.Load() && w.lookDue() {
 		w.look()
 	}
-	if !w.low.Load() || size <= spaceSmall || deletions {
+	if !w.low.Load() || size <= spaceSmall || what == deletions || what == owed && w.free.Load() > w.reserve/2+uint64(size) {
 		return nil
 	}
 	w.refused.Add(1)

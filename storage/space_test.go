@@ -30,7 +30,7 @@ func TestSpaceLooks(t *testing.T) {
 			for ; took < d && !until(); took += 10 * time.Millisecond {
 				time.Sleep(10 * time.Millisecond)
 				if err := w.room(); err == nil && writes {
-					if err := w.admit(1, false); err != nil {
+					if err := w.admit(1, ordinary); err != nil {
 						t.Fatal(err)
 					}
 				}

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -46,7 +47,8 @@ type Store struct {
 	space    spaceWatch
 	pressure pressure
 	reclaim  reclaimer
-	values   *values // nil in a state store
+	values   *values
+	arrays   func(block []byte) []arrays.Array // see Options
 
 	commits     atomic.Int64
 	commitBytes atomic.Int64
@@ -73,9 +75,10 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 		o.fitDisk(u.TotalBytes)
 	}
 	d := newDisk(o.FS, dir)
-	s := &Store{kind: kind, dir: dir, disk: d, log: o.Logger.With("store", kind)}
+	s := &Store{kind: kind, dir: dir, disk: d, log: o.Logger.With("store", kind), arrays: o.Arrays}
 	d.onFail, d.onSync, d.zeros = s.fail, o.OnSync, zerosFor(o.MemTableBytes)
 	s.space.init(d, dir, o.HighWaterBytes, o.ReserveBytes)
+	d.removals.hurry = s.space.scarce.Load
 	s.pressure.init()
 	if s.lock, err = pebble.LockDirectory(dir, o.FS); err != nil {
 		if path := (*fs.PathError)(nil); errors.As(err, &path) { // the file to be locked can't be made: nobody was asked whether the folder is in use
@@ -85,10 +88,11 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 	}
 	defer func() {
 		if err != nil {
+			d.removals.close()
 			_ = s.lock.Close()
 		}
 	}()
-	raise, err := checkFormat(o.FS, dir, kind)
+	format, err := checkFormat(o.FS, dir, kind)
 	if err != nil {
 		return nil, err
 	}
@@ -111,28 +115,40 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 		}
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
-	err = checkBlobs(s.db, d)
-	if err == nil && kind == kindLog {
-		s.values, err = openValues(s.db, d, &o)
+	d.opened.Store(true)
+	if err = checkBlobs(s.db, d); err == nil {
+		s.values, err = openValues(s.db, d, &o, kind)
 	}
 	if cause := d.failed(); cause != nil {
 		err = cause
 	}
-	if err == nil && raise {
-		err = finishFormat(o.FS, dir, kind)
+	if err == nil && format < formatVersion {
+		err = finishFormat(o.FS, dir, kind, formatVersion)
 	}
 	if err != nil {
 		close(d.closed)
 		_ = s.db.Close()
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
-	s.pressure.start(s.db, d)
 	if kind == kindLog {
-		s.reclaim.after, s.reclaim.low, s.reclaim.sweep = cmp.Or(o.reclaimAfter, reclaimAfter), s.space.scarce.Load, s.sweep
-		s.reclaim.start(s.db, func(err error) {
-			s.log.Warn("the space of deleted logs isn't all free yet; it is tried again after later deletions", "error", err)
-		})
+		s.reclaim.sweepWhole = s.sweepWhole
+	} else {
+		s.reclaim.much = make(chan struct{}, 1)
+		s.values.later.much, d.beforeTable = s.reclaim.much, s.values.syncLate
+		s.values.later.begin = func() error {
+			if format < valuesVersion {
+				if err := finishFormat(o.FS, dir, kind, valuesVersion); err != nil {
+					return err
+				}
+			}
+			return s.makeSeal()
+		}
 	}
+	s.pressure.start(s.db, d)
+	s.reclaim.after, s.reclaim.low, s.reclaim.sweep = cmp.Or(o.reclaimAfter, reclaimAfter), s.space.scarce.Load, s.sweep
+	s.reclaim.start(s.db, func(err error) {
+		s.log.Warn("the space of what was deleted isn't all free yet; it is tried again after later deletions", "error", err)
+	})
 	return s, nil
 }
 
@@ -206,7 +222,7 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 	if err := s.prepare(b); err != nil {
 		return err
 	}
-	if err := s.space.admit(int64(b.b.Len()), b.deletes == b.Count()); err != nil {
+	if err := s.space.admit(int64(b.b.Len()), b.urgency()); err != nil {
 		return err
 	}
 	s.pressure.wait(s.disk.frozen)
@@ -253,10 +269,10 @@ func (s *Store) Prepare(b *Batch) error {
 }
 
 func (s *Store) prepare(b *Batch) error {
-	if err := s.Healthy(); err != nil || b.prepared || len(b.large) == 0 {
+	if err := s.Healthy(); err != nil || b.prepared || len(b.large) == 0 || s.kind == kindState {
 		return err
 	}
-	if err := s.space.admit(int64(b.largeBytes), false); err != nil {
+	if err := s.space.admit(int64(b.largeBytes), b.urgency()); err != nil {
 		return err
 	}
 	if err := s.values.write(b.large); err != nil {
@@ -327,12 +343,11 @@ func (s *Store) doClose() error {
 	if s.kind == kindState && s.Healthy() == nil {
 		err = s.db.Flush()
 	}
-	if s.values != nil {
-		s.values.close()
-	}
 	if e := s.db.Close(); err == nil {
 		err = e
 	}
+	s.disk.removals.close()
+	s.values.close() // a flush may have been syncing them
 	if err == nil && s.disk.journals != nil && s.Healthy() == nil {
 		s.disk.freeze(s.disk.journals.finish())
 	}
@@ -351,8 +366,10 @@ func (s *Store) Get(key []byte) ([]byte, io.Closer, error) {
 		return nil, nil, err
 	}
 	defer s.leave()
-	age := s.enterAge()
-	defer s.leaveAge(age)
+	if mayLieApart(key) {
+		age := s.values.ages.enter()
+		defer s.values.ages.leave(age)
+	}
 	v, c, err := s.db.Get(key)
 	return s.held(key, v, c, err)
 }
@@ -365,17 +382,12 @@ type heldValue struct {
 
 // held counts a value that was found. Called between enter and leave.
 func (s *Store) held(key, v []byte, c io.Closer, err error) ([]byte, io.Closer, error) {
-	if it, ok := c.(*pebble.Iterator); ok && v == nil && err == nil { // Pebble 2.1.7 drops the error of a value in a blob file
-		if err = it.Error(); err != nil {
-			_ = c.Close()
-		}
-	}
-	if err != nil {
+	if err = found(v, c, err); err != nil {
 		return nil, nil, s.readError(err)
 	}
-	if at, head, elsewhere, err := s.placeOf(key, v); elsewhere {
+	if ref, elsewhere, err := s.values.referenceOf(key, v); elsewhere {
 		if err == nil {
-			v, err = s.values.load(nil, at, head)
+			v, err = s.values.load(nil, ref)
 		}
 		if cerr := c.Close(); err == nil {
 			err = cerr
@@ -386,31 +398,50 @@ func (s *Store) held(key, v []byte, c io.Closer, err error) ([]byte, io.Closer, 
 	return v, &heldValue{s, c}, nil
 }
 
+// found returns the error of a value that Pebble has given.
+func found(v []byte, c io.Closer, err error) error {
+	if it, ok := c.(*pebble.Iterator); ok && v == nil && err == nil { // Pebble 2.1.7 drops the error of a value in a blob file
+		if err = it.Error(); err != nil {
+			_ = c.Close()
+		}
+	}
+	return err
+}
+
+// Load is Get into memory of the caller's: dst if the value fits, else more.
+func (s *Store) Load(dst, key []byte) ([]byte, error) {
+	if err := s.enter(); err != nil {
+		return nil, err
+	}
+	defer s.leave()
+	age := s.values.ages.enter()
+	defer s.values.ages.leave(age)
+	v, c, err := s.db.Get(key)
+	return s.loaded(dst, key, v, c, err)
+}
+
+// loaded copies a value that was found, or reads it where it lies.
+func (s *Store) loaded(dst, key, v []byte, c io.Closer, err error) ([]byte, error) {
+	if err = found(v, c, err); err != nil {
+		return nil, s.readError(err)
+	}
+	ref, elsewhere, err := s.values.referenceOf(key, v)
+	switch {
+	case err != nil:
+	case elsewhere:
+		dst, err = s.values.load(dst, ref)
+	default:
+		dst = append(dst[:0], v...)
+	}
+	if cerr := c.Close(); err == nil {
+		err = cerr
+	}
+	return dst, s.readError(err)
+}
+
 type nopCloser struct{}
 
 func (nopCloser) Close() error { return nil }
-
-// placeOf is placeOf in a store that may have value files.
-func (s *Store) placeOf(key, stored []byte) (at place, head []byte, elsewhere bool, err error) {
-	if s.values == nil {
-		return at, nil, false, nil
-	}
-	return placeOf(key, stored)
-}
-
-// enterAge and leaveAge note a reader, for whom value files are kept.
-func (s *Store) enterAge() uint64 {
-	if s.values == nil {
-		return 0
-	}
-	return s.values.ages.enter()
-}
-
-func (s *Store) leaveAge(age uint64) {
-	if s.values != nil {
-		s.values.ages.leave(age)
-	}
-}
 
 // Close implements io.Closer. Safe to call twice.
 func (h *heldValue) Close() error {

@@ -76,7 +76,7 @@ func contents(t testing.TB, r Reader, lo, hi []byte) string {
 	}
 	var out strings.Builder
 	for ok := it.First(); ok; ok = it.Next() {
-		if _, _, ok := parsePlaceKey(it.Key()); !ok {
+		if _, _, ok := parsePlaceKey(it.Key()); !ok && !bytes.Equal(it.Key(), sealKey) {
 			fmt.Fprintf(&out, "%s=%s ", it.Key(), it.Value())
 		}
 	}
@@ -107,7 +107,7 @@ func TestOlderFormat(t *testing.T) {
 			t.Fatalf("%q, %v", v, err)
 		}
 		mustClose(t, closer)
-		if line, err := readLine(fs, "data/MILLRACE"); err != nil || line != formatLine(s.kind) {
+		if line, err := readLine(fs, "data/MILLRACE"); err != nil || line != formatLine(s.kind, formatVersion) {
 			t.Errorf("the opened store says %q, %v", line, err)
 		}
 		mustClose(t, s)

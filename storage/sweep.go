@@ -51,8 +51,13 @@ type sweepFile struct {
 }
 
 // openValues finds the value files and compares them with what the store refers to. A file that nothing refers to was left behind by a crash.
-func openValues(db *pebble.DB, d *disk, o *Options) (*values, error) {
+func openValues(db *pebble.DB, d *disk, o *Options, kind string) (*values, error) {
 	v := newValues(d, o)
+	if v.later.on = kind == kindState; v.later.on {
+		if err := v.later.readSeal(db); err != nil {
+			return nil, err
+		}
+	}
 	names, err := d.List(d.dir)
 	if err != nil {
 		return nil, err
@@ -84,7 +89,7 @@ func openValues(db *pebble.DB, d *disk, o *Options) (*values, error) {
 			return nil, fault.New(fault.Corrupted, "the value file %s has %d bytes, not %d", v.name(number), st.Size(), end).WithReason(ReasonCorrupted)
 		}
 		bytes := bytesOnDisk(st)
-		f := &valueFile{number: number, end: end, bytes: bytes, live: min(bytes, end), exists: true}
+		f := &valueFile{number: number, end: end, bytes: bytes, live: min(bytes, end), pushed: end, exists: true}
 		v.files[number], v.last = f, max(v.last, number)
 		if end < v.size {
 			v.idle = append(v.idle, f) // it goes on where its last value ends
@@ -140,19 +145,42 @@ func badPlace(key []byte) error {
 	return fault.New(fault.Corrupted, "storage: the key %x isn't the place of a value", key).WithReason(ReasonCorrupted)
 }
 
-// sweep frees what it can; all: as much as possible, as the disk is nearly full. again: something waits for readers.
+// sweep frees what it can; all: as much as possible, as the disk is nearly full. again: it has more to do later, such as what waits for readers.
 func (s *Store) sweep(ctx context.Context, all bool) (again bool, err error) {
-	for all { // the disk is nearly full
-		f := s.values.takeSpare()
-		if f == nil {
-			break
-		}
-		if err := s.values.remove(f, false); err != nil {
-			return false, err
-		}
+	if err := s.dropSurplus(all); err != nil {
+		return false, err
+	}
+	if err := s.values.syncLate(); err != nil { // what isn't synced is left alone
+		return false, err
 	}
 	files := s.values.sweepable()
-	count := s.values.due(files, all)
+	again, err = s.sweepFiles(ctx, files, s.values.due(files, all), all)
+	return again || s.values.spared() > minSpares, err
+}
+
+// sweepWhole frees files of which nothing is in use, where others are being filled: they can take their place.
+func (s *Store) sweepWhole(ctx context.Context) error {
+	if !s.values.filling() {
+		return nil
+	}
+	if err := s.dropSurplus(false); err != nil {
+		return err
+	}
+	_, err := s.sweepFiles(ctx, s.values.sweepable(), nil, false)
+	return err
+}
+
+func (s *Store) dropSurplus(all bool) error {
+	for _, f := range s.values.surplus(all, s.space.free.Load()) {
+		if err := s.values.remove(f, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweepFiles frees what it can of some files. count has those whose values are counted, and not only looked for.
+func (s *Store) sweepFiles(ctx context.Context, files []*sweepFile, count map[uint64]bool, all bool) (again bool, err error) {
 	var free []*sweepFile
 	for _, f := range files {
 		if ctx.Err() != nil {
@@ -216,7 +244,7 @@ func (v *values) sweepable() []*sweepFile {
 	defer v.mu.Unlock()
 	var out []*sweepFile
 	for _, f := range v.files {
-		if f.pending == 0 {
+		if f.pending == 0 && !f.unsynced && !f.syncing {
 			out = append(out, &sweepFile{valueFile: f, number: f.number, first: f.first, end: f.end, bytes: f.bytes})
 		}
 	}
@@ -284,8 +312,8 @@ func (s *Store) refers(key []byte, at place) (bool, error) {
 		return false, err
 	}
 	defer closer.Close()
-	p, _, is, err := placeOf(key, stored)
-	return is && p == at, err
+	ref, is, err := s.values.referenceOf(key, stored)
+	return is && ref.place == at, err
 }
 
 // note keeps what was found in a file, and tells whether it is to be freed, as a whole or in part.
@@ -310,15 +338,46 @@ func (v *values) note(f *sweepFile, counted bool) bool {
 	return true
 }
 
-// maxSpares is how many files are kept to be written anew.
-const maxSpares = 2
+// As many spares are kept as files were begun since the last sweep: where logs are cut as fast as they grow, no file has to be made, nor removed. They take
+// a part of the disk's free space at most. Where less is written they go, half of them in each sweep. A state store has none: nobody waits for an fsync of its new files.
+const (
+	minSpares  = 2
+	spareShare = 16
+)
+
+// surplus takes out the spares that are too many: all, if the disk is nearly full. free is its free space in bytes.
+func (v *values) surplus(all bool, free uint64) []*valueFile {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.enough = max(minSpares, min(max(v.begun, v.enough/2), int(free/spareShare/uint64(v.size))))
+	if v.begun = 0; all || v.later.on {
+		v.enough = 0
+	}
+	n := min(v.enough, len(v.spares))
+	out := slices.Clone(v.spares[n:])
+	v.spares = slices.Delete(v.spares, n, len(v.spares))
+	return out
+}
+
+// filling tells whether files were begun since the last sweep.
+func (v *values) filling() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.begun > 0
+}
+
+func (v *values) spared() int {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return len(v.spares)
+}
 
 // remove removes a file that nobody reads any more, or keeps it as a spare one.
 func (v *values) remove(f *valueFile, spare bool) error {
 	v.mu.Lock()
 	v.forget(f)
 	delete(v.files, f.number)
-	if spare = spare && f.end > v.size/2 && f.remade == 0 && len(v.spares) < maxSpares; spare {
+	if spare = spare && f.end > v.size/2 && f.remade == 0 && len(v.spares) < v.enough; spare {
 		v.spares = append(v.spares, f)
 	}
 	v.mu.Unlock()
@@ -331,8 +390,15 @@ func (v *values) remove(f *valueFile, spare bool) error {
 	return nil
 }
 
-// remake writes a file anew with holes in the places of garbage.
+// remake makes holes in the places of garbage, in the file itself or, where the file system can't do that, in one that is written anew.
 func (v *values) remake(f *sweepFile) error {
+	if v.punch(f) {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		f.remade++
+		f.valueFile.bytes, f.valueFile.live = f.size, f.size
+		return nil
+	}
 	src, err := v.acquire(f.number)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"slices"
 	"strconv"
@@ -14,29 +15,37 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
-
+	"github.com/millrace/millrace/internal/arrays"
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/version"
 )
 
-// Pebble writes a value to its log, to a table in memory and to a blob file, and copies and checks it on each way. So the large values of a log
-// store lie in files of their own, value files, which are written once; Pebble has where. A value is on the disk before the batch that refers to
-// it is given to Pebble, so no reference is ever there without its value. Values that no key refers to, as after a crash, are
-// garbage: see sweep.go.
+// Pebble writes a value to its log, to a table in memory and to a blob file, and copies and checks it on each way. So the large values of logs, and the blocks of
+// views' rows and output deltas, lie in files of their own, value files, which are written once; Pebble has where. In a log store a value is on the disk before the batch that refers to
+// it is given to Pebble, in a state store before the table that does is part of the store (see longvalue.go). So no reference is ever there without its value. Values that
+// no key refers to, as after a crash, are garbage: see sweep.go.
 //
-// A batch has its files to itself until it is committed: two that are written at once would take turns at one file's lock, and each
-// fsync would wait for what the other has written.
+// A batch of a log store has its files to itself until it is committed: two that are written at once would take turns at one file's lock, and each
+// fsync would wait for what the other has written. In a state store a value has its file to itself while it is written.
 //
 // A value file is nothing but values, one behind the other. What it has is in Pebble, in two places: under the value's own key, in front of what the
 // caller keeps there,
 //
 //	mark:1 (0xff) version:1 file:8 offset:8 length:4 head
 //
-// and under PlaceKey(file, offset) the length:4 and the key. Integers are little-endian.
+// and under PlaceKey(file, offset) the length:4 and the key. Integers are little-endian. A state store has in place of the head
+//
+//	CRC-32C:4 size:4 seal:8
+//
+// The checksum is that of what lies in the file: nothing else would tell that it is damaged. Where the value's size is more than the length it is packed there, see
+// package arrays. The seal is a random number of the store, under sealKey: a row of a view may be any bytes, also those of a reference, but for it.
 const (
-	refMark    = 0xff // no batch of a log begins with it
-	refVersion = 1
-	refLen     = 2 + 8 + 8 + 4
+	refMark     = 0xff // no batch of a log begins with it
+	refVersion  = 1
+	refState    = 2 // in a state store
+	refLen      = 2 + 8 + 8 + 4
+	stateRefLen = refLen + 4 + 4 + 8
 
 	// maxHead keeps what Pebble has of a value below what it puts into blob files.
 	maxHead = 512
@@ -54,28 +63,60 @@ type place struct {
 	length int
 }
 
-func (p place) append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(append(dst, refMark, refVersion), p.file)
+func (p place) append(dst []byte, version byte) []byte {
+	dst = binary.LittleEndian.AppendUint64(append(dst, refMark, version), p.file)
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(p.offset))
 	return binary.LittleEndian.AppendUint32(dst, uint32(p.length))
 }
 
-// placeOf tells whether what Pebble has under a key only refers to the value, and where that is.
-func placeOf(key, stored []byte) (p place, head []byte, is bool, err error) {
-	if len(stored) < 2 || stored[0] != refMark || !isLogKey(key) {
-		return p, nil, false, nil
-	}
-	if stored[1] != refVersion {
-		return p, nil, true, version.Newer("the place of a value", int(stored[1]), refVersion)
-	}
-	if len(stored) < refLen {
-		return p, nil, true, fault.New(fault.Corrupted, "the place of a value in %d bytes", len(stored))
-	}
-	le := binary.LittleEndian
-	return place{le.Uint64(stored[2:]), int64(le.Uint64(stored[10:])), int(le.Uint32(stored[18:]))}, stored[refLen:], true, nil
+// reference is what Pebble has of a value that lies elsewhere.
+type reference struct {
+	place
+	head   []byte // comes before the value
+	full   int    // bytes of the value
+	summed bool
+	sum    uint32 // of what lies there
 }
 
-// values are the value files of a log store.
+func (r *reference) size() int { return len(r.head) + r.full }
+
+// packed tells whether the value is.
+func (r *reference) packed() bool { return r.full > r.length }
+
+// appendTo appends what a state store has under the value's key.
+func (r *reference) appendTo(dst []byte, seal uint64) []byte {
+	dst = binary.LittleEndian.AppendUint32(r.place.append(dst, refState), r.sum)
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, uint32(r.full)), seal)
+}
+
+// referenceOf tells whether what Pebble has under a key only refers to the value, and where that is.
+func (v *values) referenceOf(key, stored []byte) (r reference, is bool, err error) {
+	if len(stored) < 2 || stored[0] != refMark || !mayLieApart(key) {
+		return r, false, nil
+	}
+	le := binary.LittleEndian
+	if v.later.on {
+		if len(stored) != stateRefLen || stored[1] != refState || le.Uint64(stored[refLen+8:]) != v.later.seal.Load() {
+			return r, false, nil
+		}
+		r.summed, r.sum, r.full = true, le.Uint32(stored[refLen:]), int(le.Uint32(stored[refLen+4:]))
+	} else {
+		if stored[1] > refVersion {
+			return r, true, version.Newer("the place of a value", int(stored[1]), refVersion)
+		}
+		if len(stored) < refLen {
+			return r, true, fault.New(fault.Corrupted, "the place of a value in %d bytes", len(stored)).WithReason(ReasonCorrupted)
+		}
+		r.head, r.full = stored[refLen:], int(le.Uint32(stored[18:]))
+	}
+	r.place = place{le.Uint64(stored[2:]), int64(le.Uint64(stored[10:])), int(le.Uint32(stored[18:]))}
+	return r, true, nil
+}
+
+// mayLieApart tells the keys whose values may lie in value files.
+func mayLieApart(key []byte) bool { return isLogKey(key) || isBlockKey(key) }
+
+// values are the value files of a store.
 type values struct {
 	d     *disk
 	least int   // bytes of a value that is large
@@ -84,14 +125,19 @@ type values struct {
 
 	mu     sync.Mutex
 	files  map[uint64]*valueFile
-	idle   []*valueFile // with room for more, and no batch that writes to them; the last is used next
+	idle   []*valueFile // with room for more, and nobody who writes to them; the last is used next
 	last   uint64       // number given
 	spares []*valueFile // to be written anew: that is twice as fast as a new file, whose blocks the file system has yet to find
+	begun  int          // files, since the last sweep
+	enough int          // spares, until the next sweep
 	open   int          // files open for reading
 	uses   int64        // of them
 	turn   uint64       // see sweep.go
 
 	replicas pageCache
+	led      pageCache // values that are read here
+	price    pagePrice
+	later    laterSync
 }
 
 // valueFile is one of them. values.mu guards it, but for what it is written with: that is the batch's whose values are pending.
@@ -106,9 +152,12 @@ type valueFile struct {
 	reader  *valueReader
 	remade  int // how often sweep has made it smaller
 
+	unsynced, syncing bool // see laterSync
+
 	exists    bool     // in the folder
 	w         vfs.File // nil: not made yet, or complete
 	allocated int64    // blocks are there up to this offset
+	pushed    int64    // the disk was told to write up to this offset
 }
 
 // valueReader is a value file that is open for reading.
@@ -128,14 +177,20 @@ const allocateBytes = 16 << 20
 type largeWrite struct {
 	file    *valueFile
 	offset  int64
-	value   []byte
-	replica bool // see Batch.SetReplica
+	length  int
+	value   []byte // of a log store; in a state store it is written already
+	replica bool   // see Batch.SetReplica
+
+	// in a state store: where Pebble's batch has what stands for the value, and what that is
+	from, to int
+	ref      reference
 }
 
 func newValues(d *disk, o *Options) *values {
 	return &values{
 		d: d, least: o.LargeValueBytes, size: o.valueFileSize(), files: map[uint64]*valueFile{}, ages: ages{open: map[uint64]int{}},
-		replicas: pageCache{limit: cmp.Or(o.replicasCached, replicasCached)},
+		later:    laterSync{most: behindTables * int64(o.MemTableBytes), pushing: make(chan struct{}, writebacks)},
+		replicas: pageCache{limit: cmp.Or(o.replicasCached, replicasCached)}, led: pageCache{limit: cmp.Or(o.ledCached, replicasCached)},
 	}
 }
 
@@ -154,10 +209,10 @@ func numberOf(name string) (number uint64, ok bool) {
 }
 
 // reserve gives the next value of a batch its place. Nothing is written yet.
-func (v *values) reserve(batch []largeWrite, value []byte) largeWrite {
+func (v *values) reserve(batch []largeWrite, length int) largeWrite {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	n := int64(len(value))
+	n := int64(length)
 	var f *valueFile
 	if len(batch) > 0 {
 		f = batch[len(batch)-1].file
@@ -165,11 +220,12 @@ func (v *values) reserve(batch []largeWrite, value []byte) largeWrite {
 	for f == nil || f.end > 0 && f.end+n > v.size {
 		if f != nil {
 			f.full = true
+			v.later.behind.Add(f.pushed - f.end) // the system writes the rest by itself
 			v.complete(f)
 		}
 		f = v.next()
 	}
-	w := largeWrite{file: f, offset: f.end, value: value}
+	w := largeWrite{file: f, offset: f.end, length: length}
 	f.end += n
 	f.bytes, f.live = max(f.bytes, f.end), f.live+n
 	f.pending++
@@ -184,6 +240,7 @@ func (v *values) next() *valueFile {
 		return f
 	}
 	v.last++
+	v.begun++
 	f := &valueFile{number: v.last}
 	v.files[f.number] = f
 	return f
@@ -198,9 +255,25 @@ func (v *values) settle(writes []largeWrite) {
 		if f.pending--; f.pending > 0 {
 			continue
 		}
-		if v.complete(f); !f.full {
+		if v.complete(f); !f.full && !v.later.on {
 			v.idle = append(v.idle, f)
 		}
+	}
+}
+
+// hold keeps a file for one more write that is settled later.
+func (v *values) hold(f *valueFile) {
+	v.mu.Lock()
+	f.pending++
+	v.mu.Unlock()
+}
+
+// handBack lets others write to the file of a value that has been written. In a state store, where a batch that is open for long holds no file.
+func (v *values) handBack(f *valueFile) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !f.full {
+		v.idle = append(v.idle, f)
 	}
 }
 
@@ -213,7 +286,7 @@ func (v *values) retire(f *valueFile) {
 
 // complete closes a file that nothing more is written to. mu is held.
 func (v *values) complete(f *valueFile) {
-	if f.full && f.pending == 0 && f.w != nil {
+	if f.full && f.pending == 0 && f.w != nil && !f.unsynced && !f.syncing {
 		_ = f.w.Close() // all that counts was synced
 		f.w = nil
 	}
@@ -222,6 +295,7 @@ func (v *values) complete(f *valueFile) {
 // write puts values on the disk. When it returns nil, a crash doesn't lose them.
 func (v *values) write(writes []largeWrite) error {
 	var files []*valueFile
+	var price pagePrice
 	for _, w := range writes {
 		if !slices.Contains(files, w.file) {
 			files = append(files, w.file)
@@ -229,9 +303,11 @@ func (v *values) write(writes []largeWrite) error {
 		if err := v.makeRoom(w.file, w.offset+int64(len(w.value))); err != nil {
 			return err
 		}
+		start := time.Now()
 		if err := v.d.do(func() error { _, err := w.file.w.WriteAt(w.value, w.offset); return err }); err != nil {
 			return err
 		}
+		price.note(len(w.value), time.Since(start))
 	}
 	for _, f := range files {
 		start := time.Now()
@@ -240,7 +316,7 @@ func (v *values) write(writes []largeWrite) error {
 		}
 		v.d.noteSync(time.Since(start))
 	}
-	v.trimCache(writes)
+	v.trimCache(writes, price)
 	return nil
 }
 
@@ -262,6 +338,9 @@ func (v *values) makeRoom(f *valueFile, end int64) error {
 // create opens the file for writing, and makes it unless it is there. It is in its folder then also after a crash.
 func (v *values) create(f *valueFile) error {
 	return v.d.do(func() (err error) {
+		if err := v.later.began(); err != nil {
+			return err
+		}
 		name := v.name(f.number)
 		if f.exists {
 			f.w, err = v.d.fs.OpenReadWrite(name, valuesCategory)
@@ -279,6 +358,10 @@ func (v *values) create(f *valueFile) error {
 			return err
 		}
 		f.exists = true
+		if v.later.on {
+			v.later.made.Store(true)
+			return nil
+		}
 		return syncDir(v.d.fs, v.d.dir)
 	})
 }
@@ -295,26 +378,48 @@ func (v *values) takeSpare() *valueFile {
 }
 
 // load returns the value whose place Pebble has under key, in dst if it fits. What Pebble has of it comes first.
-func (v *values) load(dst []byte, p place, head []byte) ([]byte, error) {
-	size := len(head) + p.length
+func (v *values) load(dst []byte, ref reference) ([]byte, error) {
+	size := ref.size()
 	if cap(dst) < size {
 		dst = make([]byte, size)
 	}
 	dst = dst[:size]
-	copy(dst, head)
-	r, err := v.acquire(p.file)
-	if err != nil {
+	value := dst[copy(dst, ref.head):]
+	if ref.packed() {
+		b := packBuffers.Get().(*packBuffer)
+		defer b.free()
+		b.packed = buffer.Resize(b.packed, ref.length)
+		value = b.packed
+	}
+	if err := v.read(value, ref.place); err != nil {
 		return nil, err
 	}
-	n, err := r.ReadAt(dst[len(head):], p.offset)
+	whole := !ref.summed || crc32.Checksum(value, castagnoli) == ref.sum
+	if whole && ref.packed() {
+		whole = arrays.Unpack(dst, value) == nil
+	}
+	if !whole {
+		return nil, fault.New(fault.Corrupted, "the value file %s is damaged between %d and %d", v.name(ref.file), ref.offset, ref.offset+int64(ref.length)).
+			WithReason(ReasonCorrupted)
+	}
+	return dst, nil
+}
+
+// read reads what lies at a place.
+func (v *values) read(dst []byte, p place) error {
+	r, err := v.acquire(p.file)
+	if err != nil {
+		return err
+	}
+	n, err := r.ReadAt(dst, p.offset)
 	v.release(r)
 	if n == p.length {
-		return dst, nil
+		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return nil, fault.New(fault.Corrupted, "the value file %s ends before %d", v.name(p.file), p.offset+int64(p.length)).WithReason(ReasonCorrupted)
+		return fault.New(fault.Corrupted, "the value file %s ends before %d", v.name(p.file), p.offset+int64(p.length)).WithReason(ReasonCorrupted)
 	}
-	return nil, err
+	return err
 }
 
 func (v *values) lost(number uint64) error {
@@ -387,6 +492,13 @@ func (v *values) evict(keep *valueFile) {
 	v.forget(oldest)
 }
 
+// any tells whether there are files.
+func (v *values) any() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return len(v.files) > 0
+}
+
 // usage returns the bytes of all files, and how many of them are in use.
 func (v *values) usage() (bytes, live int64) {
 	v.mu.Lock()
@@ -402,6 +514,7 @@ func (v *values) usage() (bytes, live int64) {
 }
 
 func (v *values) close() {
+	v.later.pushes.Wait()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, f := range v.files {

@@ -131,7 +131,7 @@ func TestValueFiles(t *testing.T) {
 		t.Errorf("of %v only %v are left while they are read", before, got)
 	}
 	mustClose(t, it)
-	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= 3+maxSpares })
+	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= 3+minSpares })
 	wantBatches(t, s, 40, 50, size)
 	appendBatches(t, s, 50, 60, size)
 	mustClose(t, s)
@@ -139,7 +139,7 @@ func TestValueFiles(t *testing.T) {
 	defer mustClose(t, s)
 	wantBatches(t, s, 40, 60, size)
 	deleteBatches(t, s, 40, 60)
-	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= maxSpares })
+	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= minSpares })
 	appendBatches(t, s, 60, 80, size) // into files that are used again
 	wantBatches(t, s, 60, 80, size)
 }
@@ -192,7 +192,7 @@ func TestReplacedValues(t *testing.T) {
 	if err := s.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= maxSpares })
+	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= minSpares })
 	wantBatches(t, s, 0, 40, 10)
 }
 
@@ -274,7 +274,7 @@ func TestAbandonedValues(t *testing.T) {
 	appendBatches(t, s, 0, 10, 3<<10)
 	wantBatches(t, s, 0, 10, 3<<10)
 	deleteBatches(t, s, 0, 5)
-	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= 3+maxSpares })
+	waitFor(t, func() bool { return len(valueFiles(t, fs)) <= 3+minSpares })
 	wantBatches(t, s, 5, 10, 3<<10)
 }
 
@@ -453,5 +453,41 @@ func TestHoles(t *testing.T) {
 			t.Fatalf("batch %d: %.20x, %v", i, v, err)
 		}
 		mustClose(t, c)
+	}
+}
+
+// TestSpares: as many files are kept to be written anew as are needed until the next sweep, within a share of the disk's room, and fewer once less is written.
+func TestSpares(t *testing.T) {
+	const size = 1 << 20
+	o := small(vfs.NewMem())
+	o.valueFileBytes = size
+	v := newValues(newDisk(o.FS, "data"), &o)
+	sweep := func(all bool, free uint64) int {
+		for len(v.spares) < 100 {
+			v.spares = append(v.spares, &valueFile{})
+		}
+		surplus := v.surplus(all, free)
+		if len(surplus)+len(v.spares) != 100 || len(v.spares) != v.enough {
+			t.Errorf("%d spares go and %d stay, of 100; enough are %d", len(surplus), len(v.spares), v.enough)
+		}
+		return v.enough
+	}
+	const much = 1 << 40
+	for range 40 {
+		v.next()
+	}
+	for i, want := range []int{40, 20, 10, 5, minSpares, minSpares} {
+		if got := sweep(false, much); got != want {
+			t.Errorf("%d spares after %d sweeps, not %d", got, i, want)
+		}
+	}
+	for range 40 {
+		v.next()
+	}
+	if got := sweep(false, 7*spareShare*size); got != 7 {
+		t.Errorf("%d spares where the disk has room for 7", got)
+	}
+	if got := sweep(true, much); got != 0 {
+		t.Errorf("%d spares on a full disk", got)
 	}
 }

@@ -78,6 +78,7 @@ var damages = []damage{
 	{"no blobs", eachFile("log/*.blob", remove), false},
 	{"no write-ahead log", eachFile("log/*.log", remove), false},
 	{"no format file", eachFile("log/MILLRACE", remove), false},
+	{"no log", eachFile("log", remove), false},
 	{"bits in the views' tables", eachFile("state/*.sst", flip), true},
 	{"bits in the views' manifest", eachFile("state/MANIFEST*", flip), true},
 	{"no tables of the views", eachFile("state/*.sst", remove), true},

@@ -51,7 +51,7 @@ func TestExplainAnalyze(t *testing.T) {
 		return ""
 	})
 	got := explained(t, a, "EXPLAIN ANALYZE SELECT name FROM people WHERE id > 45 ORDER BY name LIMIT 2")
-	for _, want := range []string{"2 rows at tick ", "scan: table people, columns id, name (50 rows)", "filter: id > 45 (5 rows)", "input: rows of stage 0 (5 rows)"} {
+	for _, want := range []string{"2 rows at tick ", "scan: table people, columns id, name (6 rows)", "only the keys from (45) on", "filter: id > 45 (5 rows)", "input: rows of stage 0 (5 rows)"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}

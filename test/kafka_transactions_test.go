@@ -400,8 +400,17 @@ func transactionsExactlyOnce(t *testing.T, nodes []*server) {
 	var committed atomic.Int64
 	for m := range members {
 		all.Go(func() {
-			if err := passOn(ctx, working, nodes, fmt.Sprintf("copier-%d", m), &committed); err != nil && working.Err() == nil {
-				t.Errorf("member %d: %v", m, err)
+			// A client may give up for good: this one does so where it misses its coordinator's node in the list of nodes while it asks for it. Then the
+			// application begins anew, and still nothing is there twice.
+			for try := 1; ; try++ {
+				err := passOn(ctx, working, nodes, fmt.Sprintf("copier-%d", m), &committed)
+				if err == nil || working.Err() != nil {
+					return
+				}
+				if t.Logf("member %d: %v", m, err); try == 3 {
+					t.Errorf("member %d gave up %d times", m, try)
+					return
+				}
 			}
 		})
 	}

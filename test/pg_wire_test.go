@@ -24,6 +24,7 @@ import (
 //	query [on=CONNECTION]       a simple query
 //	extended [on=CONNECTION]    messages of the extended protocol, a line each, and Sync at the end:
 //	                            parse NAME TEXT · bind NAME [FORMAT] [TEXT ...] · describe NAME · execute [ROWS] · sync
+//	await [on=CONNECTION]       one message that comes unasked
 //	greet version=MAJOR.MINOR   a greeting with parameters, name=value a line; connections for other commands greet by themselves
 //
 // A connection is made when it is first named. "-" is the name of the unnamed statement; FORMAT is that of the result, text or binary.
@@ -74,6 +75,12 @@ func (w *wireClients) run(t *testing.T, d *datadriven.TestData) string {
 	}
 	syncs := 1
 	switch d.Cmd {
+	case "await":
+		m, err := c.Receive()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c.line(m) + "\n"
 	case "query":
 		c.Send(&pgproto3.Query{String: d.Input})
 	case "extended":
@@ -229,6 +236,8 @@ func (c *wireClient) line(m pgproto3.BackendMessage) string {
 		return line
 	case *pgproto3.NoticeResponse:
 		return fmt.Sprintf("%s %s: %s", m.Severity, m.Code, m.Message)
+	case *pgproto3.NotificationResponse:
+		return fmt.Sprintf("notification %q %q", m.Channel, m.Payload)
 	case *pgproto3.NegotiateProtocolVersion:
 		return fmt.Sprintf("negotiate %d.%d %s", m.NewestMinorProtocol>>16, m.NewestMinorProtocol&0xffff, slices.Sorted(slices.Values(m.UnrecognizedOptions)))
 	}

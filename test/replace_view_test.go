@@ -97,11 +97,19 @@ func TestReplaceView(t *testing.T) {
 	sub.awaits(t, func(rows map[string]int) bool { return rows[`1|1000`] == 1 && len(rows) == 5 })
 	answers(t, a, `SELECT customer FROM spent WHERE total = 1000`, `{"customer":1}`)
 
+	// Whoever makes a view over one that was just replaced gets it over the new one.
+	for n := range 3 {
+		answer(t, nodes[n].grpc, "json", fmt.Sprintf(`CREATE OR REPLACE MATERIALIZED VIEW spent_again AS SELECT customer, %[1]d AS n%[1]d FROM orders GROUP BY customer;
+			CREATE MATERIALIZED VIEW over_again AS SELECT max(n%[1]d) AS n FROM spent_again`, n))
+		answers(t, a, `SELECT n FROM over_again`, fmt.Sprintf(`{"n":%d}`, n))
+		answer(t, nodes[(n+1)%3].grpc, "json", `DROP MATERIALIZED VIEW over_again`)
+	}
+
 	// What would not do is refused, and the view stays.
 	answer(t, a, "json", `CREATE MATERIALIZED VIEW over_spent AS SELECT count(*) AS n FROM spent`)
 	fails(t, a, `CREATE OR REPLACE MATERIALIZED VIEW spent AS SELECT customer, count(*) AS total FROM orders GROUP BY customer`, "over_spent")
 	fails(t, a, `CREATE OR REPLACE MATERIALIZED VIEW orders AS SELECT 1 AS a FROM spent`, "is a stream")
-	fails(t, a, `CREATE OR REPLACE MATERIALIZED VIEW spent_again AS SELECT customer, total FROM spent_again`, "can't read the one")
+	fails(t, a, `CREATE OR REPLACE MATERIALIZED VIEW spent_again AS SELECT customer, n2 FROM spent_again`, "can't read the one")
 	answer(t, a, "json", `DROP MATERIALIZED VIEW over_spent`)
 
 	// Other columns end a subscription; the node that leads may die while a view is built.

@@ -6,7 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -291,7 +291,7 @@ func TestDiskNearlyFull(t *testing.T) {
 	s := &server{t: t, name: "n1", dir: filepath.Join(disk, "data"), extra: []string{"--partitions", "2"}}
 	s.start()
 	sql(t, s.grpc, "CREATE STREAM kept (a BIGINT, k TEXT) WITH (format = 'json'); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM kept;"+
-		"CREATE STREAM bulk (a BIGINT, k TEXT) WITH (format = 'json')")
+		"CREATE STREAM bulk (a BIGINT, k TEXT) WITH (format = 'json'); CREATE TABLE rows (a BIGINT PRIMARY KEY, n BIGINT); INSERT INTO rows VALUES (1, 0)")
 	sendText(t, s.grpc, "kept", `{"a":1,"k":"x"}`+"\n")
 	client := millracev1.NewIngestClient(plainConn(t, s.grpc))
 	value := noise(1 << 20)
@@ -332,6 +332,18 @@ func TestDiskNearlyFull(t *testing.T) {
 	if metric(t, s, "millrace_disk_refused_total") == 0 {
 		t.Error("no refusal was counted")
 	}
+	for _, change := range []string{"UPDATE rows SET n = 1", "BEGIN; UPDATE rows SET n = 1; INSERT INTO kept VALUES (1, 'x'); COMMIT"} {
+		begun := time.Now()
+		if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", change); r.code == 0 || !strings.Contains(r.err, "--disk-reserve") || time.Since(begun) > 20*time.Second {
+			t.Errorf("%s: exit %d after %v: %s", change, r.code, time.Since(begun), r.err)
+		}
+	}
+	eventually(t, func() string { // what alerts go by
+		if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", "SELECT text FROM _problems WHERE severity = 'critical'"); !strings.Contains(r.out, "the disk of node n1 is full") {
+			return "_problems has " + r.out + r.err
+		}
+		return ""
+	})
 	sql(t, s.grpc, "DROP STREAM bulk")
 	r := <-waiting
 	if r.code != 0 || !strings.Contains(r.out, `"acknowledged":1`) {
@@ -371,13 +383,21 @@ func TestDiskFull(t *testing.T) {
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
-	eventually(t, func() string {
-		if c, err := net.Dial("tcp", s.http); err == nil {
-			c.Close()
-			return "the node goes on with a full disk"
+	waits := func() string {
+		alive, _ := httpGet(s.http, "/healthz")
+		ready, why := httpGet(s.http, "/readyz")
+		if alive != http.StatusOK || ready != http.StatusServiceUnavailable || !strings.Contains(why, "disk is full") {
+			return fmt.Sprintf("healthz %d, readyz %d: %s", alive, ready, why)
 		}
 		return ""
-	})
+	}
+	eventually(t, waits)
+	s.kill() // as who looks after it may do: it must not be started again and again
+	s.startLater()
+	eventually(t, waits)
+	if r := cli(t, nil, "cluster", "status", "--addr", s.grpc); r.code == 0 || !strings.Contains(r.err, "make room") {
+		t.Errorf("exit %d, it doesn't say what to do: %s", r.code, r.err)
+	}
 	if err := os.Remove(other.Name()); err != nil {
 		t.Fatal(err)
 	}
@@ -390,6 +410,7 @@ func TestDiskFull(t *testing.T) {
 	if n := fmt.Sprint(one(t, s.grpc, "SELECT n FROM v")["n"]); n != "3" {
 		t.Errorf("the view says %s", n)
 	}
+	s.awaitReady()
 	s.stop()
 }
 

@@ -2,6 +2,7 @@ package test
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -148,7 +150,11 @@ func malformedLines(t *testing.T, at string) {
 		t.Errorf("%q", r.out)
 	}
 	answers(t, at, "SELECT a FROM mal ORDER BY a", `{"a":1}`, `{"a":3}`, `{"a":9}`, `{"a":null}`)
+	// A sender that the machine holds up between two lines spreads them over partitions, so only their set is certain.
 	dead := reads(t, at, "mal", "--dead")
+	slices.SortFunc(dead, func(a, b readLine) int {
+		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
 	var raw []string
 	for _, d := range dead {
 		raw = append(raw, string(d.Value))
@@ -156,12 +162,18 @@ func malformedLines(t *testing.T, at string) {
 			t.Errorf("%+v has no error", d)
 		}
 	}
-	if got := strings.Join(raw, " "); got != `[1] "x" {"a":"x"} {"a":1.5}` {
-		t.Errorf("dead letters %s", got)
+	slices.Sort(raw)
+	if got := strings.Join(raw, " "); got != `"x" [1] {"a":"x"} {"a":1.5}` {
+		t.Fatalf("dead letters %s", got)
 	}
 	letters := sql(t, at, seen(t)+"SELECT partition, \"offset\", error, raw FROM dead_letters('mal') ORDER BY 1, 2")
-	if len(letters) != 4 || number(letters[0]["offset"]) != dead[0].Offset || letters[0]["raw"] != "[1]" || letters[2]["error"] != dead[2].Error {
-		t.Errorf("%v", letters)
+	if len(letters) != len(dead) {
+		t.Fatalf("%v", letters)
+	}
+	for i, l := range letters {
+		if d := dead[i]; number(l["partition"]) != d.Partition || number(l["offset"]) != d.Offset || l["raw"] != string(d.Value) || l["error"] != d.Error {
+			t.Errorf("%v beside %+v", l, d)
+		}
 	}
 	keysAre(t, strings.SplitN(answer(t, at, "json", "SELECT * FROM dead_letters('mal')"), "\n", 2)[0], "partition", "offset", "error", "raw")
 	for _, r := range sql(t, at, "SHOW STREAMS") {

@@ -10,13 +10,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -50,6 +50,7 @@ type scenario struct {
 	ctx      context.Context
 	c        *client.Client
 	session  *client.Session
+	ingest   millracev1.IngestClient
 	tick     uint64 // of the last command
 	steps    map[string]uint64
 	followed []*followedView
@@ -71,7 +72,7 @@ func newScenario(t *testing.T) *scenario {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	return &scenario{t: t, ctx: ctx, c: c, session: c.Session(), steps: map[string]uint64{}}
+	return &scenario{t: t, ctx: ctx, c: c, session: c.Session(), ingest: millracev1.NewIngestClient(plainConn(t, node.grpc)), steps: map[string]uint64{}}
 }
 
 func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
@@ -164,23 +165,17 @@ func failure(err error) string {
 }
 
 // send sends records as one batch, so that they are in one tick, and waits until that tick is over, so that what is sent
-// next is in a later one.
+// next is in a later one. A Producer may split them where the machine holds it up.
 func (s *scenario) send(stream string, records []string) string {
-	p, err := s.c.Producer(s.ctx, stream, client.WithLinger(stepTimeout))
+	req := &millracev1.AppendRequest{Stream: stream, Records: &millracev1.Records{}}
+	for _, r := range records {
+		req.Records.Records = append(req.Records.Records, &millracev1.Record{Value: []byte(r)})
+	}
+	resp, err := s.ingest.Append(s.ctx, req)
 	if err != nil {
 		return failure(err)
 	}
-	var mu sync.Mutex
-	for _, r := range records {
-		err = errors.Join(err, p.Send(s.ctx, nil, []byte(r), func(a client.Ack, _ error) {
-			mu.Lock()
-			defer mu.Unlock()
-			s.tick = max(s.tick, a.Tick)
-		}))
-	}
-	if err = errors.Join(err, p.Close(s.ctx)); err != nil {
-		return failure(err)
-	}
+	s.tick = max(s.tick, resp.Tick)
 	s.c.See(s.tick)
 	if _, err := s.session.Exec(s.ctx, "SELECT 1 FROM "+strconv.Quote(stream)+" LIMIT 1"); err != nil {
 		return failure(err)

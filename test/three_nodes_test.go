@@ -25,8 +25,10 @@ func TestThreeNodes(t *testing.T) {
 	t.Run("subscribe", func(t *testing.T) { subscribing(t, servers) })
 	t.Run("names made anew", func(t *testing.T) { madeAnew(t, servers) })
 	t.Run("transactions", func(t *testing.T) { transactionsOverPartitions(t, servers) })
+	t.Run("one row", func(t *testing.T) { oneRowStatements(t, servers[1]) })
 	t.Run("keys", func(t *testing.T) { keysHold(t, []string{servers[0].pg, servers[1].pg, servers[2].pg}) })
 	t.Run("serializable", func(t *testing.T) { serializable(t, []string{servers[0].pg, servers[1].pg}) })
+	t.Run("notifications", func(t *testing.T) { notificationsOfAll(t, servers) })
 	t.Run("nodes die", func(t *testing.T) { nodesDie(t, servers, addrs) })
 	t.Run("drain and remove", func(t *testing.T) { drainAndRemove(t, servers, addrs) })
 	t.Run("cut off", func(t *testing.T) {

@@ -100,7 +100,8 @@ func transactionsOverPartitions(t *testing.T, servers []*server) {
 	for _, c := range clients {
 		acknowledge(t, int64(c.SeenTick()))
 	}
-	if got := one(t, servers[1].grpc, "SELECT (SELECT count(*) FROM sold) AS sold, (SELECT count(*) FROM paid) AS paid"); fmt.Sprint(got) != "map[paid:75 sold:75]" {
-		t.Errorf("%v, want 75 of each", got)
+	each := 25 * len(servers)
+	if got := one(t, servers[len(servers)-1].grpc, "SELECT (SELECT count(*) FROM sold) AS sold, (SELECT count(*) FROM paid) AS paid"); fmt.Sprint(got) != fmt.Sprintf("map[paid:%d sold:%d]", each, each) {
+		t.Errorf("%v, want %d of each", got, each)
 	}
 }

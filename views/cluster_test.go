@@ -172,6 +172,7 @@ func (c *testCluster) open(n *testNode) *storage.Store {
 	c.t.Helper()
 	o := storage.DefaultOptions()
 	o.FS, o.ReserveBytes, o.Logger, o.MemTableBytes = n.fs, 0, quiet(), 1<<20
+	o.LargeValueBytes = 100 // most output deltas lie in value files
 	store, err := storage.OpenState("state", o)
 	if err != nil {
 		c.t.Fatal(err)

@@ -195,9 +195,11 @@ type Store interface {
 	NewBatchOf(bytes int) *storage.Batch
 	Commit(b *storage.Batch, sync bool) error
 	Get(key []byte) ([]byte, io.Closer, error)
+	Load(dst, key []byte) ([]byte, error)
 	Iter(lo, hi []byte) (*storage.Iter, error)
 	Finder(lo, hi []byte) (storage.Finder, error)
 	Snapshot() *storage.Snapshot
+	Place(key []byte, size int, encode func(dst []byte)) *storage.Placed
 	Flush() error
 }
 

@@ -566,7 +566,7 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 // configureFeeds opens a feed for every source of every group, from where the source is now.
 func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
 	for _, g := range rt.groups {
-		if g.view.failed.Load() != nil {
+		if !g.view.runs() { // one that is about to begin anew gets no new sources either
 			continue
 		}
 		narrowed := g.narrowed

@@ -48,7 +48,7 @@ func (t *target) settle(c *progress.Cut) error {
 	old := t.flushAge()
 	t.wantsCut.Store(age > old/2 || total > cfg.DirtyBytes/2)
 	if int64(dirty) > cfg.DirtyBytes/2 || total > cfg.DirtyBytes && dirty > little ||
-		t.data.Overfull() || age > old {
+		int64(t.data.PlacedBytes()) > cfg.DirtyBytes/2 || t.data.Overfull() || age > old {
 		return t.flush()
 	}
 	t.data.ForgetDeltas(t.rt.share(cfg.RecentBytes))

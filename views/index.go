@@ -119,7 +119,7 @@ func (t *target) buildIndexes() (more bool, err error) {
 		return false, err
 	}
 	t.touched()
-	if x.Built {
+	if x.Built && x.Bytes > 0 { // that of a table which was just made is no news, and there may be thousands
 		t.rt.log.Info("an index of a view is complete", "view", t.view.name, "partition", t.p, "index", x.ID, "bytes", x.Bytes)
 	}
 	return true, nil

@@ -192,7 +192,7 @@ func (c *chunk) outputRows() error {
 	created := s.view.created
 	var err error
 	if sc.out.rows == nil {
-		if sc.out.rows, err = s.up.open(created, nil, nil); err != nil {
+		if sc.out.rows, err = s.up.open(created, store.Keys{}, nil); err != nil {
 			return err
 		}
 	}

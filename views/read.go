@@ -101,8 +101,24 @@ func (rt *Runtime) Oldest(view ids.StreamID, parts []ids.PartitionID) (ids.Tick,
 	return out, nil
 }
 
-// ReadScan is Read for a scan, whose key prefix or index says which rows are wanted at least.
-func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, scan *plan.Scan, fn func(*record.Delta) error) error {
+// Order returns the columns of a view by whose values all rows of a partition come when they are read, NULL last; nil: they come in no order. named is
+// those of its key, of which a read's prefix fixes the first ones.
+func (rt *Runtime) Order(view ids.StreamID) (by, named []int) {
+	if v := rt.all.Load().views[view]; v != nil {
+		return v.codec.Order(), v.codec.Named()
+	}
+	return nil, nil
+}
+
+// Appended tells whether a view's rows only come, and have no key: they are read in the order in which they were stored.
+func (rt *Runtime) Appended(view ids.StreamID) bool {
+	v := rt.all.Load().views[view]
+	return v != nil && v.codec.Appended()
+}
+
+// ReadScan is Read for a scan, whose key prefix or index says which rows are wanted at least. backwards: rows that come in an order (see Order) come
+// the other way round.
+func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, scan *plan.Scan, backwards bool, fn func(*record.Delta) error) error {
 	if t, err := rt.find(view, p); err == nil && scan.Index != nil && tick >= t.view.created {
 		if _, err := t.await(ctx, tick); err != nil {
 			return err
@@ -116,7 +132,7 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 				return at.Among(scan.Index.Among, scan.Index.AmongColumns, readRows, fn)
 			}
 		}
-		s, err := t.open(tick, nil, scan.Index)
+		s, err := t.open(tick, store.Keys{}, scan.Index)
 		if err != nil {
 			return err
 		}
@@ -130,7 +146,7 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 		}
 		return t.readPoints(ctx, tick, scan.Keys, fn)
 	}
-	return rt.Read(ctx, view, p, tick, scan.KeyPrefix, fn)
+	return rt.read(ctx, view, p, tick, keyRange{scan.KeyPrefix, scan.KeyLow, scan.KeyHigh, backwards}, fn)
 }
 
 // Read hands the view's rows in a partition, exactly as of a tick, to fn, in batches of all the plan's output columns;
@@ -141,14 +157,26 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 //
 // Errors: as BeginRead; NotFound with reason TICK_NOT_RETAINED when the tick lies too far back; those of fn.
 func (rt *Runtime) Read(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, prefix []record.Value, fn func(*record.Delta) error) error {
+	return rt.read(ctx, view, p, tick, keyRange{prefix: prefix}, fn)
+}
+
+// keyRange says which rows are wanted at least: those with values of the leading key columns, and the next one within bounds, if any.
+type keyRange struct {
+	prefix    []record.Value
+	low, high *record.Value
+	backwards bool
+}
+
+func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange, fn func(*record.Delta) error) error {
 	t, err := rt.find(view, p)
 	if fault.KindOf(err) == fault.NotPrimary {
-		return rt.readShipped(ctx, view, p, tick, prefix, fn, err)
+		return rt.readShipped(ctx, view, p, tick, rows, fn, err)
 	}
 	if err != nil {
 		return err
 	}
-	key, err := t.plan.codec.Key(prefix)
+	key, err := t.plan.codec.Keys(rows.prefix, rows.low, rows.high)
+	key.Backwards = rows.backwards
 	if err != nil {
 		return err
 	}
@@ -159,12 +187,12 @@ func (rt *Runtime) Read(ctx context.Context, view ids.StreamID, p ids.PartitionI
 		return fault.New(fault.NotFound, "tick %d was before view %q, which begins at %d", tick, t.view.name, t.view.created).
 			WithReason(ReasonTickNotRetained)
 	}
-	if len(prefix) > 0 && t.view.hasKey(len(prefix)) {
-		rows, err := t.points(tick, [][]byte{key})
-		if err != nil || rows.N == 0 {
+	if len(rows.prefix) > 0 && t.view.hasKey(len(rows.prefix)) {
+		found, err := t.points(tick, [][]byte{key.Prefix})
+		if err != nil || found.N == 0 {
 			return err
 		}
-		return fn(rows)
+		return fn(found)
 	}
 	return t.scan(ctx, tick, key, fn)
 }
@@ -225,9 +253,9 @@ func (t *target) gone() error {
 	return nil
 }
 
-// scan hands over all rows whose stored key begins with prefix.
-func (t *target) scan(ctx context.Context, tick ids.Tick, prefix []byte, fn func(*record.Delta) error) error {
-	s, err := t.open(tick, prefix, nil)
+// scan hands over all rows with some keys.
+func (t *target) scan(ctx context.Context, tick ids.Tick, keys store.Keys, fn func(*record.Delta) error) error {
+	s, err := t.open(tick, keys, nil)
 	if err != nil {
 		return err
 	}
@@ -235,12 +263,12 @@ func (t *target) scan(ctx context.Context, tick ids.Tick, prefix []byte, fn func
 }
 
 // open begins to read the rows as of a tick, of an index's range if read isn't nil; nil: the index isn't complete here.
-func (t *target) open(tick ids.Tick, prefix []byte, read *plan.IndexRead) (*store.Scan, error) {
+func (t *target) open(tick ids.Tick, keys store.Keys, read *plan.IndexRead) (*store.Scan, error) {
 	at, err := t.asOf(tick, read)
 	if at == nil || err != nil {
 		return nil, err
 	}
-	return at.Scan(prefix) // without mu: it may have many changes to take back
+	return at.Scan(keys) // without mu: it may have many changes to take back
 }
 
 func (t *target) asOf(tick ids.Tick, read *plan.IndexRead) (*store.AsOf, error) {

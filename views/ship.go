@@ -289,6 +289,16 @@ func (q *backlog) dropOldest() {
 	old.lane.drop(old.number)
 }
 
+// forget takes away the batches of closed lanes: each would keep the lane's target in memory, with all that it works with, however small the batch is.
+func (q *backlog) forget(closed map[*lane]bool) {
+	q.entries = slices.DeleteFunc(q.entries, func(e backlogEntry) bool {
+		if closed[e.lane] {
+			q.bytes -= e.bytes
+		}
+		return closed[e.lane]
+	})
+}
+
 // pastShare is the part of what is kept, one in so many, that histories have when it becomes scarce.
 const pastShare = 2
 
@@ -297,6 +307,9 @@ const pastShare = 2
 func (s *shipper) keep(e backlogEntry, live bool) {
 	s.backlogMu.Lock()
 	defer s.backlogMu.Unlock()
+	if e.lane.over() { // since the batch was committed
+		return
+	}
 	if live {
 		s.live.add(e)
 	} else {
@@ -344,14 +357,35 @@ func (l *lane) close() {
 	l.first, l.ring, l.followed, l.closed = l.next()+1, nil, false, true
 }
 
+func (l *lane) over() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.closed
+}
+
+// dismiss closes the lanes that are gone, and forgets what is kept of them. Called with mu held.
+func (s *shipper) dismiss(gone func(laneKey, *lane) bool) {
+	closed := map[*lane]bool{}
+	for k, l := range s.lanes {
+		if gone(k, l) {
+			l.close()
+			delete(s.lanes, k)
+			closed[l] = true
+		}
+	}
+	if len(closed) > 0 {
+		s.backlogMu.Lock()
+		defer s.backlogMu.Unlock()
+		s.live.forget(closed)
+		s.past.forget(closed)
+	}
+}
+
 // release takes a target's lane out of shipping before what it has stored is deleted.
 func (s *shipper) release(t *target) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l := s.lanes[laneOf(t)]; l != nil && l.target == t {
-		l.close()
-		delete(s.lanes, laneOf(t))
-	}
+	s.dismiss(func(_ laneKey, l *lane) bool { return l.target == t })
 }
 
 // prepare is the first that Configure does: it takes what is to be deleted out of shipping, in both directions. Called
@@ -361,12 +395,9 @@ func (s *shipper) prepare(st *internalv1.ClusterState) {
 	s.in.configure(st)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for k, l := range s.lanes {
-		if views[k.view] != l.target.view.created || st.Partitions[k.p].Primary != string(s.rt.cfg.NodeID) {
-			l.close()
-			delete(s.lanes, k)
-		}
-	}
+	s.dismiss(func(k laneKey, l *lane) bool {
+		return views[k.view] != l.target.view.created || st.Partitions[k.p].Primary != string(s.rt.cfg.NodeID)
+	})
 }
 
 // configure brings lanes and links in line with the targets and the partitions' replicas. Called by Configure, before
@@ -376,12 +407,7 @@ func (s *shipper) configure(st *internalv1.ClusterState) {
 	s.in.admit(st)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for k, l := range s.lanes {
-		if s.rt.targets[l.target.key()] != l.target {
-			l.close()
-			delete(s.lanes, k)
-		}
-	}
+	s.dismiss(func(_ laneKey, l *lane) bool { return s.rt.targets[l.target.key()] != l.target })
 	wanted := map[ids.NodeID]map[laneKey]wantedLane{}
 	for _, t := range s.rt.targets {
 		k := laneOf(t)

@@ -2,10 +2,15 @@ package views
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"math/rand/v2"
+	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
+	"weak"
 
 	"google.golang.org/grpc"
 
@@ -175,6 +180,39 @@ func TestShipFences(t *testing.T) {
 	}
 	c.fill(rng, 2, 20)
 	c.check(100, v, m, c.tick)
+}
+
+// TestDroppedFreed: nothing keeps in memory what ran of a dropped view, as the few bytes would that are kept of it for other replicas.
+func TestDroppedFreed(t *testing.T) {
+	c := newTestCluster(t, 3, 3, nil)
+	views, _, lanes := shippedViews(c)
+	rng := rand.New(rand.NewPCG(6, 1))
+	eventually(t, "something is kept for the replicas", func() bool {
+		c.fill(rng, 2, 20)
+		c.awaitShipped(t, lanes)
+		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
+			n.rt.ship.backlogMu.Lock()
+			defer n.rt.ship.backlogMu.Unlock()
+			return len(n.rt.ship.live.entries) == 0
+		})
+	})
+	ran := map[weak.Pointer[target]]string{}
+	for _, n := range c.nodes {
+		n.rt.mu.Lock()
+		for _, x := range n.rt.targets {
+			ran[weak.Make(x)] = fmt.Sprintf("partition %d of view %s", x.p, x.view.name)
+		}
+		n.rt.mu.Unlock()
+	}
+	if len(ran) < len(views) {
+		t.Fatalf("%d views have %d targets", len(views), len(ran))
+	}
+	c.change(func(st *internalv1.ClusterState) { st.Views = nil })
+	eventually(t, "nothing is left", func() bool {
+		runtime.GC()
+		maps.DeleteFunc(ran, func(p weak.Pointer[target], _ string) bool { return p.Value() == nil })
+		return len(ran) == 0
+	})
 }
 
 // TestShipDropped: what was shipped of a dropped view goes.

@@ -474,6 +474,17 @@ func (s *inStream) piece(p *internalv1.ShipPiece, resp *internalv1.ShipResponse)
 // notice takes what the primary says about its partitions. What it says of lanes counts for those alone that are open on
 // this stream: it may not know yet that a batch was refused, because this node has heard of a new epoch earlier.
 func (s *inStream) notice(n *internalv1.ShipNotice) {
+	gone := s.noticed(n)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range gone {
+		delete(s.lanes, id)
+		delete(s.told, id)
+	}
+}
+
+// noticed returns the lanes of views that are gone, which no primary closes.
+func (s *inStream) noticed(n *internalv1.ShipNotice) (gone []uint64) {
 	in := s.in
 	in.mu.RLock()
 	defer in.mu.RUnlock()
@@ -498,7 +509,11 @@ func (s *inStream) notice(n *internalv1.ShipNotice) {
 	for _, v := range n.Covered {
 		covered[laneKey{view: ids.StreamID(v.View), stage: uint8(v.Stage)}] = v
 	}
-	for _, o := range s.lanes {
+	for id, o := range s.lanes {
+		if _, ok := in.views[o.key.view]; !ok {
+			gone = append(gone, id)
+			continue
+		}
 		part, v := in.parts[o.key.p], covered[laneKey{view: o.key.view, stage: o.key.stage}]
 		if !said[o.key.p] || part.epoch != o.epoch || v == nil || slices.Contains(v.Behind, uint32(o.key.p)) {
 			continue
@@ -509,6 +524,7 @@ func (s *inStream) notice(n *internalv1.ShipNotice) {
 		}
 		part.mu.Unlock()
 	}
+	return gone
 }
 
 // tellDurable tells what has become durable since it was told last.

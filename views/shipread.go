@@ -129,13 +129,14 @@ func (in *intake) shippedAt(v *view, p ids.PartitionID, tick ids.Tick) (*storage
 }
 
 // readShipped is Read where another node is the primary; notHere is what to say if what was shipped doesn't do.
-func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.PartitionID, tick ids.Tick, prefix []record.Value,
+func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange,
 	fn func(*record.Delta) error, notHere error) error {
 	v := rt.all.Load().views[id]
 	if v == nil || len(v.targets) == 0 || tick < v.created {
 		return notHere
 	}
-	key, err := v.codec.Key(prefix)
+	key, err := v.codec.Keys(rows.prefix, rows.low, rows.high)
+	key.Backwards = rows.backwards
 	if err != nil {
 		return err
 	}
@@ -149,9 +150,9 @@ func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.Parti
 	if err != nil {
 		return err
 	}
-	rows, err := at.Scan(key)
+	found, err := at.Scan(key)
 	if err != nil {
 		return err
 	}
-	return drain(ctx, rows, fn)
+	return drain(ctx, found, fn)
 }

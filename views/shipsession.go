@@ -183,6 +183,7 @@ func (o *shipSession) sendNext(now time.Time) (bool, error) {
 			next = &o.later
 		}
 		out := (*next)[0]
+		(*next)[0] = nil
 		*next = (*next)[1:]
 		out.asked = false
 		if o.outs[out.key] != out {

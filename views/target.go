@@ -545,6 +545,7 @@ func (t *target) close() {
 	t.letGo()
 	if t.data != nil {
 		_ = t.data.Release() // else the store can't be closed
+		t.data.GiveUp()
 	}
 }
 

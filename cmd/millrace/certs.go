@@ -24,6 +24,7 @@ In a folder with certificates of another authority (ca.crt, node.crt, node.key) 
 		Example: `  millrace certs ./certs --host db1 --host db2 --host 10.0.0.5   # one folder for all nodes
   millrace certs ./db3 --ca ./certs --host db3                   # a node with a certificate of its own
   millrace certs ./certs --user app                              # for clients that log in as app
+  millrace certs ./web1 --ca ./certs --server --host web1        # for an agent that takes logs over TLS
   millrace certs ./certs --renew                                 # the nodes' certificate; with --user, a client's
   millrace certs ./certs --revoke ./certs/app.crt                # nodes that read this folder end its connections`,
 		Args: cobra.ExactArgs(1),
@@ -37,6 +38,7 @@ In a folder with certificates of another authority (ca.crt, node.crt, node.key) 
 	f := c.Flags()
 	f.SortFlags = false
 	f.StringSliceVar(&r.Hosts, "host", nil, "name or IP address at which a node is reached; repeat it for more")
+	f.BoolVar(&r.Server, "server", false, "make the certificate of a program that is no node and takes connections, such as an agent")
 	f.StringVar(&r.User, "user", "", "make a client's certificate, for this role")
 	f.StringVar(&r.Authority, "ca", "", "folder of the authority that signs (default DIR)")
 	f.BoolVar(&r.Renew, "renew", false, "make new certificates and keys in the place of those that are there")
@@ -44,6 +46,7 @@ In a folder with certificates of another authority (ca.crt, node.crt, node.key) 
 	c.MarkFlagsMutuallyExclusive("revoke", "host")
 	c.MarkFlagsMutuallyExclusive("revoke", "user")
 	c.MarkFlagsMutuallyExclusive("revoke", "renew")
+	c.MarkFlagsMutuallyExclusive("revoke", "server")
 	return c
 }
 
@@ -62,6 +65,13 @@ func (a *app) makeCerts(dir string, r certs.Request) error {
 	if r.User != "" {
 		name := filepath.Join(dir, r.User)
 		fmt.Fprintf(a.stdout, "Give the client %s, %s.crt and %s.key. It connects with: millrace sql --certs DIR\n", filepath.Join(dir, "ca.crt"), name, name)
+		return nil
+	}
+	if r.Server {
+		fmt.Fprintf(a.stdout, "Senders trust it by %s. An agent shows it with: certs = %q\n", filepath.Join(dir, "ca.crt"), dir)
+		if slices.Contains(written, "ca.key") {
+			fmt.Fprintf(a.stdout, "Keep ca.key in a safe place: whoever has it can pass for this machine, and for any sender.\n")
+		}
 		return nil
 	}
 	fmt.Fprintf(a.stdout, "Copy ca.crt, node.crt, node.key and gossip.key to each node, and start it with: millrace serve --certs DIR\n")

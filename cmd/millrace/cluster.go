@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -285,7 +286,7 @@ type drainStatus struct {
 // awaitDrained waits and reports each change, and the time now and then.
 func (a *app) awaitDrained(ctx context.Context, cl *client.Client, name string, asJSON bool) error {
 	begun := time.Now()
-	var last string
+	var last, lastCounts string
 	var lastAt time.Time
 	return cl.Cluster().WaitDrained(ctx, name, func(d *millracev1.DescribeResponse) {
 		for _, n := range d.Nodes {
@@ -298,14 +299,18 @@ func (a *app) awaitDrained(ctx context.Context, cl *client.Client, name string, 
 					own = append(own, m)
 				}
 			}
-			line := fmt.Sprintf("%s: %d replicas and %d primaries left", n.State, n.Replicas, n.Primaries)
+			counts := fmt.Sprintf("%s: %d replicas and %d primaries left", n.State, n.Replicas, n.Primaries)
+			if away := awayOf(d, own); away != "" {
+				counts += "; " + away + ", to which they are to go, doesn't answer: after half a minute it goes on without"
+			}
+			line := counts
 			if len(own) > 0 {
 				line += "; " + movesLine(own)
 			}
-			if line == last && time.Since(lastAt) < 5*time.Second {
+			if since := time.Since(lastAt); counts == lastCounts && (since < time.Second || line == last && since < 5*time.Second) {
 				return
 			}
-			last, lastAt = line, time.Now()
+			last, lastCounts, lastAt = line, counts, time.Now()
 			if asJSON {
 				writeJSONLine(a.stderr, drainStatus{Node: name, State: n.State, Replicas: &n.Replicas, Primaries: &n.Primaries})
 			} else {
@@ -313,6 +318,17 @@ func (a *app) awaitDrained(ctx context.Context, cl *client.Client, name string, 
 			}
 		}
 	})
+}
+
+// awayOf names the nodes that partitions are to move to, and that don't answer.
+func awayOf(d *millracev1.DescribeResponse, moves []*millracev1.Move) string {
+	var away []string
+	for _, n := range d.Nodes {
+		if (n.State == "dead" || n.State == "suspect") && slices.ContainsFunc(moves, func(m *millracev1.Move) bool { return m.To == n.Name }) {
+			away = append(away, n.Name)
+		}
+	}
+	return strings.Join(away, ", ")
 }
 
 func (a *app) removeCommand() *cobra.Command {

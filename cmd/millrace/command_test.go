@@ -260,6 +260,10 @@ func TestClusterDrainAndRemove(t *testing.T) {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", test.args, code, out, errs)
 		}
 	}
+	d := &millracev1.DescribeResponse{Nodes: []*millracev1.Node{{Name: "n1", State: "dead"}, {Name: "n3", State: "suspect"}, {Name: "n4", State: "alive"}}}
+	if got := awayOf(d, []*millracev1.Move{{From: "n2", To: "n3"}, {From: "n2", To: "n4"}}); got != "n3" {
+		t.Errorf("a drain waits for %q", got)
+	}
 	if len(n.drained) != 3 || len(n.removed) != 1 {
 		t.Errorf("drained %v, removed %v", n.drained, n.removed)
 	}

@@ -37,6 +37,7 @@ type fakeNode struct {
 	tick        uint64
 	refuse      error // appends
 	stuck       bool  // appends are never answered
+	unanswered  int   // appends
 	statements  []*millracev1.ExecuteRequest
 	answers     map[string]func(send func(*millracev1.ExecuteResponse) error) error
 	changes     []*millracev1.SubscribeResponse
@@ -175,6 +176,7 @@ func (n *fakeNode) append(req *millracev1.AppendRequest) (*millracev1.AppendResp
 	defer n.mu.Unlock()
 	switch {
 	case n.stuck:
+		n.unanswered++
 		return nil, nil
 	case n.refuse != nil:
 		return &millracev1.AppendResponse{RequestId: req.RequestId, Error: fault.Status(n.refuse).Proto()}, nil

@@ -188,12 +188,12 @@ func (s *sending) run(ctx context.Context) error {
 	report := s.startReport()
 	readErr := s.readAll(ctx)
 	interrupted := errors.Is(readErr, errInterrupted)
-	flush, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the timeout bounds it
 	if interrupted {
 		readErr = nil
-		flush, cancel = context.WithTimeout(flush, interruptPatience)
 	}
+	flush, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the timeout bounds it
 	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptPatience, cancel) })() // who is interrupted, also from here on, waits no longer than this
 	gaveUp := interrupted && s.lostAny()
 	s.p.Close(flush) // what fails is reported to batchDone
 	if gaveUp && s.in.regular {

@@ -272,6 +272,26 @@ func TestSendInterrupted(t *testing.T) {
 	checkFinal(t, out.String(), 3, 3, 0)
 }
 
+// TestSendInterruptedAtEnd interrupts a send that has read everything and waits for a cluster that doesn't answer: it doesn't wait for its timeout.
+func TestSendInterruptedAtEnd(t *testing.T) {
+	t.Parallel() // it waits for interruptPatience
+	n := startFake(t)
+	n.stuck = true
+	var out, errs lockedBuilder
+	a := &app{stdin: strings.NewReader("{}\n{}\n"), stdout: &out, stderr: &errs}
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() {
+		ended <- a.send(ctx, target{nodes: []string{n.addr}}, "bids", "-", sendOptions{timeout: time.Hour, compression: "none", batch: 1 << 16, dead: deadReport})
+	}()
+	waitFor(t, func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.unanswered > 0 })
+	cancel()
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "2 not acknowledged (lines 1-2)") {
+		t.Errorf("%v", err)
+	}
+	checkFinal(t, out.String(), 0, 2, 0)
+}
+
 func TestPacer(t *testing.T) {
 	for _, rate := range []float64{3, 100, 12_345} {
 		synctest.Test(t, func(t *testing.T) {

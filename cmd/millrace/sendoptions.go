@@ -34,7 +34,7 @@ type fileFlags struct {
 }
 
 func (a *app) sendCommand() *cobra.Command {
-	o := sendOptions{batch: 256 << 10}
+	o := sendOptions{batch: 512 << 10}
 	c := &cobra.Command{
 		Use:   "send STREAM [FILE|-]",
 		Short: "Append the records of a file or of stdin to a stream",

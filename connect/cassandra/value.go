@@ -53,8 +53,8 @@ func converter(f record.Field, cql string) convert {
 	case "text", "varchar", "ascii":
 		return func(v record.Value) (any, error) { return text(f, v), nil }
 	case "inet":
-		if f.Type == record.Text {
-			return func(v record.Value) (any, error) { return string(v.Bytes), nil }
+		if f.Type == record.Text || f.Type == record.Inet {
+			return func(v record.Value) (any, error) { return text(f, v), nil }
 		}
 	case "double", "float":
 		return floats(f.Type, cql == "float")

@@ -47,10 +47,14 @@ func (r *rolling) old(now time.Time, noted uint64) bool {
 	if from == 0 {
 		from = noted
 	}
-	if r.tick == 0 || now.Sub(time.UnixMicro(int64(from))) < r.age {
+	wall := now
+	if tick := time.UnixMicro(int64(r.tick)); tick.After(now) { // this machine's clock is behind the cluster's
+		wall = tick
+	}
+	if r.tick == 0 || wall.Sub(time.UnixMicro(int64(from))) < r.age {
 		return false
 	}
-	return now.Sub(time.UnixMicro(int64(r.tick))) < fresh || now.Sub(r.last) >= quiet || now.Sub(r.begun) >= r.age
+	return wall.Sub(time.UnixMicro(int64(r.tick))) < fresh || now.Sub(r.last) >= quiet || now.Sub(r.begun) >= r.age
 }
 
 func (r *rolling) wrote() { r.first = 0 }

@@ -310,7 +310,7 @@ func (f *follower) apply(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if err = f.out.remove(ctx, key); err != nil {
+			if err = f.out.Remove(ctx, key); err != nil {
 				return err
 			}
 		}
@@ -321,7 +321,7 @@ func (f *follower) apply(ctx context.Context) error {
 		}
 	}
 	f.pending = f.pending[:0]
-	return f.out.flush(ctx)
+	return f.out.Flush(ctx)
 }
 
 // rowKey makes the key of the stream's records.

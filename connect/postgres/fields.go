@@ -23,7 +23,7 @@ func fieldOf(name, typ string) record.Field {
 	}
 	if d, ok := record.ParseDeclared(elem); ok && d.Kind != record.DeclaredNothing {
 		f.Type, f.Declared = d.Kind.Type(), d
-	} else if t, ok := record.ParseType(elem); ok && t != record.Row {
+	} else if t, ok := record.ParseType(elem); ok && t != record.Row && !t.IsNetwork() {
 		f.Type = t
 	}
 	if array {
@@ -38,6 +38,8 @@ func reads(f, from record.Field) bool {
 	switch {
 	case f.Type == from.Type, f.Type == record.Text:
 		return true
+	case f.Type.Elem().IsNetwork():
+		return from.Type.IsArray() == f.Type.IsArray() && from.Type.Elem() == record.Text
 	case f.Type == record.BigInt:
 		return false // a fraction wouldn't fit
 	case number(f.Type):

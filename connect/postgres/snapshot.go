@@ -73,7 +73,7 @@ func (s *source) copyRows(ctx context.Context, p position, at pglogrepl.LSN, to 
 		if n%rowsPerPart != 0 {
 			continue
 		}
-		if err := out.flush(ctx); err != nil {
+		if err := out.Flush(ctx); err != nil {
 			return p, err
 		}
 		key := make([]string, len(s.key))
@@ -88,7 +88,7 @@ func (s *source) copyRows(ctx context.Context, p position, at pglogrepl.LSN, to 
 	if _, err := result.Close(); err != nil {
 		return p, err
 	}
-	if err := out.flush(ctx); err != nil {
+	if err := out.Flush(ctx); err != nil {
 		return p, err
 	}
 	p, _ = p.read(nil, at)
@@ -122,54 +122,17 @@ func (s *source) selectRows(after []string) (sql string, args [][]byte) {
 	return fmt.Sprintf("SELECT %s FROM %s%s ORDER BY %s", strings.Join(columns, ", "), s.table.sql(), where, strings.Join(key, ", ")), args
 }
 
-// sender makes records of rows and sends them some at once.
+// sender makes records of rows, and sends them some at once.
 type sender struct {
 	*source
-	to      connect.Intake
-	records []connect.Record
-	ends    []int // of their values in text
-	text    []byte
+	connect.RowSender
 }
 
-// What is sent at once, at most.
-const (
-	sendRows  = 500
-	sendBytes = 256 << 10
-)
-
-func newSender(s *source, to connect.Intake) *sender { return &sender{source: s, to: to} }
+func newSender(s *source, to connect.Intake) *sender {
+	return &sender{source: s, RowSender: connect.RowSender{To: to}}
+}
 
 // put adds a row, whose texts it copies.
 func (o *sender) put(ctx context.Context, row [][]byte) error {
-	o.text = appendRow(o.text, o.names, o.columns, row)
-	return o.added(ctx, connect.Record{Value: []byte{}})
-}
-
-// remove adds the deletion of the row with a key.
-func (o *sender) remove(ctx context.Context, key []byte) error {
-	return o.added(ctx, connect.Record{Key: key})
-}
-
-func (o *sender) added(ctx context.Context, r connect.Record) error {
-	o.records, o.ends = append(o.records, r), append(o.ends, len(o.text))
-	if len(o.records) < sendRows && len(o.text) < sendBytes {
-		return nil
-	}
-	return o.flush(ctx)
-}
-
-func (o *sender) flush(ctx context.Context) error {
-	if len(o.records) == 0 {
-		return nil
-	}
-	start := 0
-	for i, end := range o.ends {
-		if o.records[i].Value != nil {
-			o.records[i].Value = o.text[start:end]
-		}
-		start = end
-	}
-	err := o.to.Send(ctx, o.records...)
-	o.records, o.ends, o.text = o.records[:0], o.ends[:0], o.text[:0]
-	return err
+	return o.Put(ctx, func(dst []byte) []byte { return appendRow(dst, o.names, o.columns, row) })
 }

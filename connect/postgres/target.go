@@ -131,6 +131,10 @@ func (c *column) takes(t record.Type) bool {
 		return c.base == "bytea"
 	case record.UUID:
 		return c.base == "uuid"
+	case record.Inet, record.CIDR:
+		return c.category == 'I'
+	case record.MACAddr:
+		return c.base == "macaddr"
 	case record.JSONB:
 		return false
 	}

@@ -107,7 +107,7 @@ func explain(err error, format string, args ...any) error {
 	case r.Code == "InvalidAccessKeyId" || r.Code == "SignatureDoesNotMatch":
 		return &connect.OptionError{Option: "access_key", Message: "the server refuses the keys: " + r.Message}
 	case r.Code == minio.AccessDenied || r.StatusCode == http.StatusForbidden:
-		return fault.SQL(fault.Invalid, "42501", "%s: these keys may not do that", what)
+		return fault.SQL(fault.Invalid, "42501", "%s: refused (403): access_key or secret_key is wrong, they may not do that, or this machine's clock is off", what)
 	case r.StatusCode >= 400 && r.StatusCode < 500 && r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusRequestTimeout:
 		return fault.Wrap(fault.Invalid, err, "%s", what)
 	}

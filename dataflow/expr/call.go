@@ -424,7 +424,7 @@ var implementations = []map[string]impl{
 	compareImpls, intImpls, floatImpls, numericImpls, extremeImpls,
 	textImpls, padImpls, likeImpls, bytesImpls, timeImpls, fieldImpls, formatImpls, jsonImpls, jsonEditImpls, divisorImpls,
 	dateImpls, zoneImpls, parseTimeImpls, arrayImpls, regexpImpls, hashImpls, jsonPathImpls,
-	degreeImpls, bucketImpls, logarithmImpls, bitsImpls, quoteImpls, unicodeImpls, jsonBuildImpls, overlapsImpls,
+	degreeImpls, bucketImpls, logarithmImpls, bitsImpls, networkImpls, quoteImpls, unicodeImpls, jsonBuildImpls, overlapsImpls,
 	numberCharImpls, formatIntervalImpls, pathQueryImpls, jsonQueryImpls, assignImpls, rowImpls,
 }
 

@@ -29,6 +29,7 @@ const maxExprDepth = 2000
 // compiler compiles the expressions over rows of one schema.
 type compiler struct {
 	schema record.Schema
+	bound  int // the columns of schema from there on are the values of an ExprBind's arguments
 	of     Statement
 	errs   *Faults
 }
@@ -45,7 +46,7 @@ type SystemFunctions = func(name string) func(args []record.Value) (record.Value
 
 // Compile makes e an expression over rows of schema in.
 func Compile(e *plan.Expr, in record.Schema, of Statement, errs *Faults) (Expression, error) {
-	c := compiler{in, of, errs}
+	c := compiler{schema: in, bound: len(in), of: of, errs: errs}
 	return c.compile(e, 0)
 }
 
@@ -84,6 +85,10 @@ func (c *compiler) compile(e *plan.Expr, depth int) (Expression, error) {
 		if _, ok := plan.Volatile(e.Func); ok {
 			return newVolatile(e, c.errs.mode)
 		}
+	case plan.ExprBind:
+		return c.bind(e, depth)
+	case plan.ExprArg:
+		return c.argument(e)
 	case plan.ExprTick:
 		return newConstant(record.BigInt, record.Value{Type: record.BigInt, Int: int64(c.of.Now)}), nil
 	case plan.ExprNow:

@@ -66,6 +66,8 @@ var castImpls = map[[2]record.Type]impl{
 	{record.TimestampTZ, record.Time}:      ofFinite(0, pure(getInt, setInt, func(t int64) int64 { return number.FloorMod(t, number.MicrosPerDay) })),
 	{record.Time, record.IntervalT}:        pure(getInt, setInterval, func(t int64) record.Interval { return record.Interval{Micros: t} }),
 	{record.IntervalT, record.Time}:        pure(getInterval, setInt, func(v record.Interval) int64 { return number.FloorMod(v.Micros, number.MicrosPerDay) }),
+	{record.CIDR, record.Inet}:             unaryBytes(getBytes, func(dst, a []byte) ([]byte, error) { return append(dst, a...), nil }),
+	{record.Inet, record.CIDR}:             unaryBytes(getBytes, toCIDR),
 	{record.JSONB, record.Boolean}:         fromJSON(setBool, record.Boolean, func(v []byte) (bool, error) { return v[0] == 't', nil }),
 	{record.JSONB, record.BigInt}:          fromJSON(setInt, record.BigInt, numericToInt),
 	{record.JSONB, record.Double}:          fromJSON(setFloat, record.Double, numericToDouble),
@@ -80,6 +82,9 @@ var castImpls = map[[2]record.Type]impl{
 func toText(from record.Type) impl {
 	if from == record.Boolean {
 		return unaryBytes(getBool, func(dst []byte, a bool) ([]byte, error) { return strconv.AppendBool(dst, a), nil })
+	}
+	if from == record.Inet { // not as it is printed
+		return unaryBytes(getBytes, func(dst, a []byte) ([]byte, error) { return record.AppendNetworkText(dst, a), nil })
 	}
 	k := eachBytes(func(c *call, dst []byte, i int) ([]byte, error) {
 		a := c.args[0]

@@ -61,7 +61,7 @@ func compareKernel(t record.Type, rel relation) kernel {
 		return compareDoubles(rel)
 	case record.Numeric:
 		return compareNumerics(rel)
-	case record.Text, record.Bytea, record.UUID:
+	case record.Text, record.Bytea, record.UUID, record.Inet, record.CIDR, record.MACAddr:
 		if rel == relEq || rel == relNe {
 			return equalBytes(rel == relEq)
 		}
@@ -204,7 +204,7 @@ func makeExtremeImpls() map[string]impl {
 	m := make(map[string]impl)
 	for _, t := range []record.Type{
 		record.BigInt, record.Double, record.Numeric, record.Text, record.TimestampTZ, record.IntervalT,
-		record.Timestamp, record.Date, record.Time, record.Row,
+		record.Timestamp, record.Date, record.Time, record.Row, record.Inet, record.CIDR, record.MACAddr,
 	} {
 		m["greatest("+t.String()+")"] = impl{make: func() kernel { return extremeKernel(1) }}
 		m["least("+t.String()+")"] = impl{make: func() kernel { return extremeKernel(-1) }}

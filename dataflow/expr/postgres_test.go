@@ -63,6 +63,10 @@ var pools = map[record.Type][]string{
 	record.Timestamp: {"2024-02-29 12:34:56.789012", "1970-01-01 00:00:00", "1969-12-31 23:59:59.999999", "2024-03-31 02:30:00",
 		"2024-10-27 02:30:00", "0044-03-15 12:00:00 BC", "9999-12-31 23:00:00", "2024-01-31 10:00:00", `\N`},
 	record.UUID: {"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000000", "ffffffff-ffff-ffff-ffff-ffffffffffff", `\N`},
+	record.Inet: {"10.0.0.2", "10.0.0.10", "10.0.0.0/8", "10.1.2.3/8", "10.0.0.0/24", "192.168.1.5/24", "255.255.255.255", "0.0.0.0/0", "::1", "::/0", "2001:db8::1:0:0:1/64",
+		"fe80::", "::ffff:10.0.0.2", "::10.0.0.2", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", `\N`},
+	record.CIDR:    {"10.0.0.0/8", "10.1.128.0/17", "10.0.0.2/32", "0.0.0.0/0", "224.0.0.0/4", `\N`},
+	record.MACAddr: {"08:00:2b:01:02:03", "00:00:00:00:00:00", "ff:ff:ff:ff:ff:ff", `\N`},
 
 	record.ArrayOf(record.BigInt):    {"{}", "{1}", "{1,2,3}", "{1,NULL,3}", "{NULL}", "{3,1,3,7}", "{{1,2,3},{4,NULL,6}}", "{{7,1,3}}", "{{{1,2}},{{3,4}}}", `\N`},
 	record.ArrayOf(record.Text):      {"{}", `{a,"b c",NULL}`, `{abc}`, `{"NULL","",a}`, `{"a\"b","c\\d"}`, `{x,a,b}`, `{b,0}`, `{{a,b},{c,NULL}}`, `\N`},
@@ -74,6 +78,7 @@ var pools = map[record.Type][]string{
 	record.ArrayOf(record.Boolean):   {"{}", "{t,f,NULL}", "{f}", `\N`}, record.ArrayOf(record.Bytea): {"{}", `{"\\x00ff","\\x"}`, `\N`},
 	record.ArrayOf(record.TimestampTZ): {"{}", `{"2024-02-29 12:00:00+00"}`, `\N`}, record.ArrayOf(record.Timestamp): {"{}", `{"2024-02-29 12:00:00"}`, `\N`},
 	record.ArrayOf(record.Time): {"{}", "{12:00:00,NULL}", `\N`}, record.ArrayOf(record.UUID): {"{}", "{a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11}", `\N`},
+	record.ArrayOf(record.Inet): {"{}", "{10.0.0.2,NULL,10.0.0.2/8}", `\N`}, record.ArrayOf(record.CIDR): {"{}", "{10.0.0.2/32}", `\N`}, record.ArrayOf(record.MACAddr): {"{}", "{08:00:2b:01:02:03}", `\N`},
 }
 
 // zones are names for AT TIME ZONE.
@@ -97,7 +102,7 @@ var special = map[string]map[int][]string{
 	"chr":        {0: {"65", "233", "128640", "26085", "0", "1", "-5", "2000000", `\N`}},
 	"round":      {1: {"0", "1", "2", "-1", "-3", "5", "20"}},
 	"trunc":      {1: {"0", "1", "2", "-1", "-3", "5", "20"}},
-	"shift_left": {1: {"0", "1", "5", "62", "63"}}, "shift_right": {1: {"0", "1", "5", "62", "63"}},
+	"shift_left": {1: {"0", "1", "5", "62", "63"}}, "shift_right": {1: {"0", "1", "5", "62", "63"}}, "set_masklen": {1: {"0", "8", "24", "32", "33", "-1", "128"}},
 	"encode":  {1: {"hex", "base64", "escape", "HEX", "nope"}},
 	"decode":  {0: {"", "616263", "6", "zz", "YWJj", "YWI=", "YQ==", "Y", "YW=", `a\\b\001`, `\9`, "61 62\t63", "YWJj\nYWJj"}, 1: {"hex", "base64", "escape", "nope"}},
 	"extract": {0: fields}, "date_part": {0: fields}, "date_trunc": {0: fields},
@@ -165,7 +170,7 @@ var operators = map[string]string{
 	"regexp_match_op": "~", "regexp_imatch_op": "~*", "array_contains": "@>", "array_overlaps": "&&", "json_get_path": "#>", "json_get_path_text": "#>>",
 	"json_delete_path": "#-", "json_exists_any": "?|", "json_exists_all": "?&", "json_path_exists": "@?", "json_path_match": "@@",
 	"eq": "=", "ne": "<>", "lt": "<", "le": "<=", "gt": ">", "ge": ">=", "add": "+", "sub": "-", "mul": "*", "div": "/", "mod": "%",
-	"bit_and": "&", "bit_or": "|", "bit_xor": "#", "shift_left": "<<", "shift_right": ">>", "concat_op": "||", "like": "LIKE",
+	"bit_and": "&", "bit_or": "|", "bit_xor": "#", "shift_left": "<<", "shift_right": ">>", "within": "<<=", "encloses": ">>=", "concat_op": "||", "like": "LIKE",
 	"ilike": "ILIKE", "json_get": "->", "json_get_text": "->>", "json_contains": "@>", "json_exists": "?", "distinct": "IS DISTINCT FROM",
 }
 
@@ -174,7 +179,7 @@ var int4 = map[string]bool{
 	"lpad": true, "rpad": true, "substr": true, "left": true, "right": true, "repeat": true, "split_part": true, "chr": true, "round": true,
 	"make_date": true, "make_time": true, "make_timestamp": true, "array_get": true, "array_slice": true, "array_length": true,
 	"array_upper": true, "array_lower": true,
-	"get_byte": true, "set_byte": true, "overlay": true, "make_timestamptz": true, "trim_array": true,
+	"get_byte": true, "set_byte": true, "overlay": true, "make_timestamptz": true, "trim_array": true, "set_masklen": true,
 	"regexp_count": true, "regexp_instr": true, "regexp_substr": true, "regexp_replace": true,
 	"trunc": true, "shift_left": true, "shift_right": true, "json_get": true, "json_get_text": true, "make_interval": true,
 }
@@ -331,6 +336,9 @@ var textsOf = map[record.Type][]string{
 	record.Time:        {"12:34", "12:34:56.5", "24:00:00", "24:00:01", "1:00 PM", "x", "2024-01-01 10:00:00"},
 	record.Timestamp:   {"2024-02-29", "2024-02-29T01:02:03Z", "2024-02-29 01:02:03+05", "2024-02-30", "x"},
 	record.UUID:        {"A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11", "{a0eebc999c0b4ef8bb6d6bb9bd380a11}", "a0ee-bc99-9c0b-4ef8-bb6d-6bb9-bd38-0a11", "x", "a0eebc99"},
+	record.Inet:        {"10.1", "10.1/16", "10.1/24", "010.001.002.003", "1.2.3.4.5", "1.2.3.256", "1.2.3.4/33", "1.2.3.4/", "1.2.3.4:80", "2001:DB8::/32", "::1/129", "fe80::1%eth0", ":", "", " 1.2.3.4", "1..2.3"},
+	record.CIDR:        {"10", "128.1", "192.168.1", "224", "224.1", "240", "10.1.2.3", "10.0.0.1/8", "10/8", "2001:db8::/32", "2001:db8::1/32", "x"},
+	record.MACAddr:     {"08-00-2B-01-02-03", "08002b:010203", "08002b-010203", "0800.2b01.0203", "0800-2b01-0203", "08002b010203", " 08002b010203 ", "08:00:2b:01:02", "08:00:2b:01:02:0g", "8:0:2b:1:2:3", "x"},
 
 	record.ArrayOf(record.BigInt): {"{1,2}", " { 1 , NULL } ", "{1,x}", "{", "1,2", "{1}}", "{,}", "{}", "{{1,2},{3,4}}", "{{1,2},{3}}", "{{1},2}", "{1,{2}}", "{{1},{}}", "[1:2]={1,2}", "[1:2]={1}", " { {1} , {2} } ", "{{{{{{{1}}}}}}}"},
 	record.ArrayOf(record.Text):   {`{a b , "c,d"}`, `{"a\"",\{}`, `{null,"null"}`, `{"a}`, "{a}x"},
@@ -345,7 +353,7 @@ func takesPath(f *plan.Function) bool {
 func specialTexts(f *plan.Function, i int) ([]string, bool) {
 	t := f.Args[min(i, len(f.Args)-1)]
 	switch {
-	case t == record.Bytea:
+	case t == record.Bytea, t.IsNetwork():
 		return nil, false
 	case takesPath(f) && i == 1:
 		return sqlPaths, true
@@ -573,6 +581,9 @@ func TestPostgresFunctions(t *testing.T) {
 				} else {
 					got = err.Error()
 				}
+			}
+			if v, err := record.ParseText(record.Inet, got); f.Result == record.Inet && err == nil { // the file has what a cast to text makes of it
+				got = string(record.AppendNetworkText(nil, v.Bytes))
 			}
 			if got != want && !(f.Result == record.Double && closeEnough(got, want)) {
 				t.Errorf("%s%q (constants %b): %s (%v), PostgreSQL says %s", parts[0], args, mask, got, err, want)

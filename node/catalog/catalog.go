@@ -3,6 +3,7 @@ package catalog
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/dataflow/expr"
@@ -31,17 +32,19 @@ type Snapshot struct {
 	Sequences map[string]*internalv1.SequenceDef
 	Types     map[string]*syntax.UserType
 	typeIDs   map[string]uint64
+	functions functions
 	indexes   map[string]bool             // by name, which none shares with a relation
 	Keys      map[string]string           // tables by the name of the primary key that they were made with
 	Referrers map[ids.StreamID][]Referrer // foreign keys, by the log of the table that they refer to
 
 	Policy *access.Policy
+	Time   func() time.Time // the cluster's, by which silences, passwords and logins end
 
 	Relations func() []pgcatalog.Relation // described once, when somebody asks
 }
 
-// New indexes st. Plans never change under their id, so what prev has decoded is taken over; prev may be nil.
-func New(st *internalv1.ClusterState, prev *Snapshot) (*Snapshot, error) {
+// New indexes st. Plans never change under their id, so what prev has decoded is taken over; prev may be nil. clock is the cluster's.
+func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*Snapshot, error) {
 	if prev != nil && sameObjects(st, prev.State) { // most states differ in ticks, members and partitions only
 		c := *prev
 		c.State, c.Members = st, membersOf(st)
@@ -55,12 +58,13 @@ func New(st *internalv1.ClusterState, prev *Snapshot) (*Snapshot, error) {
 		Views:   make(map[ids.StreamID]*internalv1.ViewDef, len(st.Views)),
 		Objects: make(map[ids.StreamID]*sql.Object, len(st.Views)),
 		Members: membersOf(st),
-		Schemas: make(map[string]*internalv1.SchemaDef, len(st.Schemas)), indexes: map[string]bool{}, Keys: map[string]string{},
+		Schemas: make(map[string]*internalv1.SchemaDef, len(st.Schemas)), indexes: map[string]bool{}, Keys: map[string]string{}, Time: clock,
 	}
 	c.Types, c.typeIDs = make(map[string]*syntax.UserType, len(st.Types)), make(map[string]uint64, len(st.Types))
 	for _, t := range st.Types {
 		c.Types[t.Name], c.typeIDs[t.Name] = userTypeOf(t), t.Id
 	}
+	c.setFunctions(prev)
 	c.Sequences = make(map[string]*internalv1.SequenceDef, len(st.Sequences))
 	for _, s := range st.Sequences {
 		c.Sequences[s.Name] = s
@@ -78,7 +82,7 @@ func New(st *internalv1.ClusterState, prev *Snapshot) (*Snapshot, error) {
 		if IsLane(s) {
 			continue
 		}
-		o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Connector: ConnectorOf(s.Connector)}
+		o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Connector: ConnectorOf(s.Connector), Functions: c.functions.all}
 		if t := c.Streams[ids.StreamID(s.Stream.Log)]; t != nil { // topics have lower ids than what reads them
 			o.Topic = t.Stream.Name
 		}
@@ -106,13 +110,14 @@ func New(st *internalv1.ClusterState, prev *Snapshot) (*Snapshot, error) {
 	}
 	c.setPolicy(prev)
 	c.remember()
+	c.rememberCalls()
 	return c, nil
 }
 
 // sameObjects tells whether two states have the same definitions, which never change.
 func sameObjects(a, b *internalv1.ClusterState) bool {
 	return slices.Equal(a.Streams, b.Streams) && slices.Equal(a.Views, b.Views) && slices.Equal(a.PlainViews, b.PlainViews) &&
-		slices.Equal(a.Schemas, b.Schemas) && slices.Equal(a.Sequences, b.Sequences) && slices.Equal(a.Types, b.Types)
+		slices.Equal(a.Schemas, b.Schemas) && slices.Equal(a.Sequences, b.Sequences) && slices.Equal(a.Types, b.Types) && slices.Equal(a.Functions, b.Functions)
 }
 
 func membersOf(st *internalv1.ClusterState) map[ids.NodeID]*internalv1.Member {
@@ -129,7 +134,7 @@ func (c *Snapshot) setPolicy(prev *Snapshot) {
 		c.Policy = prev.Policy
 		return
 	}
-	c.Policy = access.NewPolicy(c.State.Access, c.State.Schemas...)
+	c.Policy = access.NewPolicy(c.State.Access, c.State.Schemas...).By(c.Time)
 }
 
 // remember tells views what the names in their texts mean that mean something else by now.
@@ -172,6 +177,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 	}
 	altered := prev != nil && v.Table != 0 && prev.Streams[ids.StreamID(v.Table)] != c.Streams[ids.StreamID(v.Table)]
 	altered = altered || prev != nil && len(c.Types) > 0 && prev.Views[ids.StreamID(v.Id)] != v // which ALTER TYPE may have given other labels
+	altered = altered || v.Table != 0 && o != nil && o.Functions != c.functions.all || len(v.Calls) > 0
 	if o != nil && !altered && v.Alert == nil && len(o.Indexes) == 0 && len(v.Indexes) == 0 && len(o.References) == 0 && len(v.Reads) == 0 && o.From == from && o.Name == v.Name && o.Schema == c.schema(v.Name) {
 		return o, nil
 	}
@@ -193,13 +199,14 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 	}
 	if v.Table != 0 {
 		o.Kind, o.Columns = syntax.ObjectTable, SchemaOf(v.Columns)
+		o.Functions = c.functions.all
 		o.Stream = record.SchemaAt(c.Streams[ids.StreamID(v.Table)].Stream, v.Schema)
 		o.Connector = ConnectorOf(c.Streams[ids.StreamID(v.Table)].Connector)
 		c.setKeys(o, c.Streams[ids.StreamID(v.Table)])
 	}
 	o.Indexes = nil
 	for _, d := range v.Indexes {
-		ix := tree.Index{ID: d.Id, Name: d.Name}
+		ix := tree.Index{ID: d.Id, Name: d.Name, Order: d.Order}
 		for _, name := range d.Columns {
 			ix.Columns = append(ix.Columns, o.Columns.Index(name))
 		}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -13,6 +12,7 @@ import (
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -77,7 +77,8 @@ func (c *Snapshot) Receiver(name string) *internalv1.ReceiverDef {
 }
 
 // Silences returns those that last.
-func (c *Snapshot) Silences(now time.Time) []*internalv1.SilenceDef {
+func (c *Snapshot) Silences() []*internalv1.SilenceDef {
+	now := c.Time()
 	return slices.DeleteFunc(slices.Clone(c.State.Silences), func(s *internalv1.SilenceDef) bool { return s.UntilUs <= now.UnixMicro() })
 }
 
@@ -86,7 +87,7 @@ func (c *Snapshot) HasNotified(kind syntax.ObjectKind, name string) error {
 	switch {
 	case kind == syntax.ObjectReceiver && c.Receiver(name) == nil:
 		return fault.SQL(fault.NotFound, "42704", "receiver %q does not exist; SHOW RECEIVERS lists them", name)
-	case kind == syntax.ObjectSilence && !slices.ContainsFunc(c.Silences(time.Now()), func(s *internalv1.SilenceDef) bool { return strconv.FormatUint(s.Id, 10) == name }):
+	case kind == syntax.ObjectSilence && !slices.ContainsFunc(c.Silences(), func(s *internalv1.SilenceDef) bool { return strconv.FormatUint(s.Id, 10) == name }):
 		return fault.SQL(fault.NotFound, "42704", "there is no silence %s, or it has ended; SHOW SILENCES lists them", name)
 	}
 	return nil
@@ -151,13 +152,25 @@ func (c *Snapshot) Connects(by *internalv1.Connector) (out []proto.Message) {
 	return out
 }
 
-// SinkReads returns what a sink reads, or what has taken its place; nil: it isn't known here.
+// SinkReads returns what a sink reads, or what has taken its place; nil: it isn't known here. Of a sink with a query of its own it is the stream, with the
+// query's columns and plan.
 func (c *Snapshot) SinkReads(def *internalv1.SinkDef) *sql.Object {
 	id := c.Newest(def.Reads)
-	if s := c.Streams[ids.StreamID(id)]; s != nil {
-		return c.ByName[s.Stream.Name]
+	s := c.Streams[ids.StreamID(id)]
+	if s == nil {
+		return c.Objects[ids.StreamID(id)]
 	}
-	return c.Objects[ids.StreamID(id)]
+	stream := c.ByName[s.Stream.Name]
+	if len(def.Plan) == 0 || stream == nil {
+		return stream
+	}
+	p, err := plan.Unmarshal(def.Plan)
+	if err != nil { // of a newer version, as the one that made it has compiled it
+		return nil
+	}
+	queried := *stream
+	queried.Plan, queried.Columns = p, p.Output
+	return &queried
 }
 
 // ColumnsRead lists the columns of what a sink reads: when some are added, the target gets them too.

@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"time"
+
 	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -30,7 +32,7 @@ func Check(was, st *internalv1.ClusterState, prev *Snapshot) error {
 			return err
 		}
 	}
-	if _, err := New(st, prev); err != nil {
+	if _, err := New(st, prev, time.Now); err != nil {
 		return fault.Wrap(fault.Invalid, err, "a definition that nodes can't use")
 	}
 	return nil

@@ -35,7 +35,7 @@ func (c *Snapshot) setKeys(o *sql.Object, def *internalv1.StreamDef) {
 	o.Uniques, o.References, o.KeyName = nil, nil, def.KeyName
 	for _, u := range def.Uniques {
 		if columns := PlacesOf(o, def, u.Columns); columns != nil && PlacesOf(o, def, u.Where.GetColumns()) != nil {
-			o.Uniques = append(o.Uniques, sql.Unique{ID: u.Id, Name: u.Name, Columns: columns, NullsEqual: u.NullsEqual, Index: u.Index, Bare: u.Bare, Primary: u.Primary, Where: u.Where})
+			o.Uniques = append(o.Uniques, sql.Unique{ID: u.Id, Name: u.Name, Columns: columns, NullsEqual: u.NullsEqual, Index: u.Index, Bare: u.Bare, Primary: u.Primary, Where: u.Where, Order: u.Order})
 		}
 	}
 	for _, r := range def.References {
@@ -73,7 +73,7 @@ func KeyDefs(d *sql.DeclaredKeys, columns []*millracev1.Column) (uniques []*inte
 		return out
 	}
 	for _, u := range d.Uniques {
-		uniques = append(uniques, &internalv1.UniqueDef{Name: u.Name, Columns: names(u.Columns), NullsEqual: u.NullsEqual, Bare: u.Bare, Primary: u.Primary, Where: u.Where})
+		uniques = append(uniques, &internalv1.UniqueDef{Name: u.Name, Columns: names(u.Columns), NullsEqual: u.NullsEqual, Bare: u.Bare, Primary: u.Primary, Where: u.Where, Order: u.Order})
 	}
 	for _, r := range d.References {
 		references = append(references, &internalv1.ForeignKeyDef{Name: r.Name, Columns: names(r.Columns), Table: r.Table, Keys: slices.Clone(r.Keys),

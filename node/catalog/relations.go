@@ -95,7 +95,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 			}
 		}
 		for _, ix := range c.ByName[v.Name].Indexes {
-			r.Indexes = append(r.Indexes, pgcatalog.Index{ID: ix.ID, Name: ix.Name, Columns: ix.Columns})
+			r.Indexes = append(r.Indexes, pgcatalog.Index{ID: ix.ID, Name: ix.Name, Columns: ix.Columns, Order: ix.Order})
 		}
 		c.describeKeys(&r, c.ByName[v.Name])
 		add(r)

@@ -64,6 +64,9 @@ func (c *Snapshot) Public() (names []string) {
 	for name := range c.Types {
 		add(name)
 	}
+	for _, name := range c.signatures() {
+		add(name)
+	}
 	slices.Sort(names)
 	return names
 }

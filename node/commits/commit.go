@@ -2,6 +2,7 @@ package commits
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/storage"
 )
 
 // Write is what a transaction appends to one log in one partition.
@@ -65,8 +67,11 @@ func (s *Server) Commit(ctx context.Context, seen ids.Tick, writes []Write, clai
 	}
 	writes = append(writes[:len(writes):len(writes)], more...)
 	for tries := 1; ; tries++ {
+		if res, ok, err := s.together(ctx, seen, writes); ok {
+			return res, err
+		}
 		res, err := s.try(ctx, seen, writes)
-		if err == nil || !fault.Retryable(err) || fault.ReasonOf(err) == "OUTCOME_UNKNOWN" || !sleep(ctx, betweenTries(tries)) {
+		if err == nil || !fault.Retryable(err) || fault.ReasonOf(err) == "OUTCOME_UNKNOWN" || fault.HasReason(err, storage.ReasonDiskFull) || !sleep(ctx, betweenTries(tries)) {
 			return res, err
 		}
 	}
@@ -128,8 +133,8 @@ type piece struct {
 }
 
 // prepare appends all batches. Ticks wait from the last batch of a log on, so those go together, after all others.
-func (t *attempt) prepare(ctx context.Context, writes []Write) error {
-	ctx, cancel := context.WithTimeout(ctx, prepareTime+time.Duration(sizeOf(writes)>>20)*time.Second)
+func (t *attempt) prepare(whole context.Context, writes []Write) error {
+	ctx, cancel := context.WithTimeout(whole, prepareTime+time.Duration(sizeOf(writes)>>20)*time.Second)
 	defer cancel()
 	var first, last []piece
 	for i, w := range writes {
@@ -147,10 +152,14 @@ func (t *attempt) prepare(ctx context.Context, writes []Write) error {
 			}
 		}
 	}
-	if err := t.write(ctx, first); err != nil {
-		return err
+	err := t.write(ctx, first)
+	if err == nil {
+		err = t.write(ctx, last)
 	}
-	return t.write(ctx, last)
+	if whole.Err() == nil && (fault.KindOf(err) == fault.Deadline || errors.Is(err, context.DeadlineExceeded)) {
+		return fault.Wrap(fault.Unavailable, err, "a partition didn't take the transaction's records in time; retry")
+	}
+	return err
 }
 
 func sizeOf(writes []Write) (n int) {
@@ -211,6 +220,30 @@ func (t *attempt) write(ctx context.Context, pieces []piece) error {
 	return err
 }
 
+var errMoved = fault.New(fault.Unavailable, "a partition of the transaction has moved to another node; retry")
+
+// whileLed returns a context that ends with errMoved once another node leads one of the pieces' partitions: a node that hangs would else hold up the
+// transaction for as long as it may take.
+func (t *attempt) whileLed(ctx context.Context, node ids.NodeID, pieces []piece) (context.Context, context.CancelFunc) {
+	led, cancel := context.WithCancelCause(ctx)
+	t.srv.tasks.Go(func() {
+		for {
+			changed, all := t.srv.Changed(), t.srv.State().GetPartitions()
+			for _, p := range pieces {
+				if ids.NodeID(all[p.msg.Partition].Primary) != node {
+					cancel(errMoved)
+				}
+			}
+			select {
+			case <-changed:
+			case <-led.Done():
+				return
+			}
+		}
+	})
+	return led, func() { cancel(nil) }
+}
+
 // send appends pieces at one node.
 func (t *attempt) send(ctx context.Context, node ids.NodeID, pieces []piece) error {
 	req := &internalv1.CommitWriteRequest{Transaction: t.id}
@@ -224,8 +257,12 @@ func (t *attempt) send(ctx context.Context, node ids.NodeID, pieces []piece) err
 	} else if conn, cerr := t.srv.Peers.Conn(node); cerr != nil {
 		err = cerr
 	} else {
-		resp, err = internalv1.NewCommitsClient(conn).Write(ctx, req)
-		err = fromRPC(err)
+		led, cancel := t.whileLed(ctx, node, pieces)
+		resp, err = internalv1.NewCommitsClient(conn).Write(led, req)
+		if err = fromRPC(err); err != nil && errors.Is(context.Cause(led), errMoved) {
+			err = errMoved
+		}
+		cancel()
 	}
 	if err != nil {
 		return err

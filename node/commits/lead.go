@@ -22,6 +22,7 @@ type lead struct {
 
 	mu      sync.Mutex
 	ids     *Decisions
+	told    []uint64      // committed transactions of which all partitions know, to be forgotten with the next decision
 	changed chan struct{} // closed when a decision was written
 	lost    bool
 }
@@ -97,16 +98,24 @@ func (s *Server) Decide(ctx context.Context, req *internalv1.CommitDecideRequest
 	}
 }
 
-// write makes a decision durable (nil: that it is forgotten). The lock is held; done is called without.
+// write makes a decision durable (nil: that it is forgotten), and that those are forgotten of which all know. The lock is held; done is called without.
 func (l *lead) write(id uint64, d *Decision, done func(error)) {
-	entry := journal.Entry{Key: keyOf(id)}
+	entries := []journal.Entry{{Key: keyOf(id)}}
 	if d != nil {
-		entry.Value, _ = proto.Marshal(d) // it has no texts, which alone can fail
+		entries[0].Value, _ = proto.Marshal(d) // it has no texts, which alone can fail
 	}
-	l.journal.Append([]journal.Entry{entry}, func(err error) {
+	told := l.told
+	for _, id := range told {
+		entries = append(entries, journal.Entry{Key: keyOf(id)})
+	}
+	l.told = nil
+	l.journal.Append(entries, func(err error) {
 		l.mu.Lock()
 		switch {
 		case err == nil:
+			for _, id := range told {
+				l.ids.Load(id, nil)
+			}
 			if l.ids.Load(id, d); d != nil && d.Tick != 0 {
 				l.tellAll(id, d)
 			}
@@ -114,6 +123,9 @@ func (l *lead) write(id uint64, d *Decision, done func(error)) {
 			l.lost = true // whether it is there is for the next coordinator to see
 		case d != nil:
 			l.ids.Refused(id)
+		}
+		if err != nil && !l.lost {
+			l.told = append(l.told, told...)
 		}
 		l.bell()
 		l.mu.Unlock()
@@ -134,10 +146,17 @@ func (l *lead) tell(id uint64, d *Decision) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.lost {
-		l.write(id, nil, func(error) {}) // what stays is told again by the next coordinator
+	switch {
+	case l.lost: // what stays is told again by the next coordinator
+	case len(l.told) < mostTold:
+		l.told = append(l.told, id)
+	default:
+		l.write(id, nil, func(error) {})
 	}
 }
+
+// mostTold bounds the transactions that wait to be forgotten: whoever leads next tells them all again.
+const mostTold = 100
 
 // pause waits; false: the coordinator is another one now.
 func (l *lead) pause(d time.Duration) bool {
@@ -154,7 +173,7 @@ func (l *lead) pause(d time.Duration) bool {
 func (l *lead) forgetOld() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, id := range l.ids.Old(l.srv.Newest()) {
+	for _, id := range append(l.ids.Old(l.srv.Newest()), l.told...) {
 		l.write(id, nil, func(error) {})
 	}
 }

@@ -25,6 +25,7 @@ const StreamName = "_commits"
 type Logs interface {
 	journal.Logs
 	EndTransaction(p ids.PartitionID, end partition.TransactionEnd, done func(error))
+	AppendTogether(reqs []partition.AppendRequest, done func([]partition.AppendResult, error)) bool
 }
 
 // Deps are the parts of the node that a Server works with.

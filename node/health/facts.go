@@ -30,11 +30,13 @@ type Node struct {
 	Name   string
 	State  string        // as "millrace cluster status" says it: alive, suspect, dead ...
 	Silent time.Duration // since its last sign of life
+	Apart  []string      // nodes that it doesn't reach, though both run: others lead its partitions
 	Slow   bool          // others lead its partitions, as it takes far longer for everything
 
 	DiskFree    uint64 // bytes, when the disk was looked at last; 0: not known
 	DiskReserve uint64 // bytes below which the node takes no appends; 0: it lets the disk run full
 	DiskShort   bool   // that is so
+	NoRoom      bool   // its disk is so full that the node only waits for room: it is silent but for saying so
 
 	Held []uint32 // partitions whose copy here has acknowledged records that the primary's log lacks
 
@@ -48,6 +50,7 @@ type Node struct {
 type Partition struct {
 	ID      uint32
 	InSync  int
+	Short   int  // of those in sync, on nodes whose disk is nearly full
 	Copying bool // a replica is being made
 	Refuses bool // it takes no appends, or has no primary that answers
 }
@@ -59,6 +62,7 @@ type View struct {
 	Error    string        // why, when it doesn't get on
 	Lag      time.Duration // behind the newest tick
 	WaitsFor string        // what holds it up; empty: not known
+	Missing  int           // partitions that no node answers for, so that it waits for them
 }
 
 // Stream is what came into a stream.
@@ -79,13 +83,16 @@ const (
 // State judges a partition: wanted is how many replicas it should have.
 func (p Partition) State(wanted int) string {
 	switch {
-	case p.Refuses:
+	case p.Refuses, p.full(wanted):
 		return Refusing
 	case p.InSync < wanted:
 		return UnderReplicated
 	}
 	return Whole
 }
+
+// full tells whether the disks of so many replicas are nearly full that the others are too few for a commit.
+func (p Partition) full(wanted int) bool { return p.Short > 0 && p.InSync-p.Short < wanted/2+1 }
 
 // Wanted is how many replicas each partition should have: no more than there are nodes to hold them, those that are dead among
 // them until they are removed.

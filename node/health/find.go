@@ -20,6 +20,7 @@ const (
 	AppendsRefused  = "appends_refused"
 	NodeSilent      = "node_silent"
 	NodeSlow        = "node_slow"
+	NodeApart       = "node_apart"
 	ReplicaHeld     = "replica_held"
 	DiskLow         = "disk_low"
 	ViewFailed      = "view_failed"
@@ -78,7 +79,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, SourceQuiet, ViewBehind, RecordsDead, TLSMissing}
+var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, SourceQuiet, ViewBehind, RecordsDead, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)
@@ -108,11 +109,15 @@ func partitions(f Facts) []Problem {
 		return nil // what is known of them is old
 	}
 	var refusing, missing []uint32
-	silent := slices.ContainsFunc(f.Nodes, Node.silent)
+	full := 0
+	silent := slices.ContainsFunc(f.Nodes, Node.Silenced)
 	for _, p := range f.Partitions {
 		switch p.State(f.Wanted()) {
 		case Refusing:
 			refusing = append(refusing, p.ID)
+			if p.full(f.Wanted()) {
+				full++
+			}
 		case UnderReplicated:
 			if !p.Copying || silent { // else it fills up, as after a node has joined
 				missing = append(missing, p.ID)
@@ -120,7 +125,11 @@ func partitions(f Facts) []Problem {
 		}
 	}
 	var out []Problem
-	if n := len(refusing); n > 0 {
+	if n := len(refusing); n > 0 && full == n {
+		out = append(out, Problem{Name: AppendsRefused, Severity: Critical,
+			Text:   fmt.Sprintf("%d of %d partitions take no appends: the disks of too many of their replicas are nearly full", n, len(f.Partitions)),
+			Advice: "make room there, or shorten the retention of streams; appends go on by themselves"})
+	} else if n > 0 {
 		out = append(out, Problem{Name: AppendsRefused, Severity: Critical,
 			Text:   fmt.Sprintf("%d of %d partitions take no appends: too few of their replicas answer", n, len(f.Partitions)),
 			Advice: `start the missing nodes; "millrace cluster status" shows the partitions`})
@@ -133,13 +142,19 @@ func partitions(f Facts) []Problem {
 	return out
 }
 
-func (n Node) silent() bool { return n.State == "suspect" || n.State == "dead" }
+// Silenced tells whether the cluster does without the node, as it doesn't answer.
+func (n Node) Silenced() bool { return n.State == "suspect" || n.State == "dead" }
 
 func node(n Node) []Problem {
-	if n.silent() {
+	if n.NoRoom {
+		return []Problem{{Name: DiskLow, Object: n.Name, Severity: Critical,
+			Text:   fmt.Sprintf("the disk of node %s is full to the last byte or file: the node serves nothing", n.Name),
+			Advice: "make room there; the node goes on by itself"}}
+	}
+	if n.Silenced() {
 		return []Problem{{Name: NodeSilent, Object: n.Name, Severity: Critical,
 			Text:   fmt.Sprintf("node %s hasn't answered", n.Name) + since(n.Silent),
-			Advice: fmt.Sprintf(`start it again, or look at its log and network; if it won't come back: "millrace cluster remove %s"`, n.Name)}}
+			Advice: fmt.Sprintf(`start it again, or look at its log, network and firewall; if it won't come back: "millrace cluster remove %s"`, n.Name)}}
 	}
 	var out []Problem
 	switch {
@@ -156,6 +171,11 @@ func node(n Node) []Problem {
 		out = append(out, Problem{Name: NodeSlow, Object: n.Name, Severity: Warning,
 			Text:   fmt.Sprintf("node %s needs seconds for what other nodes do in milliseconds; they lead its partitions, and do without its replicas where they must", n.Name),
 			Advice: "look at its disk and at the network to it; it gets its partitions back by itself, after some minutes"})
+	}
+	if len(n.Apart) > 0 {
+		out = append(out, Problem{Name: NodeApart, Object: n.Name, Severity: Warning,
+			Text:   fmt.Sprintf("node %s and %s don't reach each other, though both run; others lead its partitions", n.Name, list(n.Apart)),
+			Advice: "look at the network and the firewalls between them"})
 	}
 	if len(n.Held) > 0 {
 		out = append(out, Problem{Name: ReplicaHeld, Object: n.Name, Severity: Critical,
@@ -226,6 +246,9 @@ func view(v View) []Problem {
 	if v.WaitsFor != "" {
 		p.Text += ": it waits for " + v.WaitsFor
 	}
+	if v.Missing > 0 {
+		p.Advice = `start the nodes that have them, or mend the network: "millrace cluster status" on each node shows whom it reaches`
+	}
 	return []Problem{p}
 }
 
@@ -246,15 +269,15 @@ func stream(s Stream) []Problem {
 }
 
 func connector(c Connector) Problem {
-	kind, list := "source", "SHOW SOURCES"
+	kind, list, alter := "source", "SHOW SOURCES", "ALTER STREAM (or TABLE)"
 	if c.Sink {
-		kind, list = "sink", "SHOW SINKS"
+		kind, list, alter = "sink", "SHOW SINKS", "ALTER SINK"
 	}
 	p := Problem{Name: ConnectorAway, Object: c.Name, Severity: Warning, Text: fmt.Sprintf("%s %s can't reach the other system", kind, c.Name),
 		Advice: "it goes on by itself once that answers; " + list + " says how far it is"}
 	if c.Failed {
 		p.Name, p.Text = ConnectorFailed, fmt.Sprintf("the other system refuses what %s %s asks", kind, c.Name)
-		p.Advice = "mend what it says; it is tried again each minute, and " + list + " says how far it is"
+		p.Advice = fmt.Sprintf(`mend what it says; it is tried again each minute, and at once by "%s %s RESUME"; %s says how far it is`, alter, c.Name, list)
 	}
 	if c.Behind >= BehindAfter {
 		p.Text += ", and its target is " + about(c.Behind) + " behind"

@@ -59,13 +59,28 @@ func TestFind(t *testing.T) {
 		}, nil},
 		{"appends refused", func(f *Facts) { f.Partitions[0].Refuses, f.Partitions[0].InSync = true, 1 },
 			[]string{"critical appends_refused : 1 of 8 partitions take no appends|start the missing nodes"}},
+		{"appends refused as two disks of three are full", func(f *Facts) {
+			f.Nodes[0].DiskShort, f.Nodes[1].DiskShort = true, true
+			for i := range f.Partitions {
+				f.Partitions[i].Short = 2
+			}
+		}, []string{
+			"critical appends_refused : 8 of 8 partitions take no appends: the disks|make room there",
+			"critical disk_low n1: takes no appends|make room", "critical disk_low n2: takes no appends|make room",
+		}},
+		{"one disk of three is full", func(f *Facts) {
+			f.Nodes[0].DiskShort, f.Partitions[0].Short = true, 1
+		}, []string{"critical disk_low n1: takes no appends|make room"}},
 		{"a disk fills", func(f *Facts) { f.Nodes[2].DiskFree = 1<<30 - 1 },
 			[]string{"warning disk_low n3: below 512 MiB free|retention"}},
 		{"a disk has room enough", func(f *Facts) { f.Nodes[2].DiskFree = 1 << 30 }, nil},
 		{"a disk is full", func(f *Facts) { f.Nodes[2].DiskFree, f.Nodes[2].DiskShort = 400<<20, true },
 			[]string{"critical disk_low n3: takes no appends|make room"}},
+		{"a node waits for room on its disk", func(f *Facts) { f.Nodes[2].State, f.Nodes[2].NoRoom = "dead", true },
+			[]string{"critical disk_low n3: serves nothing|make room there; the node goes on by itself"}},
 		{"a disk that nobody has looked at", func(f *Facts) { f.Nodes[2].DiskFree = 0 }, nil},
 		{"a node is slow", func(f *Facts) { f.Nodes[2].Slow = true }, []string{"warning node_slow n3: needs seconds|disk and at the network"}},
+		{"two nodes don't reach each other", func(f *Facts) { f.Nodes[2].Apart = []string{"n2"} }, []string{"warning node_apart n3: node n3 and n2 don't reach|firewalls between"}},
 		{"a replica is held", func(f *Facts) { f.Nodes[0].Held = []uint32{3, 5} },
 			[]string{"critical replica_held n1: partition 3, 5|cluster recover --partition 3"}},
 		{"certificates", func(f *Facts) {
@@ -83,6 +98,7 @@ func TestFind(t *testing.T) {
 		{"views", func(f *Facts) {
 			f.Views = []View{
 				{Name: "slow", State: "live", Lag: 95 * time.Second, WaitsFor: "stage 1 (partition 3)"},
+				{Name: "cut", State: "live", Lag: 95 * time.Second, WaitsFor: "2 of 8 partitions", Missing: 2},
 				{Name: "quick", State: "live", Lag: 29 * time.Second},
 				{Name: "new", State: "backfilling", Lag: time.Hour},
 				{Name: "broken", State: "failed", Error: "a row is too large", Lag: time.Hour},
@@ -90,6 +106,7 @@ func TestFind(t *testing.T) {
 			}
 		}, []string{
 			"critical view_failed broken: a row is too large|create it again",
+			"warning view_behind cut: it waits for 2 of 8 partitions|start the nodes that have them",
 			"warning view_behind slow: more than 1 minute behind: it waits for stage 1 (partition 3)|EXPLAIN ANALYZE slow",
 			"warning view_behind waiting: stands still: LOG_TRUNCATED|start the nodes",
 		}},
@@ -99,7 +116,7 @@ func TestFind(t *testing.T) {
 				{Name: "new", Sink: true, Behind: time.Second},
 			}
 		}, []string{
-			"warning connector_failed out: refuses what sink out asks, and its target is more than 2 minutes behind: no table t|tried again each minute, and SHOW SINKS",
+			"warning connector_failed out: refuses what sink out asks, and its target is more than 2 minutes behind: no table t|ALTER SINK out RESUME",
 			"warning connector_away in: source in can't reach the other system: connection refused|SHOW SOURCES",
 			"warning connector_away new: sink new can't reach the other system|SHOW SINKS",
 		}},

@@ -119,15 +119,27 @@ func (s *Server) through(w http.ResponseWriter, r *http.Request, unpack func(in 
 		return nil, nil, fault.Wrap(fault.Unavailable, err, "the request can't be read")
 	}
 	h := &held{s: s}
-	in, err := unpack(http.MaxBytesReader(w, r.Body, s.cfg.MaxBytes), h)
+	in, err := unpack(http.MaxBytesReader(nil, r.Body, s.cfg.MaxBytes), h)
 	if err == nil {
 		data, err = s.readAll(r.Context(), in, h, r.ContentLength)
 	}
 	if err != nil {
 		h.free()
+		passOver(r)
 		return nil, nil, err
 	}
 	return data, h.free, nil
+}
+
+// maxPassedOver is how much of a refused request is read to its end.
+const maxPassedOver = 1 << 30
+
+// passOver reads the rest of a request that is refused. Most senders look at the answer only once they have sent all, and a connection closed before that is reset,
+// with the answer. Those that ask first look at once.
+func passOver(r *http.Request) {
+	if r.Header.Get("Expect") == "" {
+		_, _ = io.CopyN(io.Discard, r.Body, maxPassedOver) // it ends with the body, its time, or the sender
+	}
 }
 
 // readAll reads to the end; memory is taken before the buffer grows.

@@ -2,7 +2,9 @@ package inlet
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,22 +54,25 @@ func (s *Server) Elastic(next http.Handler) http.Handler {
 	})
 }
 
-// asksElastic tells whether a request is for Elasticsearch's API: its first segment begins with _, or it brings documents. What clients ask before anything else is /,
+// asksElastic tells whether a request is for Elasticsearch's API: its first segment begins with _, or the second one is of that API. What clients ask before anything else is /,
 // where a browser wants a page.
 func asksElastic(r *http.Request) bool {
 	path := r.URL.Path
 	if path == elasticPrefix || strings.HasPrefix(path, elasticPrefix+"/") || strings.HasPrefix(path, "/_") {
 		return true
 	}
-	if parts := strings.Split(path, "/"); len(parts) > 2 && (r.Method == http.MethodPost || r.Method == http.MethodPut) {
-		return parts[2] == "_bulk" || parts[2] == "_doc" || parts[2] == "_create"
+	if parts := strings.Split(path, "/"); len(parts) > 2 && (documented[parts[2]] || settled[parts[2]]) { // not any name with _: the console has pages of the cluster's own streams
+		return true
 	}
 	accept := r.Header.Get("Accept")
-	if accept == "" { // from what doesn't say what it wants, and may still be a load balancer that looks whether the console is there
-		return strings.Contains(r.Header.Get("Content-Type"), "json") || strings.HasPrefix(r.UserAgent(), "Vector/")
+	if accept == "" || accept == "*/*" { // from what doesn't say what it wants, and may still be a load balancer that looks whether the console is there
+		return strings.Contains(r.Header.Get("Content-Type"), "json") || elasticClient.MatchString(r.UserAgent())
 	}
 	return strings.Contains(accept, "json") && !strings.Contains(accept, "html")
 }
+
+// elasticClient finds what writes to Elasticsearch and nothing else by its User-Agent: the clients of Elasticsearch and OpenSearch in all languages, Logstash, Beats, Vector.
+var elasticClient = regexp.MustCompile(`(?i)elastic|opensearch|logstash|beat/|^vector/`)
 
 func (s *Server) elastic(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Elastic-Product", "Elasticsearch") // clients refuse to talk to anything else
@@ -78,7 +83,8 @@ func (s *Server) elastic(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case path == "":
 		answerJSON(w, http.StatusOK, []byte(`{"name":"millrace","cluster_name":"millrace","cluster_uuid":"millrace","version":{"number":"`+versionFor(r.UserAgent())+
-			`","build_flavor":"default","build_type":"tar","minimum_wire_compatibility_version":"7.17.0","minimum_index_compatibility_version":"7.0.0"}}`))
+			`","build_flavor":"default","build_type":"tar","build_hash":"millrace","build_date":"2026-01-01T00:00:00Z","build_snapshot":false,"lucene_version":"9.12.0",`+
+			`"minimum_wire_compatibility_version":"7.17.0","minimum_index_compatibility_version":"7.0.0"},"tagline":"records are read with SQL"}`))
 	case writes && last == "_bulk" && len(parts) <= 2:
 		index := ""
 		if len(parts) == 2 {
@@ -94,16 +100,23 @@ func (s *Server) elastic(w http.ResponseWriter, r *http.Request) {
 	case first == "_license" || first == "_xpack":
 		answerJSON(w, http.StatusOK, []byte(`{"license":{"uid":"millrace","type":"basic","mode":"basic","status":"active","expiry_date_in_millis":4102444800000},"features":{}}`))
 	case path == "_cluster/health":
-		answerJSON(w, http.StatusOK, []byte(`{"cluster_name":"millrace","status":"green","timed_out":false,"number_of_nodes":1,"number_of_data_nodes":1}`))
+		answerJSON(w, http.StatusOK, []byte(`{"cluster_name":"millrace","status":"green","timed_out":false,"number_of_nodes":1,"number_of_data_nodes":1,"active_primary_shards":1,`+
+			`"active_shards":1,"active_shards_percent_as_number":100,"delayed_unassigned_shards":0,"initializing_shards":0,"number_of_in_flight_fetch":0,"number_of_pending_tasks":0,`+
+			`"relocating_shards":0,"task_max_waiting_in_queue_millis":0,"unassigned_shards":0,"unassigned_primary_shards":0}`))
 	case first == "_nodes":
 		answerJSON(w, http.StatusOK, []byte(`{"cluster_name":"millrace","nodes":{}}`)) // none to go to instead
-	case setups[first], len(parts) == 1 && !strings.HasPrefix(first, "_") && r.Method != http.MethodPost:
+	case setups[first], len(parts) == 2 && settled[last], len(parts) == 1 && !strings.HasPrefix(first, "_") && r.Method != http.MethodPost:
 		// Streams need no templates, policies or pipelines; shippers go on once they have theirs.
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
 			answerJSON(w, http.StatusOK, []byte(`{}`))
 			return
 		}
-		answerJSON(w, http.StatusOK, []byte(`{"acknowledged":true,"shards_acknowledged":true}`))
+		answer := map[string]any{"acknowledged": true, "shards_acknowledged": true}
+		if !setups[first] {
+			answer["index"] = first
+		}
+		body, _ := json.Marshal(answer) // of texts
+		answerJSON(w, http.StatusOK, body)
 	default:
 		failElastic(w, http.StatusBadRequest, "illegal_argument_exception", fmt.Sprintf("%s %s isn't served here: documents are taken by _bulk, _doc and _create, and read with SQL", r.Method, r.URL.Path))
 	}
@@ -113,6 +126,12 @@ func (s *Server) elastic(w http.ResponseWriter, r *http.Request) {
 var setups = map[string]bool{
 	"_template": true, "_index_template": true, "_component_template": true, "_ilm": true, "_ingest": true, "_alias": true, "_data_stream": true, "_cat": true, "_slm": true,
 }
+
+// documented are what clients do with the documents of an index.
+var documented = map[string]bool{"_bulk": true, "_doc": true, "_create": true, "_update": true, "_search": true, "_count": true}
+
+// settled are what clients set or ask for of an index, which a stream has no need of: what was taken can be read at once.
+var settled = map[string]bool{"_refresh": true, "_flush": true, "_mapping": true, "_mappings": true, "_settings": true, "_alias": true}
 
 // elasticError is an error as Elasticsearch tells it.
 type elasticError struct {
@@ -146,6 +165,19 @@ func (i *bulkItem) fail(status int, kind, reason string) {
 
 // dated is the day or month at the end of an index's name: beats-2026.12.20. A stream needs no such parts.
 var dated = regexp.MustCompile(`[-_.]\d{4}[-._]\d{2}([-._]\d{2})?$`)
+
+// versioned is the version at the end of an index's name: Beats have theirs there, filebeat-9.2.1, and would begin a stream with each upgrade.
+var versioned = regexp.MustCompile(`^(.+)-\d+\.\d+\.\d+$`)
+
+// unversioned is the name of an index's stream: without the version, unless there is one with it.
+func (s *streams) unversioned(ctx context.Context, name string) string {
+	if parts := versioned.FindStringSubmatch(name); parts != nil {
+		if _, err := s.find(ctx, name); fault.KindOf(err) == fault.NotFound {
+			return parts[1]
+		}
+	}
+	return name
+}
 
 // bulk takes documents with an action before each.
 func (s *Server) bulk(w http.ResponseWriter, r *http.Request, index string) {
@@ -189,7 +221,7 @@ func (s *Server) storeItems(ctx context.Context, items []bulkItem, rows []row) e
 	taken := false
 	var again error
 	for _, name := range names {
-		_, bad, err := s.store(ctx, name, anyShape, parts[name])
+		_, bad, err := s.store(ctx, s.streams.unversioned(ctx, name), anyShape, parts[name])
 		taken = taken || err == nil
 		if err != nil {
 			if again == nil && statusOf(err) >= http.StatusTooManyRequests {
@@ -236,39 +268,49 @@ func bulkRows(data []byte, index string) ([]bulkItem, []row, error) {
 		if text == nil {
 			return items, w.rows, nil
 		}
-		var action map[string]struct {
-			Index string `json:"_index"`
-			ID    string `json:"_id"`
-		}
-		if err := json.Unmarshal(text, &action); err != nil || len(action) != 1 {
+		item, err := actionOf(text)
+		if err != nil {
 			return nil, nil, fault.New(fault.Invalid, "line %d: malformed action; one looks like {\"create\":{\"_index\":\"logs\"}}: %s", *line, shortened(text))
 		}
 		if len(items) == maxRows {
 			return nil, nil, errRows
 		}
-		for kind, to := range action {
-			if to.Index == "" {
-				to.Index = index
+		item.Index = cmp.Or(item.Index, index)
+		switch item.action {
+		case "index", "create", "update":
+			document := next()
+			if document == nil {
+				return nil, nil, fault.New(fault.Invalid, "line %d: the document of the last action is missing", *line)
 			}
-			item := bulkItem{Index: to.Index, ID: to.ID, Version: 1, Result: "created", Status: http.StatusCreated, action: kind}
-			switch kind {
-			case "index", "create", "update":
-				document := next()
-				if document == nil {
-					return nil, nil, fault.New(fault.Invalid, "line %d: the document of the last action is missing", *line)
-				}
-				item.take(&w, document, len(items))
-			case "delete":
-				item.fail(http.StatusBadRequest, "illegal_argument_exception", "a stream's records can't be deleted")
-			default:
-				return nil, nil, fault.New(fault.Invalid, "line %d: unknown action %q; use index or create", *line, kind)
-			}
-			items = append(items, item)
+			item.take(&w, document, len(items))
+		case "delete":
+			item.fail(http.StatusBadRequest, "illegal_argument_exception", "a stream's records can't be deleted")
+		default:
+			return nil, nil, fault.New(fault.Invalid, "line %d: unknown action %q; use index or create", *line, item.action)
 		}
+		items = append(items, item)
 		if w.over() {
 			return nil, nil, errRows
 		}
 	}
+}
+
+// actionOf reads what is to be done with a document: the first member. Some senders add others, such as how often they have tried.
+func actionOf(text []byte) (item bulkItem, err error) {
+	var members writer
+	if err := members.object(text); err != nil {
+		return item, err
+	}
+	if len(members.cells) == 0 {
+		return item, errors.New("it is empty")
+	}
+	var to struct {
+		Index string `json:"_index"`
+		ID    string `json:"_id"`
+	}
+	first := members.cells[0]
+	err = json.Unmarshal(first.json, &to)
+	return bulkItem{Index: to.Index, ID: to.ID, Version: 1, Result: "created", Status: http.StatusCreated, action: first.name}, err
 }
 
 // cutter returns a function for the next line that isn't empty, nil at the end, and the number of the last one.
@@ -331,6 +373,13 @@ func (s *Server) document(w http.ResponseWriter, r *http.Request, index, id stri
 		failElastic(w, items[0].Status, e.Type, e.Reason)
 		return
 	}
-	body, _ := json.Marshal(&items[0])
+	// Clients with types fail without any of these, so that a document without an id is given one in the answer.
+	body, _ := json.Marshal(struct {
+		*bulkItem
+		ID     string         `json:"_id"`
+		Shards map[string]int `json:"_shards"`
+		SeqNo  int            `json:"_seq_no"`
+		Term   int            `json:"_primary_term"`
+	}{&items[0], cmp.Or(id, rand.Text()), map[string]int{"total": 1, "successful": 1, "failed": 0}, 0, 1})
 	answerJSON(w, http.StatusCreated, body)
 }

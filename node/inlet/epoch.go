@@ -2,6 +2,7 @@ package inlet
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -37,4 +38,17 @@ func epoch(number string) (micros int64, ok bool) {
 		return n*(1e6/unit) + part/unit, err == nil
 	}
 	return 0, false
+}
+
+// quotedEpoch is epoch for a number in quotes, as OpenTelemetry's collector writes times for Elasticsearch: milliseconds or smaller units, as fewer digits may be a
+// date and an hour.
+func quotedEpoch(name, text string) (micros int64, ok bool) {
+	const milliseconds = 13 // digits
+	if len(text) < milliseconds || strings.Trim(text[:milliseconds], "0123456789") != "" {
+		return 0, false
+	}
+	if plain := plainName(name); !strings.HasSuffix(plain, "timestamp") && !slices.Contains(eventNames, plain) {
+		return 0, false
+	}
+	return epoch(text)
 }

@@ -1,12 +1,14 @@
 package inlet
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -126,6 +128,32 @@ func TestScenarios(t *testing.T) {
 			return passing.ReplaceAllString(strings.TrimSpace(fmt.Sprintf("%d %s\n%s", w.Code, strings.TrimSpace(w.Body.String()), f.take())), "$1...")
 		})
 	})
+}
+
+// TestTooLargeBody: a sender that reads no answer before it has sent everything is told that it is too much, on a connection that goes on.
+func TestTooLargeBody(t *testing.T) {
+	_, h := newFake(t, 1<<20)
+	srv := httptest.NewServer(h)
+	defer srv.Close()
+	c, err := net.Dial("tcp", srv.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	in := bufio.NewReader(c)
+	for _, size := range []int{16 << 20, 1} {
+		if _, err := fmt.Fprintf(c, "POST /ingest/a HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("1", size)); err != nil {
+			t.Fatal(err)
+		}
+		r, err := http.ReadResponse(in, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(r.Body)
+		if large := r.StatusCode == http.StatusRequestEntityTooLarge; err != nil || large != (size > 1<<20) {
+			t.Errorf("%d bytes: %s, %s, %v", size, r.Status, body, err)
+		}
+	}
 }
 
 // TestOverload: senders are told to come back, with the status after which each of them does.

@@ -49,19 +49,22 @@ func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 			answer.Records = len(values)
 			answer.Tick, err = s.appendRaw(r.Context(), t, values)
 		}
-	case err == nil && t.extra < 0:
+	case err == nil || fault.KindOf(err) == fault.NotFound:
 		var values [][]byte
 		var at []int
 		if values, at, err = documents(data); err == nil && len(values) == 1 {
 			values, at, err = unwrapped(t, values, at)
 		}
-		if err == nil { // as they came: the stream says what is in them
+		if err == nil && t != nil && t.extra < 0 { // as they came: the stream says what is in them
 			answer.Records = len(values)
 			answer.Tick, bad, err = s.append(r.Context(), t, values, func(i int) int { return at[i] })
+			break
 		}
-	case err == nil || fault.KindOf(err) == fault.NotFound:
 		var rows []row
-		if rows, err = jsonRows(data, notNumbers); err == nil {
+		if err == nil {
+			rows, err = rowsOf(values, at, notNumbers)
+		}
+		if err == nil {
 			answer.Records = len(rows)
 			answer.Tick, bad, err = s.store(r.Context(), name, anyShape, rows)
 		}
@@ -226,8 +229,12 @@ func documents(data []byte) (out [][]byte, at []int, err error) {
 	}
 }
 
+// envelopes are what senders call the list of a batch's records. Telegraf's are metrics.
+var envelopes = []string{"metrics", "records", "events", "logs"}
+
 // unwrapped returns the records of the only object of a body where that is none itself but has them in a list, as {"records":[{...},{...}]}: none of its names is
-// a column, and one of its members is such a list. Else it returns what it was given.
+// a column, and one of its members is such a list. In a stream that takes any names, or is still to be made (nil), it has to be the only member, with a name that says so.
+// Else unwrapped returns what it was given.
 func unwrapped(t *target, values [][]byte, at []int) ([][]byte, []int, error) {
 	var w writer
 	if err := w.object(values[0]); err != nil {
@@ -236,7 +243,10 @@ func unwrapped(t *target, values [][]byte, at []int) ([][]byte, []int, error) {
 	var list []byte
 	for _, c := range w.cells {
 		isList := c.typ == record.JSONB && c.json[0] == '[' && bytes.HasPrefix(bytes.TrimSpace(c.json[1:]), []byte("{"))
-		if t.column(c.name) >= 0 || isList && list != nil {
+		if t != nil && t.column(c.name) >= 0 || isList && list != nil {
+			return values, at, nil
+		}
+		if (t == nil || t.extra >= 0) && (len(w.cells) > 1 || !slices.Contains(envelopes, c.name)) {
 			return values, at, nil
 		}
 		if isList {
@@ -281,6 +291,11 @@ func jsonRows(data []byte, notNumbers bool) ([]row, error) {
 	if err != nil {
 		return nil, err
 	}
+	return rowsOf(values, at, notNumbers)
+}
+
+// rowsOf makes rows of objects, with the line that each begins in.
+func rowsOf(values [][]byte, at []int, notNumbers bool) ([]row, error) {
 	w := writer{notNumbers: notNumbers}
 	for i, v := range values {
 		if err := w.object(v); err != nil {
@@ -331,6 +346,11 @@ func (w *writer) member(name string, value []byte) {
 			typ = record.TimestampTZ
 		case w.notNumbers && (string(text) == "NaN" || string(text) == "Infinity" || string(text) == "-Infinity"):
 			typ = record.Double
+		default:
+			if at, ok := quotedEpoch(name, string(text)); ok {
+				w.value(name, record.Value{Type: record.TimestampTZ, Int: at})
+				return
+			}
 		}
 		w.raw(name, typ, value)
 	default:

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -81,7 +82,7 @@ var lokiColumns = []struct {
 func (in *linesIn) line(nanos int64, text string, labels []label) error {
 	w := &in.w
 	w.nanos("time", nanos)
-	w.text("message", text)
+	w.value("message", textValue(text))
 	for _, c := range lokiColumns {
 		for _, name := range c.labels {
 			if i := slices.IndexFunc(labels, func(l label) bool { return l.name == name && l.value != "" }); i >= 0 {
@@ -103,12 +104,19 @@ func (in *linesIn) line(nanos int64, text string, labels []label) error {
 	return w.row("", len(w.rows)+1)
 }
 
-// json reads {"streams":[{"stream":{"app":"shop"},"values":[["1766248000000000000","a line",{"user":"7"}]]}]}.
+// json reads {"streams":[{"stream":{"app":"shop"},"values":[["1766248000000000000","a line",{"user":"7"}]]}]}, and the form that was before it, which some loggers
+// still send by default: {"streams":[{"labels":"{app=\"shop\"}","entries":[{"ts":"2025-12-20T16:26:40Z","line":"a line"}]}]}.
 func (in *linesIn) json(data []byte) error {
 	var request struct {
 		Streams []struct {
 			Stream map[string]string
 			Values [][]json.RawMessage
+
+			Labels  string
+			Entries []struct {
+				TS   time.Time
+				Line string
+			}
 		}
 	}
 	if err := json.Unmarshal(data, &request); err != nil {
@@ -116,6 +124,18 @@ func (in *linesIn) json(data []byte) error {
 	}
 	for _, s := range request.Streams {
 		labels := sorted(s.Stream)
+		if s.Labels != "" {
+			older, err := parseLabels(s.Labels)
+			if err != nil {
+				return err
+			}
+			labels = append(labels, older...)
+		}
+		for _, e := range s.Entries {
+			if err := in.line(e.TS.UnixNano(), e.Line, labels); err != nil {
+				return err
+			}
+		}
 		for _, v := range s.Values {
 			var at, text string
 			var own map[string]string

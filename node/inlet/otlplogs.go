@@ -36,7 +36,9 @@ func (w *writer) logs(data *logsv1.LogsData) error {
 					severity = strings.TrimPrefix(l.GetSeverityNumber().String(), "SEVERITY_NUMBER_")
 				}
 				w.text("severity", severity)
-				w.text("message", plainText(l.GetBody()))
+				if l.GetBody().GetValue() != nil { // an empty line is one, too
+					w.value("message", textValue(plainText(l.GetBody())))
+				}
 				w.text("event", l.GetEventName())
 				w.resource(r.GetResource())
 				w.attributes("attributes", l.GetAttributes())

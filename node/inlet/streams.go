@@ -97,7 +97,6 @@ func missing(t *target, rows []row) []column {
 type columns struct {
 	list  []column
 	named map[string]int // by names of cells; -1: one that has no say in what its column holds
-	exact bool           // columns are called as the cells are
 }
 
 // add gives a cell a column that holds it. Where the cells of one differ it is what holds all of them.
@@ -111,9 +110,6 @@ func (l *columns) add(c *cell) {
 			l.named = map[string]int{}
 		}
 		plain := plainName(c.name)
-		if l.exact {
-			plain = c.name
-		}
 		if _, taken := l.named[plain]; taken {
 			l.named[c.name] = -1 // by another name, as id was before _id, which says what it holds
 			return
@@ -151,25 +147,6 @@ func CreateLogs(name string) string { return createStream(name, logsShape, nil) 
 
 // CreateMetrics returns the one for figures, with the columns of the stream metrics.
 func CreateMetrics(name string) string { return createStream(name, metricsShape, nil) }
-
-// CreateFor returns the statement that makes a stream for records that are JSON already, of which it is shown some. Those that aren't JSON are passed over.
-func CreateFor(name string, records [][]byte) (string, error) {
-	all := columns{exact: true}
-	for _, r := range records {
-		rows, err := jsonRows(r, true)
-		for i := 0; err == nil && i < len(rows); i++ {
-			for j := range rows[i].cells {
-				if c := &rows[i].cells[j]; len(c.name) <= maxName && !strings.HasPrefix(c.name, "_") {
-					all.add(c)
-				}
-			}
-		}
-	}
-	if len(all.list) == 0 {
-		return "", fault.New(fault.NotFound, "no stream %q, and its first records don't tell what it is like; use CREATE STREAM", name)
-	}
-	return createStream(name, &shape{columns: all.list[:min(len(all.list), maxColumns)], event: eventColumn(&all)}, nil), nil
-}
 
 // eventColumn returns the column that has the time of events, by its name and type; empty: there is none.
 func eventColumn(all *columns) string {

@@ -24,21 +24,43 @@ type target struct {
 	columns []record.Field
 	byName  map[string]int // also by the names of cells that were looked up: -1, there is no column
 	extra   int            // -1: the stream has none
+	others  int            // the column of what has none: extra, or that of a stream for logs; -1: that is left out
 	used    []int          // which cell, from 1, a row gave to each column
 	rest    []int          // the cells that have none
 }
 
 func newTarget(def *millracev1.Stream) *target {
-	t := &target{def: def, byName: map[string]int{}, extra: -1, used: make([]int, len(def.Columns))}
+	t := &target{def: def, byName: map[string]int{}, extra: -1, others: -1, used: make([]int, len(def.Columns))}
 	for i, c := range def.Columns {
 		typ, _ := record.ParseType(c.Type)
 		t.columns = append(t.columns, record.Field{Name: c.Name, Type: typ})
 		t.byName[c.Name] = i
 		if c.Name == extraColumn && typ == record.JSONB {
-			t.extra = i
+			t.extra, t.others = i, i
 		}
 	}
 	return t
+}
+
+// logNames are what documents call what the columns of logs hold.
+var logNames = map[string]string{
+	"@timestamp": "time", "timestamp": "time", "level": "severity", "log.level": "severity", "hostname": "host", "host.name": "host", "service.name": "service",
+	"log": "message", "msg": "message", "body": "message", "severity_text": "severity",
+}
+
+// takeDocuments prepares a stream that was made for logs, which has no extra column, for documents of any shape: an index may be called logs, too.
+func (t *target) takeDocuments() {
+	for _, c := range logsShape.columns {
+		if i, ok := t.byName[c.name]; t.extra >= 0 || !ok || t.columns[i].Type != c.typ {
+			return
+		}
+	}
+	t.others = t.byName["attributes"]
+	for name, column := range logNames {
+		if _, taken := t.byName[name]; !taken {
+			t.byName[name] = t.byName[column]
+		}
+	}
 }
 
 // column returns the column that a cell's name means, or -1.
@@ -69,7 +91,7 @@ func (t *target) appendRecord(dst []byte, r *row) []byte {
 	for i := range r.cells {
 		c := &r.cells[i]
 		at := t.column(c.name)
-		if at < 0 || at == t.extra || t.used[at] > 0 {
+		if at < 0 || at == t.others || t.used[at] > 0 {
 			t.rest = append(t.rest, i)
 			continue
 		}
@@ -77,18 +99,18 @@ func (t *target) appendRecord(dst []byte, r *row) []byte {
 		comma()
 		dst = append(record.AppendJSONValue(dst, textValue(t.columns[at].Name)), ':')
 		var fits bool
-		if dst, fits = appendAs(dst, c, t.columns[at].Type); !fits && t.extra >= 0 {
+		if dst, fits = appendAs(dst, c, t.columns[at].Type); !fits && t.others >= 0 {
 			dst = dst[:before]
 			t.rest = append(t.rest, i)
 			continue
 		}
 		t.used[at] = i + 1
 	}
-	if t.extra < 0 || len(t.rest) == 0 {
+	if t.others < 0 || len(t.rest) == 0 {
 		return append(dst, '}')
 	}
 	comma()
-	dst = append(dst, `"`+extraColumn+`":{`...)
+	dst = append(dst, `"`+t.columns[t.others].Name+`":{`...)
 	for _, i := range t.rest {
 		comma()
 		dst = append(record.AppendJSONValue(dst, textValue(r.cells[i].name)), ':')
@@ -172,6 +194,9 @@ func (s *Server) store(ctx context.Context, name string, sh *shape, rows []row) 
 	t, err := s.streams.open(ctx, name, sh, rows)
 	if err != nil {
 		return 0, nil, err
+	}
+	if sh.open {
+		t.takeDocuments()
 	}
 	values := make([][]byte, len(rows))
 	var buf []byte

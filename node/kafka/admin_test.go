@@ -2,10 +2,15 @@ package kafka
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/proto"
+
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // adminRequests are some of each kind that administration knows, about topic t.
@@ -239,6 +244,62 @@ func TestMadeWhenAsked(t *testing.T) {
 		if got := tell[*kmsg.MetadataResponse](t, k, 9, req).Topics[0]; got.ErrorCode != c.want || len(got.Partitions) != c.partitions {
 			t.Errorf("%+v, want %+v", got, c)
 		}
+	}
+}
+
+// TestTakenName: a topic can't have the name of a sink. Who is told that it is there already would go on to write to it.
+func TestTakenName(t *testing.T) {
+	k := newKit(t, nil)
+	k.mu.Lock()
+	st := proto.CloneOf(k.state.Load())
+	st.Sinks = []*internalv1.SinkDef{{Id: 5, Name: "out"}}
+	k.state.Store(st)
+	k.mu.Unlock()
+	name, metadata := "out", kmsg.NewPtrMetadataRequest()
+	metadata.Topics, metadata.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &name}}, true
+	if got := tell[*kmsg.MetadataResponse](t, k, 9, metadata).Topics[0].ErrorCode; got != kerr.InvalidTopicException.Code {
+		t.Errorf("looking for it: %v", kerr.ErrorForCode(got))
+	}
+	create, topic := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewCreateTopicsRequestTopic()
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
+	create.Topics = []kmsg.CreateTopicsRequestTopic{topic}
+	for _, create.ValidateOnly = range []bool{true, false} {
+		got := tell[*kmsg.CreateTopicsResponse](t, k, 5, create).Topics[0]
+		if got.ErrorCode != kerr.InvalidTopicException.Code || !strings.Contains(*got.ErrorMessage, `A sink is called "out"`) {
+			t.Errorf("making it: %v %s", kerr.ErrorForCode(got.ErrorCode), *got.ErrorMessage)
+		}
+	}
+}
+
+// TestAwayBroker: clients aren't sent to a node that is down, from when its partitions have failed over.
+func TestAwayBroker(t *testing.T) {
+	st := &internalv1.ClusterState{
+		ClusterId: "c", PartitionCount: 2,
+		Partitions: []*internalv1.PartitionConfig{
+			{Id: 0, Epoch: 4, Primary: "n1", Replicas: []string{"n1", "n2", "n3"}, InSync: []string{"n1", "n2"}},
+			{Id: 1, Epoch: 5, Primary: "n2", Replicas: []string{"n2", "n3", "n4"}, InSync: []string{"n2", "n4"}},
+		},
+	}
+	for i := range 5 { // n5 has no replicas, and is there
+		st.Members = append(st.Members, &internalv1.Member{
+			Id: fmt.Sprint("n", i+1), Broker: int32(i + 1), Kafka: fmt.Sprint("127.0.0.1:", 9092+i), State: internalv1.MemberState_MEMBER_STATE_ALIVE,
+		})
+	}
+	s := &Server{Deps: Deps{Self: "n1", State: func() *internalv1.ClusterState { return st }}}
+	s.complete.Store(true)
+	brokers := func() (out []int32) {
+		for _, b := range s.metadata(t.Context(), &client{}, kmsg.NewPtrMetadataRequest()).Brokers {
+			out = append(out, b.NodeID)
+		}
+		return out
+	}
+	if got, want := brokers(), []int32{1, 2, 4, 5}; !slices.Equal(got, want) {
+		t.Errorf("brokers %v, want %v", got, want)
+	}
+	// Who answers is there, whatever it holds.
+	s.Self = "n3"
+	if got, want := brokers(), []int32{1, 2, 3, 4, 5}; !slices.Equal(got, want) {
+		t.Errorf("brokers by the one that is new: %v, want %v", got, want)
 	}
 }
 

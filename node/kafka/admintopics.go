@@ -128,6 +128,9 @@ func (s *Server) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest,
 	if !validTopic(asked.Topic) {
 		return nil, refuse(kerr.InvalidTopicException, "A topic can't be called %.300q: a name has 1 to 249 letters, digits, dots, underscores and hyphens, and is neither \".\" nor \"..\"", asked.Topic)
 	}
+	if other := s.topics().taken(asked.Topic); other != "" { // "already exists" would say that it can be written to
+		return nil, refuse(kerr.InvalidTopicException, "A %s is called %q, and topics share these names; take another one.", other, asked.Topic)
+	}
 	partitions, err := partitionsAsked(asked)
 	if err != nil {
 		return nil, err

@@ -81,7 +81,7 @@ func (l *groupLead) Apply(e journal.Entry) {
 	if !ok {
 		return // of a later version
 	}
-	g := l.get(name, time.Now())
+	g := l.get(name)
 	if kind == keyMembers {
 		rec := &internalv1.GroupRecord{}
 		if err := proto.Unmarshal(e.Value, rec); err != nil {
@@ -138,11 +138,11 @@ func (l *groupLead) Lost() {
 }
 
 // get returns a group, a new one if there is none.
-func (l *groupLead) get(name string, now time.Time) *consumerGroup {
+func (l *groupLead) get(name string) *consumerGroup {
 	g := l.groups[name]
 	if g == nil {
 		g = &consumerGroup{lead: l, name: name, offsets: map[place]*internalv1.GroupOffset{}, pending: map[int64]map[place]*internalv1.GroupOffset{}}
-		g.members = group.New(l.srv.groupConfig, g.save, now)
+		g.members = group.New(l.srv.groupConfig, g.save)
 		l.groups[name] = g
 	}
 	return g
@@ -180,7 +180,7 @@ func (s *Server) enterGroup(ctx context.Context, name string, create, uses bool,
 	now := time.Now()
 	g := l.groups[name]
 	if g == nil && create {
-		g = l.get(name, now)
+		g = l.get(name)
 	}
 	if g != nil && !g.admits(is, uses) {
 		return kerr.GroupAuthorizationFailed

@@ -420,7 +420,7 @@ func TestExpiry(t *testing.T) {
 		{"old, and the members consume something else", "t", stableRecord("u"), old, 1},
 		{"of a topic that is gone", "gone", nil, time.Hour, 1},
 	} {
-		g := l.get(c.what, now)
+		g := l.get(c.what)
 		if c.record != nil {
 			g.members.Restore(c.record, now)
 		}

@@ -145,7 +145,7 @@ func (g *consumerGroup) forget(done func(error)) {
 	g.stored, g.owner = false, 0
 	clear(g.offsets)
 	clear(g.pending)
-	g.members, g.consumers = group.New(g.lead.srv.groupConfig, g.save, time.Now()), nil
+	g.members, g.consumers = group.New(g.lead.srv.groupConfig, g.save), nil
 	g.lead.lead.Append(entries, done)
 }
 

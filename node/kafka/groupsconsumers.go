@@ -150,7 +150,7 @@ func (g *consumerGroup) saveConsumers(rec *internalv1.ConsumersRecord, done func
 	empty := rec.EmptySinceMs
 	if len(rec.Members) > 0 {
 		// Nodes that don't know of these members take the group for empty. They mustn't forget its offsets while they coordinate it.
-		empty = time.Now().AddDate(1, 0, 0).UnixMilli()
+		empty = g.lead.srv.Logs.Time().AddDate(1, 0, 0).UnixMilli()
 	}
 	g.save(&internalv1.GroupRecord{Generation: rec.Epoch, ProtocolType: group.Consumers, EmptySinceMs: empty, Consumers: rec}, done)
 }

@@ -25,7 +25,7 @@ func (s *Server) keepGroups(ctx context.Context) {
 			return
 		}
 		for _, l := range s.groupLeads() {
-			l.sweep(time.Now())
+			l.sweep(s.Logs.Time())
 		}
 	}
 }

@@ -44,7 +44,7 @@ func checkOffset(t *topic, partition int32, offset int64, epoch int32, metadata 
 func (s *Server) offsetCommit(ctx context.Context, c *client, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	var all []committing
-	topics, now := s.topics(), time.Now()
+	topics, now := s.topics(), s.Logs.Time()
 	for _, t := range req.Topics {
 		r := kmsg.NewOffsetCommitResponseTopic()
 		r.Topic, r.TopicID = t.Topic, t.TopicID
@@ -118,7 +118,7 @@ func (s *Server) commit(ctx context.Context, name string, all []committing, chec
 				switch {
 				case err == nil && producer < 0:
 					// The group is another one if it was deleted meanwhile: the offset is behind that in the journal, or before it.
-					g := g.lead.get(name, now)
+					g := g.lead.get(name)
 					g.set(c.at, c.offset)
 					g.loadOwner(c.offset.Owner)
 				case err != nil && producer >= 0:
@@ -150,7 +150,7 @@ func (s *Server) PendOffsets(ctx context.Context, req *kmsg.TxnOffsetCommitReque
 	}
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	var all []committing
-	topics, now := s.topics(), time.Now()
+	topics, now := s.topics(), s.Logs.Time()
 	for _, t := range req.Topics {
 		r := kmsg.NewTxnOffsetCommitResponseTopic()
 		r.Topic = t.Topic

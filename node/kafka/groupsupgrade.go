@@ -35,14 +35,14 @@ func (g *consumerGroup) upgrade(now time.Time) bool {
 	}
 	g.consumers = consumers.Upgrade(s.consumersConfig, g.saveConsumers, rec.Generation, members, now)
 	g.members.Drop(kerr.RebalanceInProgress) // who waits for a generation joins again
-	g.members = group.New(s.groupConfig, g.save, now)
+	g.members = group.New(s.groupConfig, g.save)
 	return true
 }
 
 // becomeClassic has the members assign the partitions again, when nobody is left for whom the coordinator does.
 func (g *consumerGroup) becomeClassic(now time.Time) {
 	if g.consumers != nil && g.consumers.Len() == 0 {
-		g.members = group.New(g.lead.srv.groupConfig, g.save, now)
+		g.members = group.New(g.lead.srv.groupConfig, g.save)
 		g.members.Restore(&internalv1.GroupRecord{Generation: g.consumers.Epoch(), EmptySinceMs: g.consumers.EmptySince().UnixMilli()}, now)
 		g.consumers = nil
 	}

@@ -42,6 +42,7 @@ type kit struct {
 	statements    chan string       // that were run for clients
 	certs         *certs.Store
 	tls           certs.Mode
+	off           atomic.Int64 // by how many nanoseconds this machine's clock is wrong
 
 	mu      sync.Mutex // of who changes the state
 	state   atomic.Pointer[internalv1.ClusterState]
@@ -78,6 +79,7 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 	}
 	cfg := partition.DefaultConfig()
 	cfg.Node, cfg.Coordinator = "n1", k
+	cfg.Now = func() time.Time { return time.Now().Add(time.Duration(k.off.Load())) }
 	if k.host, err = partition.NewHost(cfg, store, k, log); err != nil {
 		t.Fatal(err)
 	}

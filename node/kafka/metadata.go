@@ -55,6 +55,10 @@ func (s *Server) metadata(ctx context.Context, c *client, req *kmsg.MetadataRequ
 	resp.ClusterID = &all.state.ClusterId
 	resp.ControllerID = all.brokers[s.Self].GetBroker() // every node passes on what the cluster has to agree on
 	for _, m := range all.members() {
+		// Some clients ask a coordinator whose connections are refused again and again, until its node isn't listed any more.
+		if id := ids.NodeID(m.Id); all.away[id] && id != s.Self {
+			continue
+		}
 		b, to := brokerOf(m), kmsg.NewMetadataResponseBroker()
 		to.NodeID, to.Host, to.Port, to.Rack = b.id, b.host, b.port, b.rack
 		resp.Brokers = append(resp.Brokers, to)
@@ -179,6 +183,9 @@ func (t *topic) describe() kmsg.MetadataResponseTopic {
 			}
 			if slices.Contains(c.InSync, id) {
 				p.ISR = append(p.ISR, m.Broker)
+			}
+			if t.of.away[ids.NodeID(id)] {
+				p.OfflineReplicas = append(p.OfflineReplicas, m.Broker)
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func (t *topics) ofSource(name string) (is, current bool) {
 func (s *Server) pendPositions(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	var all []committing
-	now, code := time.Now().UnixMilli(), int16(0)
+	now, code := s.Logs.Time().UnixMilli(), int16(0)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			if len(deref(p.Metadata)) > maxOffsetMetadata {

@@ -220,7 +220,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 	}
 	if said, err := recordbatch.ParseHead(body); t.appendTime || err == nil && said.MaxTimestamp != head.MaxTimestamp {
 		if t.appendTime {
-			part.appended = time.Now().UnixMilli()
+			part.appended = p.s.Logs.Time().UnixMilli()
 			head.MaxTimestamp = part.appended
 		}
 		recordbatch.SetMaxTimestamp(body, head.MaxTimestamp, t.appendTime)

@@ -138,6 +138,7 @@ func New(d Deps) *Server {
 	}
 	s.ctx, s.stop = context.WithCancel(access.WithNode(context.Background()))
 	s.offsets, s.groupConfig, s.consumersConfig = s, group.DefaultConfig(), consumers.DefaultConfig()
+	s.groupConfig.Time, s.consumersConfig.Time = d.Logs.Time, d.Logs.Time
 	s.journal = journal.New(journal.Config{
 		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.Changed, Propose: s.proposeOwn, Log: d.Log, Kinds: []journal.Kind{s.transactionKind(), s.groupKind()},
 		Urgent: true, // ticks may wait for what it says of transactions

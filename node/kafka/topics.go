@@ -22,6 +22,7 @@ type topics struct {
 	byID     map[topicID]*topic
 	byLog    map[ids.StreamID]*topic           // by each lane
 	brokers  map[ids.NodeID]*internalv1.Member // those with a number that may serve
+	away     map[ids.NodeID]bool               // who holds replicas of which none is in sync, nor leads: a node that is down or new
 }
 
 // notTopic tells what to take instead of something that has a name in SQL and isn't a topic: a stream that reads a topic's records, or a plain view.
@@ -38,6 +39,22 @@ func (t *topics) notTopic(name string) string {
 		if v.Name == name {
 			return "a materialized view of the same query"
 		}
+	}
+	if other := t.taken(name); other != "" {
+		return "another name, as there is a " + other + " of this one"
+	}
+	return ""
+}
+
+// taken tells what has a name that no topic can have beside it, and can't be read as one; empty: nothing.
+func (t *topics) taken(name string) string {
+	switch {
+	case slices.ContainsFunc(t.state.GetSinks(), func(s *internalv1.SinkDef) bool { return s.Name == name }):
+		return "sink"
+	case slices.ContainsFunc(t.state.GetSequences(), func(s *internalv1.SequenceDef) bool { return s.Name == name }):
+		return "sequence"
+	case slices.ContainsFunc(t.state.GetTypes(), func(s *internalv1.TypeDef) bool { return s.Name == name }):
+		return "type"
 	}
 	return ""
 }
@@ -78,6 +95,7 @@ func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
 			t.brokers[ids.NodeID(m.Id)] = m
 		}
 	}
+	t.away = whoIsAway(st)
 	views := viewNames(st)
 	for _, def := range st.GetStreams() {
 		// An alias has no records of its own, and a lane is a part of its stream.
@@ -98,6 +116,23 @@ func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
 	}
 	slices.SortFunc(t.all, func(a, b *topic) int { return cmp.Compare(a.name, b.name) })
 	return t
+}
+
+// whoIsAway goes by the partitions: a node that is down leads none at once, while it is called dead only seconds later.
+func whoIsAway(st *internalv1.ClusterState) map[ids.NodeID]bool {
+	away := map[ids.NodeID]bool{}
+	for _, p := range st.GetPartitions() {
+		for _, id := range p.Replicas {
+			if _, known := away[ids.NodeID(id)]; !known {
+				away[ids.NodeID(id)] = true
+			}
+		}
+		for _, id := range p.InSync {
+			away[ids.NodeID(id)] = false
+		}
+		away[ids.NodeID(p.Primary)] = false
+	}
+	return away
 }
 
 func (t *topics) topic(st *internalv1.ClusterState, def *internalv1.StreamDef) *topic {

@@ -145,7 +145,7 @@ func (l *transactionLead) ask(ctx context.Context, id string, is access.Identity
 			l.mu.Unlock()
 			return txn.Answer{Err: kerr.TransactionalIDAuthorizationFailed}
 		}
-		a, changed := ask(time.Now(), spare), l.changed
+		a, changed := ask(l.srv.Logs.Time(), spare), l.changed
 		written := make(chan error, 1)
 		if a.Write != nil {
 			a.Write.Owner = owner
@@ -251,7 +251,7 @@ func (s *Server) keepTransactions(ctx context.Context) {
 		now := time.Now()
 		open := false
 		for _, l := range s.transactionLeads() {
-			open = l.expire(now, now.After(forget)) || open
+			open = l.expire(s.Logs.Time(), now.After(forget)) || open
 		}
 		if open {
 			tick.Reset(expireEvery)
@@ -314,7 +314,7 @@ func (l *transactionLead) tell(id string, t *txn.Transaction) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.ends, t.At.GetPrepared())
-	l.ids.Told(time.Now(), id, t.Number)
+	l.ids.Told(l.srv.Logs.Time(), id, t.Number)
 	l.bell()
 }
 

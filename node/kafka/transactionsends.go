@@ -88,7 +88,7 @@ func (l *transactionLead) schedule(id string, t *txn.Transaction) bool {
 		if err == nil {
 			written := make(chan error, 1)
 			l.mu.Lock()
-			if a := l.ids.At(time.Now(), id, t.Number, at); a.Write != nil && !l.lost {
+			if a := l.ids.At(l.srv.Logs.Time(), id, t.Number, at); a.Write != nil && !l.lost {
 				l.append(id, a.Write, func(err error) { written <- err })
 			} else {
 				delete(l.ends, at.Prepared)

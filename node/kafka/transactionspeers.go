@@ -195,7 +195,7 @@ func (s *Server) endAt(ctx context.Context, node ids.NodeID, req *internalv1.End
 // endHere writes a transaction's markers into logs that this node leads, and ends the pending offsets of groups that it coordinates.
 func (s *Server) endHere(ctx context.Context, req *internalv1.EndTransactionRequest) *internalv1.EndTransactionResponse {
 	producer := req.Marker.GetId()
-	body := recordbatch.Marker(producer, int16(req.Marker.GetEpoch()), req.Commit, int32(req.CoordinatorEpoch), time.Now().UnixMilli())
+	body := recordbatch.Marker(producer, int16(req.Marker.GetEpoch()), req.Commit, int32(req.CoordinatorEpoch), s.Logs.Time().UnixMilli())
 	crc := recordbatch.Checksum(body)
 	told := make(chan any, len(req.Partitions)+len(req.Groups)) // gets each member that knows, and nil for one that doesn't
 	tell := func(who any, err error) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"regexp"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -151,7 +150,7 @@ func (s *Server) listTransactions(_ context.Context, c *client, req *kmsg.ListTr
 			resp.UnknownStateFilters = append(resp.UnknownStateFilters, name)
 		}
 	}
-	now := time.Now().UnixMilli()
+	now := s.Logs.Time().UnixMilli()
 	wanted := func(id string, t *txn.Transaction) bool {
 		return (len(req.StateFilters) == 0 || slices.Contains(req.StateFilters, txn.StateName(t))) &&
 			(len(req.ProducerIDFilters) == 0 || slices.Contains(req.ProducerIDFilters, t.Producer.Id)) &&

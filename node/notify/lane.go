@@ -59,7 +59,8 @@ type Lane struct {
 	Rows     Rows
 	Store    Store
 	Poster   Poster
-	Report   func(Result) // called after each request; may be nil
+	Report   func(Result)     // called after each request; may be nil
+	Time     func() time.Time // by what silences end, on all nodes; nil: time.Now
 
 	told    *Told // nil: it has to be loaded
 	version int64
@@ -113,7 +114,11 @@ func (l *Lane) step(ctx context.Context, a *Alert) (next time.Time, done bool) {
 		l.send(ctx, a)
 		return l.soon(), false
 	}
-	edges := l.told.edges(a, now, l.Endpoint.repeats())
+	clock := now
+	if l.Time != nil {
+		clock = l.Time()
+	}
+	edges := l.told.edges(a, clock, l.Endpoint.repeats())
 	if len(edges) == 0 {
 		l.since = time.Time{}
 		if l.dirty && !l.save(ctx) {
@@ -122,7 +127,11 @@ func (l *Lane) step(ctx context.Context, a *Alert) (next time.Time, done bool) {
 		if a.Ended && l.told.empty() {
 			return l.forget(ctx)
 		}
-		return earlier(l.repeatWhenDue(ctx, a, now), l.told.unsilenced(a, now)), false
+		next = l.repeatWhenDue(ctx, a, now)
+		if until := l.told.unsilenced(a, clock); !until.IsZero() {
+			next = earlier(next, now.Add(until.Sub(clock)))
+		}
+		return next, false
 	}
 	if l.since.IsZero() {
 		l.since = now

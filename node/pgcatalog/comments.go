@@ -10,6 +10,11 @@ func fillDescriptions(x *execution, add func(row)) {
 			add(row{"objoid": OID(t.ID), "classoid": definitions()["pg_catalog.pg_type"].oid, "objsubid": int64(0), "description": t.Comment})
 		}
 	}
+	for _, f := range x.madeFunctions() {
+		if f.Comment != "" {
+			add(row{"objoid": OID(f.ID), "classoid": definitions()["pg_catalog.pg_proc"].oid, "objsubid": int64(0), "description": f.Comment})
+		}
+	}
 	for _, q := range x.sequences() {
 		if q.Comment != "" {
 			add(row{"objoid": q.oid, "classoid": class, "objsubid": int64(0), "description": q.Comment})
@@ -85,6 +90,9 @@ func addComments(f map[string]function) {
 				}
 			})
 			return out, nil
+		}
+		if f := x.madeFunction(a[0]); f != nil && f.Comment != "" && (len(a) == 1 || text(a[1]) == "pg_proc") {
+			return f.Comment, nil
 		}
 		if len(a) > 1 && text(a[1]) == "pg_type" {
 			if oid, ok := a[0].(int64); ok {

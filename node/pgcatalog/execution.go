@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // execution is one run of a statement: the tables that it has read.
@@ -21,6 +22,7 @@ type execution struct {
 	byOID          map[Value]*Relation
 	indexes        map[Value]*indexOfRelation
 	made           []UserType
+	functions      []Function
 	numbered       []*sequence
 	numberedBy     map[Value]*sequence
 }
@@ -215,6 +217,11 @@ func (x *execution) withArguments(name, types string) (int64, bool) {
 	for _, p := range procedures() {
 		if p.name == parts[len(parts)-1] && slices.Equal(p.args, args) {
 			return p.oid, true
+		}
+	}
+	for _, f := range x.madeFunctions() {
+		if f.Name == parts[len(parts)-1] && slices.EqualFunc(f.Is.Args, args, func(a syntax.FunctionArg, oid uint32) bool { return typeOfArgument(&a.ColumnDef) == int64(oid) }) {
+			return OID(f.ID), true
 		}
 	}
 	return 0, false

@@ -20,7 +20,7 @@ func constantFunction(result uint32, v Value) function {
 // functions are all that give a value, by name.
 var functions = sync.OnceValue(func() map[string]*function {
 	made := map[string]function{}
-	for _, add := range []func(map[string]function){addSession, addVisible, addDescriptions, addDefinitions, addProcedures, addPrivileges, addNumbered, addNames, addLocks, addHashes} {
+	for _, add := range []func(map[string]function){addSession, addVisible, addDescriptions, addDefinitions, addProcedures, addMadeFunctions, addPrivileges, addNumbered, addNames, addLocks, addNotify, addHashes} {
 		add(made)
 	}
 	out := map[string]*function{}
@@ -174,8 +174,8 @@ func addDescriptions(f map[string]function) {
 	}}
 	for _, name := range []string{
 		"shobj_description", "pg_get_ruledef",
-		"pg_get_triggerdef", "pg_get_partkeydef", "pg_get_functiondef", "pg_get_statisticsobjdef", "pg_get_statisticsobjdef_columns",
-		"pg_describe_object", "pg_tablespace_location", "pg_get_partition_constraintdef", "pg_get_function_sqlbody",
+		"pg_get_triggerdef", "pg_get_partkeydef", "pg_get_statisticsobjdef", "pg_get_statisticsobjdef_columns",
+		"pg_describe_object", "pg_tablespace_location", "pg_get_partition_constraintdef",
 	} {
 		f[name] = constantFunction(textOID, nil)
 	}

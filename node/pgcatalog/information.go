@@ -13,7 +13,7 @@ func informationContents() map[string]content {
 		"character_sets": {system: fillCharacterSets}, "check_constraints": {own: fillChecks}, "column_privileges": {own: fillColumnPrivileges},
 		"domains": {own: fillDomains}, "columns": {own: fillColumns, system: fillSystemColumns}, "constraint_column_usage": {own: fillConstraintColumns}, "enabled_roles": {system: fillEnabledRoles},
 		"information_schema_catalog_name": {system: fillCatalogName}, "key_column_usage": {own: fillKeyColumns}, "referential_constraints": {own: fillReferentialConstraints}, "role_column_grants": {own: fillColumnPrivileges},
-		"role_table_grants": {own: fillTablePrivileges}, "schemata": {session: fillSchemata}, "sequences": {own: fillInformationSequences},
+		"role_table_grants": {own: fillTablePrivileges}, "parameters": {own: fillParameters}, "routines": {own: fillRoutines}, "schemata": {session: fillSchemata}, "sequences": {own: fillInformationSequences},
 		"table_constraints": {own: fillTableConstraints}, "table_privileges": {own: fillTablePrivileges},
 		"tables": {own: fillInformationTables, system: fillSystemInformationTables}, "views": {own: fillInformationViews},
 	} {

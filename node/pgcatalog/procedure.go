@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // typeFunctions are the numbers of a type's functions in PostgreSQL: input, output, receive, send; 0: none. Drivers tell
@@ -37,7 +38,8 @@ var functionsOfTypes = map[uint32]typeFunctions{
 	oidRegtype: {"regtype", [4]int64{2220, 2221, 2454, 2455}}, pgtype.RecordOID: {"record_", [4]int64{2290, 2291, 2402, 2403}},
 	2278: {"void_", [4]int64{2298, 2299, 3120, 3121}}, pgtype.UUIDOID: {"uuid_", [4]int64{2952, 2953, 2961, 2962}},
 	pgtype.JSONBOID: {"jsonb_", [4]int64{3806, 3804, 3805, 3803}}, oidRegnamespace: {"regnamespace", [4]int64{4084, 4085, 4087, 4088}},
-	oidRegrole: {"regrole", [4]int64{4098, 4092, 4094, 4095}},
+	oidRegrole: {"regrole", [4]int64{4098, 4092, 4094, 4095}}, pgtype.InetOID: {"inet_", [4]int64{910, 911, 2496, 2497}},
+	pgtype.CIDROID: {"cidr_", [4]int64{1267, 1427, 2498, 2499}}, pgtype.MacaddrOID: {"macaddr_", [4]int64{436, 437, 2494, 2495}},
 }
 
 // takesModifier are the types whose input function has the element's type, and what was declared, as arguments too.
@@ -176,8 +178,11 @@ func (p *procedure) signature() string {
 
 // addProcedures adds the functions that describe functions.
 func addProcedures(f map[string]function) {
-	describe := func(get func(p *procedure) string) function {
-		return function{result: textOID, args: []uint32{pgtype.OIDOID}, least: 1, most: 1, call: func(_ *execution, a []Value) (Value, error) {
+	describe := func(get func(p *procedure) string, made func(*syntax.Function) string) function {
+		return function{result: textOID, args: []uint32{pgtype.OIDOID}, least: 1, most: 1, call: func(x *execution, a []Value) (Value, error) {
+			if f := x.madeFunction(a[0]); f != nil {
+				return made(f.Is), nil
+			}
 			list := procedures()
 			for i := range list {
 				if list[i].oid == a[0] {
@@ -187,7 +192,7 @@ func addProcedures(f map[string]function) {
 			return nil, nil
 		}}
 	}
-	f["pg_get_function_arguments"] = describe((*procedure).signature)
-	f["pg_get_function_identity_arguments"] = f["pg_get_function_arguments"]
-	f["pg_get_function_result"] = describe(func(p *procedure) string { return formatType(int64(p.result), -1) })
+	f["pg_get_function_arguments"] = describe((*procedure).signature, func(f *syntax.Function) string { return sql.FunctionArguments(f, true) })
+	f["pg_get_function_identity_arguments"] = describe((*procedure).signature, func(f *syntax.Function) string { return sql.FunctionArguments(f, false) })
+	f["pg_get_function_result"] = describe(func(p *procedure) string { return formatType(int64(p.result), -1) }, sql.FunctionResult)
 }

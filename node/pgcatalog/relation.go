@@ -32,6 +32,7 @@ type index struct {
 	oid     int64
 	name    string
 	columns []int
+	order   []uint32 // as Index has it
 	primary bool
 	unique  bool
 	nulls   bool // are equal to each other
@@ -54,7 +55,7 @@ func (r *Relation) indexes() []index {
 		out = append(out, index{oid: keyOIDs + int64(r.ID%oidRange), name: r.keyName(), columns: r.Key, primary: true})
 	}
 	for _, ix := range r.Indexes {
-		out = append(out, index{oid: OID(ix.ID), name: ix.Name, columns: ix.Columns, unique: ix.Unique, nulls: ix.NullsEqual, primary: ix.Primary, where: ix.Where})
+		out = append(out, index{oid: OID(ix.ID), name: ix.Name, columns: ix.Columns, order: ix.Order, unique: ix.Unique, nulls: ix.NullsEqual, primary: ix.Primary, where: ix.Where})
 	}
 	return out
 }
@@ -102,7 +103,11 @@ func (r *Relation) indexDefinition(ix index) string {
 	if ix.primary || ix.unique {
 		kind = "CREATE UNIQUE INDEX "
 	}
-	text := kind + quoteIdent(ix.name) + " ON " + r.qualified() + " USING btree (" + strings.Join(r.names(ix.columns), ", ") + ")"
+	columns := r.names(ix.columns)
+	for i := range columns {
+		columns[i] += syntax.IndexOrderText(ix.order, i)
+	}
+	text := kind + quoteIdent(ix.name) + " ON " + r.qualified() + " USING btree (" + strings.Join(columns, ", ") + ")"
 	if ix.nulls {
 		text += " NULLS NOT DISTINCT"
 	}
@@ -129,7 +134,7 @@ func numbers(columns []int) []Value {
 var operatorClasses = map[uint32]int64{
 	pgtype.BoolOID: 10003, pgtype.ByteaOID: 10006, pgtype.DateOID: 3122, pgtype.Float8OID: 3123, pgtype.Int8OID: 3124, pgtype.IntervalOID: 10022,
 	pgtype.JSONBOID: 10088, pgtype.NumericOID: 3125, pgtype.TextOID: 3126, pgtype.TimeOID: 10038, pgtype.TimestampOID: 3128, pgtype.TimestamptzOID: 3127,
-	pgtype.UUIDOID: 10065,
+	pgtype.UUIDOID: 10065, pgtype.InetOID: 10015, pgtype.CIDROID: 10009, pgtype.MacaddrOID: 10024,
 }
 
 // arrayClass is that of all arrays.
@@ -160,11 +165,19 @@ func fillOperatorFamilies(_ *execution, add func(row)) {
 	})
 }
 
+// option is pg_index.indoption of a column.
+func (ix *index) option(column int) int64 {
+	if column < len(ix.order) {
+		return int64(ix.order[column])
+	}
+	return 0
+}
+
 func fillIndexes(x *execution, add func(row)) {
 	for _, r := range x.relations() {
 		for _, ix := range r.indexes() {
 			var classes, collations, options vector
-			for _, c := range ix.columns {
+			for i, c := range ix.columns {
 				oid := oidOf(r.Columns[c].Type)
 				class, ok := operatorClasses[oid]
 				if !ok {
@@ -174,7 +187,7 @@ func fillIndexes(x *execution, add func(row)) {
 				if categoryOf(oid) == "S" {
 					collation = defaultCollation
 				}
-				classes, collations, options = append(classes, class), append(collations, collation), append(options, int64(0))
+				classes, collations, options = append(classes, class), append(collations, collation), append(options, ix.option(i))
 			}
 			var where, exprs any
 			if ix.where != "" {
@@ -251,9 +264,9 @@ func fillDefaults(x *execution, add func(row)) {
 	}
 }
 
-// indexProperties are those that pg_index_column_has_property asks for.
+// indexProperties are those that pg_index_column_has_property asks for, but for the column's order.
 var indexProperties = map[string]bool{
-	"asc": true, "desc": false, "nulls_first": false, "nulls_last": true, "orderable": true, "distance_orderable": false, "returnable": true, "search_array": true,
+	"orderable": true, "distance_orderable": false, "returnable": true, "search_array": true,
 	"search_nulls": true,
 }
 
@@ -273,17 +286,29 @@ func addDefinitions(f map[string]function) {
 		}
 		return ix.of.names(ix.columns)[n-1], nil
 	}}
-	// All indexes are ascending ones, as btree has them.
 	f["pg_index_column_has_property"] = function{result: boolOID, args: []uint32{oidRegclass, int4OID, textOID}, least: 3, most: 3, call: func(x *execution, a []Value) (Value, error) {
 		ix := x.indexed(a[0])
 		if n, _ := a[1].(int64); ix == nil || n < 1 || n > int64(len(ix.columns)) {
 			return nil, nil
 		}
-		has, known := indexProperties[strings.ToLower(text(a[2]))]
-		if !known {
-			return nil, nil
+		n, _ := a[1].(int64)
+		option := ix.option(int(n) - 1)
+		switch what := strings.ToLower(text(a[2])); what {
+		case "asc":
+			return option&syntax.IndexDescending == 0, nil
+		case "desc":
+			return option&syntax.IndexDescending != 0, nil
+		case "nulls_first":
+			return option&syntax.IndexNullsFirst != 0, nil
+		case "nulls_last":
+			return option&syntax.IndexNullsFirst == 0, nil
+		default:
+			has, known := indexProperties[what]
+			if !known {
+				return nil, nil
+			}
+			return has, nil
 		}
-		return has, nil
 	}}
 	f["pg_get_constraintdef"] = function{result: textOID, args: []uint32{pgtype.OIDOID, boolOID}, least: 1, most: 2, call: func(x *execution, a []Value) (Value, error) {
 		def, t := definitions()["pg_catalog.pg_constraint"], x.named("pg_catalog.pg_constraint")

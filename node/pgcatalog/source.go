@@ -97,6 +97,7 @@ type Index struct {
 	ID      uint64 // from the same numbers as relations
 	Name    string
 	Columns []int
+	Order   []uint32 // as it was declared: see syntax.IndexOrderText
 
 	Unique     bool // no two rows have the same values
 	Primary    bool // it is of the primary key

@@ -38,7 +38,7 @@ func systemContents() map[string]content {
 		"pg_constraint": {own: fillConstraints}, "pg_database": {own: fillDatabases}, "pg_default_acl": {own: fillDefaultRights}, "pg_depend": {own: fillDependencies},
 		"pg_index": {own: fillIndexes}, "pg_indexes": {own: fillIndexList}, "pg_language": {system: fillLanguages}, "pg_matviews": {own: fillMatviews},
 		"pg_namespace": {session: fillNamespaces}, "pg_opclass": {system: fillOperatorClasses}, "pg_opfamily": {system: fillOperatorFamilies},
-		"pg_proc": {system: fillProcedures}, "pg_rewrite": {own: fillRewrites}, "pg_roles": {own: fillRolesView}, "pg_sequence": {own: fillSequences}, "pg_sequences": {own: fillSequenceList},
+		"pg_proc": {own: fillMadeFunctions, system: fillProcedures}, "pg_rewrite": {own: fillRewrites}, "pg_roles": {own: fillRolesView}, "pg_sequence": {own: fillSequences}, "pg_sequences": {own: fillSequenceList},
 		"pg_settings": {session: fillSettings}, "pg_shadow": {own: fillUsers}, "pg_stat_activity": {session: fillActivity}, "pg_stat_database": {own: fillDatabaseStatistics},
 		"pg_stat_ssl": {session: fillEncryption}, "pg_stat_gssapi": {session: fillGSS},
 		"pg_tables": {own: fillTables, system: fillSystemTables}, "pg_tablespace": {system: fillTablespaces}, "pg_timezone_names": {session: fillTimeZones},

@@ -82,6 +82,8 @@ func (onlySystem) Lookup(string) (*sql.Object, bool)                      { retu
 func (onlySystem) Names() []string                                        { return nil }
 func (onlySystem) RefusedBy(string) *sql.Object                           { return nil }
 func (onlySystem) UserType(string) *syntax.UserType                       { return nil }
+func (onlySystem) MadeFunctions(string) []*syntax.Function                { return nil }
+func (onlySystem) NamesOf(uint64) map[string]sql.Former                   { return nil }
 func (onlySystem) Allow(*sql.Object, access.Privilege, *sql.Object) error { return nil }
 func (onlySystem) Locale() *record.Locale                                 { return nil }
 func (onlySystem) Fold(e *plan.Expr) (record.Value, error) {

@@ -30,6 +30,7 @@ type conn struct {
 	net    net.Conn
 	tls    *tls.Conn // the same; nil: plaintext
 	in     *bufio.Reader
+	frames *frames           // of in
 	codec  *pgproto3.Backend // reads only, and ahead: there is none before the greeting is over
 	out    []byte            // to be sent
 	outErr error             // the first failure to send: the connection is lost
@@ -55,6 +56,8 @@ type conn struct {
 
 	mu      sync.Mutex
 	running context.CancelCauseFunc // ends the statement that runs; nil: none does
+	rests   bool                    // it waits for the client to ask for something, and sends notifications as they come
+	roused  bool                    // by one, which has ended that wait
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -109,7 +112,8 @@ func (c *conn) enter() (*Greeting, error) {
 		// The field holds the whole version, whatever its name says: libpq takes 0 for a version before 3.0, and gives up.
 		c.send(&pgproto3.NegotiateProtocolVersion{NewestMinorProtocol: pgproto3.ProtocolVersion30, UnrecognizedOptions: unknown})
 	}
-	c.codec = pgproto3.NewBackend(c.in, io.Discard)
+	c.frames = &frames{in: c.in, max: c.srv.cfg.MaxMessageBytes}
+	c.codec = pgproto3.NewBackend(c.frames, io.Discard)
 	c.codec.SetMaxBodyLen(maxLoginBytes)
 	if g.Who, err = c.login(g.User); err != nil {
 		return nil, err
@@ -130,6 +134,9 @@ func (c *conn) loop() error {
 	for {
 		msg, err := c.next()
 		if err != nil {
+			return err
+		}
+		if err := c.rise(); err != nil {
 			return err
 		}
 		if c.skipping {
@@ -168,13 +175,11 @@ func (c *conn) next() (pgproto3.FrontendMessage, error) {
 		if !errors.Is(err, errWoken) {
 			return msg, err
 		}
-		// By what came too late for a statement that is over.
-		if err := c.net.SetReadDeadline(time.Time{}); err != nil {
-			return nil, errGone
-		}
-		if err := c.ctxErr(); err != nil { // since, and its wake is undone
+		// By a notification, or what came too late for a statement that is over.
+		if err := c.sleepOn(); err != nil {
 			return nil, err
 		}
+		c.tellNotified()
 	}
 }
 
@@ -218,6 +223,15 @@ func (c *conn) answer(msg pgproto3.FrontendMessage) error {
 		}
 		c.ready()
 	case *pgproto3.CopyData, *pgproto3.CopyDone, *pgproto3.CopyFail: // of a COPY that has failed
+	case *tooLong:
+		switch msg.kind {
+		case 'Q', 'F': // whose answers end by themselves
+			c.fail(msg.err())
+			c.ready()
+		case 'd': // of a COPY that has failed
+		default:
+			err = msg.err()
+		}
 	case *pgproto3.FunctionCall:
 		c.fail(fault.SQL(fault.Unsupported, "0A000", "function calls of the protocol are not supported; call the function in a query"))
 		c.ready()
@@ -260,6 +274,9 @@ func (c *conn) receive() (pgproto3.FrontendMessage, error) {
 		}
 		if err := c.ctxErr(); err != nil {
 			return nil, err
+		}
+		if long := c.frames.passed(); long != nil {
+			msg = long
 		}
 		return msg, c.permit(msg)
 	}
@@ -332,8 +349,10 @@ func (c *conn) flush() {
 // ready says that the next query may come.
 func (c *conn) ready() {
 	c.reportSettings()
+	c.sendNotified()
 	c.send(&pgproto3.ReadyForQuery{TxStatus: c.sess.Status()})
 	c.flush()
+	c.rest()
 }
 
 // fail tells an error, which fails an open transaction.

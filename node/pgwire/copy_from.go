@@ -85,6 +85,8 @@ func (c *conn) copyData(ctx context.Context, in *copyInput) error {
 			return in.end()
 		case *pgproto3.CopyFail:
 			return fault.SQL(fault.Canceled, "57014", "COPY from stdin failed: %s", msg.Message)
+		case *tooLong:
+			return msg.err()
 		case *pgproto3.Flush, *pgproto3.Sync: // as PostgreSQL does: drivers send them along
 		default:
 			return protocolError("unexpected message %T during COPY from stdin", msg)

@@ -134,22 +134,55 @@ func oidOfName(name string) (uint32, bool) {
 
 // executeNamed runs EXECUTE.
 func (c *conn) executeNamed(ctx context.Context, st *syntax.ExecutePrepared, f formats, tell bool) (string, error) {
-	p, err := c.named(st.Name)
+	b, err := c.bindNamed(ctx, st, f)
 	if err != nil {
 		return "", err
 	}
+	return c.run(ctx, b, tell)
+}
+
+// explained returns the binding of an EXPLAIN with the statement in it that its EXECUTE names; any other binding as it is.
+func (c *conn) explained(ctx context.Context, b *binding) (*binding, error) {
+	e, ok := b.st.(*syntax.ExplainStatement)
+	if !ok {
+		return b, nil
+	}
+	named, ok := e.Statement.(*syntax.ExecutePrepared)
+	if !ok {
+		return b, nil
+	}
+	inner, err := c.bindNamed(ctx, named, b.formats)
+	if err != nil {
+		return nil, err
+	}
+	switch inner.st.(type) {
+	case *syntax.Select, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Merge:
+	default:
+		return nil, fault.SQL(fault.Unsupported, "0A000", "prepared statement %q has no plan; EXPLAIN is for SELECT, INSERT, UPDATE, DELETE and MERGE", named.Name)
+	}
+	whole := *e
+	whole.Statement = inner.bound()
+	return &binding{prepared: &prepared{st: &whole, cols: b.cols}, formats: b.formats}, nil
+}
+
+// bindNamed returns the prepared statement that EXECUTE names, with its arguments.
+func (c *conn) bindNamed(ctx context.Context, st *syntax.ExecutePrepared, f formats) (*binding, error) {
+	p, err := c.named(st.Name)
+	if err != nil {
+		return nil, err
+	}
 	if len(st.Args) != len(p.params) {
-		return "", fault.SQL(fault.Invalid, "42601", "wrong number of parameters for prepared statement %q: expected %d, got %d", st.Name, len(p.params), len(st.Args))
+		return nil, fault.SQL(fault.Invalid, "42601", "wrong number of parameters for prepared statement %q: expected %d, got %d", st.Name, len(p.params), len(st.Args))
 	}
 	if _, again := p.st.(*syntax.ExecutePrepared); again || p.st == nil {
-		return "", fault.SQL(fault.Unsupported, "0A000", "EXECUTE of EXECUTE is not supported")
+		return nil, fault.SQL(fault.Unsupported, "0A000", "EXECUTE of EXECUTE is not supported")
 	}
 	if err := c.recheck(ctx, p); err != nil {
-		return "", err
+		return nil, err
 	}
 	args, err := c.arguments(ctx, st.Args)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	b := &binding{prepared: p, formats: f, args: make([]record.Value, len(args))}
 	for i, a := range args {
@@ -158,10 +191,10 @@ func (c *conn) executeNamed(ctx context.Context, st *syntax.ExecutePrepared, f f
 			continue
 		}
 		if b.args[i], err = textParameter(p.params[i], a.Text, c.sess.Locale()); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
-	return c.run(ctx, b, tell)
+	return b, nil
 }
 
 // arguments computes those that are expressions, all by one SELECT: a function with side effects runs once, and in their order.
@@ -175,7 +208,7 @@ func (c *conn) arguments(ctx context.Context, given []syntax.Argument) ([]syntax
 	if items == nil {
 		return given, nil
 	}
-	list, err := c.sess.Parse("SELECT "+strings.Join(items, ", "), func(string, string) {})
+	list, err := c.sess.Parse("SELECT "+strings.Join(items, ", "), false, func(string, string) {})
 	if err != nil {
 		return nil, err
 	}
@@ -230,9 +263,6 @@ func (c *conn) deallocate(st *syntax.Deallocate) (string, error) {
 }
 
 func (c *conn) discard(st *syntax.Discard) (string, error) {
-	if st.What == "listen" { // nobody can listen
-		return "UNLISTEN", nil
-	}
 	if st.What != "all" {
 		return "DISCARD " + strings.ToUpper(st.What), nil
 	}

@@ -18,7 +18,7 @@ func (c *conn) parse(m *pgproto3.Parse) error {
 	if m.Name != "" && c.statements[m.Name] != nil {
 		return fault.SQL(fault.Exists, "42P05", "prepared statement %q already exists", m.Name)
 	}
-	statements, err := c.parseText(m.Query)
+	statements, err := c.parseText(m.Query, false)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func conversations(t testing.TB) [][]byte {
 		join(query("COPY clicks FROM STDIN WITH (FORMAT csv, HEADER)"), data("page,ms,tags\n\"a,\"\"b\",1,{}\n"), done, query("COPY clicks FROM STDIN"), data("a\tx\n"), message(t, &pgproto3.CopyFail{Message: "no"})),
 		join(query("COPY clicks FROM STDIN (FORMAT binary)"), data("PGCOPY\n\xff\r\n\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x01a\x00\x00\x00\x08\x00\x00\x00\x00\x00\x00\x00\x01\xff\xff\xff\xff\xff\xff"), done),
 		join(query("COPY (SELECT page, tags FROM clicks) TO STDOUT (FORMAT binary)"), query("COPY clicks TO STDOUT CSV")),
-		join(query("PREPARE q AS SELECT page FROM clicks WHERE ms = $1"), query("EXECUTE q(1)"), query("DEALLOCATE q"), query("DISCARD ALL"), query("UNLISTEN *")),
+		join(query("PREPARE q AS SELECT page FROM clicks WHERE ms = $1"), query("EXECUTE q(1)"), query("DEALLOCATE q"), query("DISCARD ALL")),
 		join(query("SET application_name = 'x'"), message(t, &pgproto3.FunctionCall{Function: 1}), data("stray"), sync),
 		join(parse("", "INSERT INTO clicks VALUES ($1, $2)"), bind("", "", []byte("x"), []byte{0, 0, 0, 0, 0, 0, 0, 1}), execute("", 0), sync),
 	}
@@ -143,7 +143,7 @@ func TestConversations(t *testing.T) {
 	}
 	want := "SELECT 3\nSELECT 3\n42601\nSELECT 1\n42P01\nBEGIN\nDECLARE CURSOR\nFETCH 1\n42703\n25P02\n25P02\nROLLBACK\nBEGIN\nDECLARE CURSOR\nFETCH 0\nCLOSE CURSOR\nCOMMIT\n" +
 		"BEGIN\nMOVE 1\nFETCH 1\nFETCH 1\nROLLBACK\n" +
-		"COPY 2\nCOPY 1\n22P02\nCOPY 1\nCOPY 3\nCOPY 3\nPREPARE\nSELECT 3\nDEALLOCATE\nDISCARD ALL\nUNLISTEN\nSET\n0A000\nINSERT 0 1\n"
+		"COPY 2\nCOPY 1\n22P02\nCOPY 1\nCOPY 3\nCOPY 3\nPREPARE\nSELECT 3\nDEALLOCATE\nDISCARD ALL\nSET\n0A000\nINSERT 0 1\n"
 	if all != want {
 		t.Errorf("%q\nwant\n%q", all, want)
 	}

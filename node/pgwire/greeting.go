@@ -143,7 +143,7 @@ func greetingOf(m *pgproto3.StartupMessage) (g Greeting, unknown []string) {
 
 // begin makes the session and tells the client that it is welcome.
 func (c *conn) begin(g *Greeting) error {
-	g.ID = c.id
+	g.ID, g.Client = c.id, c
 	sess, warnings, err := c.srv.backend.Begin(*g)
 	if err != nil {
 		return err

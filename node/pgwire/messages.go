@@ -36,6 +36,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*pgproto3.Close]():        standing,
 	reflect.TypeFor[*pgproto3.Flush]():        standing,
 	reflect.TypeFor[*pgproto3.Sync]():         standing,
+	reflect.TypeFor[*tooLong]():               standing,
 }
 
 // permit refuses what a client that has logged in may not send, or not any more.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node/pgcatalog"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
@@ -36,6 +37,15 @@ func columnsOf(s record.Schema, l *record.Locale) []column {
 		}
 	}
 	return out
+}
+
+// setOrigins says which columns of which relations those of a result are.
+func setOrigins(cols []column, origins []plan.Origin) {
+	for i, o := range origins {
+		if o.Object != 0 && i < len(cols) {
+			cols[i].table, cols[i].at = uint32(pgcatalog.OID(o.Object)), uint16(o.Column)
+		}
+	}
 }
 
 // sameColumns tells whether a client that was told of some columns reads the others rightly.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -27,6 +28,21 @@ type Greeting struct {
 	TLS            *tls.ConnectionState // nil: plaintext
 	Settings       map[string]string
 	ID             uint32 // the connection's number
+	Client         Client
+}
+
+// Client is the connection as its session sees it. Both may be called by any goroutine, and don't wait.
+type Client interface {
+	// Notified says that Session.Notified has something to give.
+	Notified()
+	// Missed ends the connection: it can't get all notifications.
+	Missed(why error)
+}
+
+// Notification is what NOTIFY has sent.
+type Notification struct {
+	Session          uint32 // the number of the connection that has sent it; 0: it is another node's, and this one has the same
+	Channel, Payload string
 }
 
 // Session runs statements for one connection, one at a time. Errors are those of package fault.
@@ -48,6 +64,10 @@ type Session interface {
 	// Began notes that a statement begins which the protocol runs itself, such as COPY or FETCH, and ended how it went. What is executed
 	// in between is a part of it. st is nil for a text that is being parsed, which counts only if that fails.
 	Began(st syntax.Statement) (ended func(error))
+	// Notified returns the notifications that have come since it was called last; none while a transaction is open.
+	Notified() []Notification
+	// Listens tells whether there may ever be some.
+	Listens() bool
 	// Close ends the session and its transaction.
 	Close()
 }
@@ -70,8 +90,9 @@ type State interface {
 	Reset() error
 	// CatalogVersion returns a value that is equal to one it has returned before as long as no relation has changed since.
 	CatalogVersion() any
-	// Parse splits a text into statements, which nobody may change. cut is told of each name of which only the beginning counts.
-	Parse(text string, cut func(name, left string)) ([]syntax.Statement, error)
+	// Parse splits a text into statements, which nobody may change. runs says that they are run as they are: they may have values for parameters that the text
+	// hasn't. cut is told of each name of which only the beginning counts.
+	Parse(text string, runs bool, cut func(name, left string)) ([]syntax.Statement, error)
 	// Meaning is what names without a schema mean; nil: those in public.
 	Meaning() syntax.Names
 }
@@ -87,6 +108,11 @@ type Output interface {
 	Progress(tick ids.Tick) error
 	// Notice is a warning about a statement that is done all the same.
 	Notice(sqlState, message string) error
+}
+
+// Originated is what an Output may be besides: it hears before Schema of which relations' columns the rows have the values.
+type Originated interface {
+	Origins([]plan.Origin)
 }
 
 // Target takes the rows of COPY FROM.

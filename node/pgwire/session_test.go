@@ -1,13 +1,17 @@
 package pgwire
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"log/slog"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
@@ -183,7 +187,9 @@ func (s *memorySession) IdleTimeout() time.Duration { return 0 }
 func (s *memorySession) Reset() error               { return nil }
 func (s *memorySession) CatalogVersion() any        { return nil }
 func (s *memorySession) Meaning() syntax.Names      { return nil }
-func (s *memorySession) Parse(text string, cut func(name, left string)) ([]syntax.Statement, error) {
+func (s *memorySession) Notified() []Notification   { return nil }
+func (s *memorySession) Listens() bool              { return false }
+func (s *memorySession) Parse(text string, _ bool, cut func(name, left string)) ([]syntax.Statement, error) {
 	return (&syntax.Parser{Database: "d", Cut: cut}).Parse(text)
 }
 
@@ -227,6 +233,21 @@ func (c *memoryConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
 func (c *memoryConn) SetDeadline(time.Time) error      { return nil }
 func (c *memoryConn) SetReadDeadline(time.Time) error  { return nil }
 func (c *memoryConn) SetWriteDeadline(time.Time) error { return nil }
+
+// TestTooLong: a message that is too large is refused, and what comes after it is answered: at the end an empty query.
+func TestTooLong(t *testing.T) {
+	long := strings.Repeat("x", 1<<20)
+	said := greeting(t)
+	for _, m := range []pgproto3.FrontendMessage{
+		&pgproto3.Query{String: long}, &pgproto3.Parse{Query: long}, &pgproto3.Execute{}, &pgproto3.Sync{}, &pgproto3.CopyData{Data: []byte(long)}, &pgproto3.Query{String: ";"},
+	} {
+		said = append(said, message(t, m)...)
+	}
+	told := speak(t, said)
+	if refused := bytes.Count(told, []byte("C54000")); refused != 2 || !bytes.HasSuffix(told, []byte("I\x00\x00\x00\x04Z\x00\x00\x00\x05I")) {
+		t.Errorf("refused %d times: %q", refused, told)
+	}
+}
 
 // speak lets a client say something and go, and returns what it was told. Nothing may be left of it.
 func speak(t *testing.T, said []byte) []byte { return speakTo(t, &memoryBackend{}, said) }

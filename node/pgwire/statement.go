@@ -9,20 +9,21 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/pgcatalog"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// parseText splits a text into statements.
-func (c *conn) parseText(text string) (_ []syntax.Statement, err error) {
+// parseText splits a text into statements. runs is State.Parse's.
+func (c *conn) parseText(text string, runs bool) (_ []syntax.Statement, err error) {
 	if limit := c.srv.cfg.MaxStatementBytes; len(text) > limit {
 		return nil, fault.SQL(fault.TooLarge, "54000", "the text has %d bytes, the limit is %d (--max-statement)", len(text), limit)
 	}
 	c.text = len(text)
 	ended := c.sess.Began(nil)
 	defer func() { ended(err) }()
-	return c.sess.Parse(text, func(name, left string) {
+	return c.sess.Parse(text, runs, func(name, left string) {
 		c.notice("NOTICE", "42622", fmt.Sprintf("identifier %q will be truncated to %q", name, left))
 	})
 }
@@ -85,11 +86,7 @@ func (c *conn) prepare(ctx context.Context, st syntax.Statement, given []uint32)
 	}
 	if d.Output != nil {
 		p.cols = columnsOf(d.Output, c.sess.Locale())
-		for i, o := range d.Origins {
-			if o.Object != 0 {
-				p.cols[i].table, p.cols[i].at = uint32(pgcatalog.OID(o.Object)), uint16(o.Column)
-			}
-		}
+		setOrigins(p.cols, d.Origins)
 	}
 	return p, nil
 }
@@ -148,6 +145,10 @@ func (c *conn) run(ctx context.Context, b *binding, tell bool) (string, error) {
 	}
 	if named, ok := b.st.(*syntax.ExecutePrepared); ok {
 		return c.executeNamed(ctx, named, b.formats, tell)
+	}
+	b, err := c.explained(ctx, b)
+	if err != nil {
+		return "", err
 	}
 	if runsItself(b.st) {
 		return c.timed(b.st, func() (string, error) { return c.runOwn(ctx, b, tell) })
@@ -230,7 +231,11 @@ type wireOutput struct {
 	locale  *record.Locale
 	streams bool // each piece is sent at once
 	cols    []column
+	origins []plan.Origin
 }
+
+// Origins implements Originated.
+func (o *wireOutput) Origins(list []plan.Origin) { o.origins = list }
 
 // Schema implements Output.
 func (o *wireOutput) Schema(s record.Schema) error {
@@ -238,6 +243,7 @@ func (o *wireOutput) Schema(s record.Schema) error {
 	if o.cols, err = asTold(o.told, columnsOf(s, o.locale)); err != nil {
 		return err
 	}
+	setOrigins(o.cols, o.origins)
 	if o.tell {
 		o.c.send(rowDescription(o.cols, o.formats))
 	}
@@ -290,7 +296,7 @@ func (c *conn) simpleQuery(text string) {
 	defer c.ready()
 	ctx, done := c.statement()
 	defer done()
-	statements, err := c.parseText(text)
+	statements, err := c.parseText(text, true)
 	if err != nil {
 		c.fail(err)
 		return
@@ -333,7 +339,7 @@ func mayChange(st syntax.Statement) bool {
 
 func (c *conn) changesRows(st syntax.Statement) bool {
 	switch st := st.(type) {
-	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges:
+	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify:
 		return true
 	case *syntax.ExecutePrepared:
 		p := c.statements[st.Name]

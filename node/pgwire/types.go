@@ -49,6 +49,12 @@ func oidOf(t record.Type) uint32 {
 		return pgtype.TimestampOID
 	case record.UUID:
 		return pgtype.UUIDOID
+	case record.Inet:
+		return pgtype.InetOID
+	case record.CIDR:
+		return pgtype.CIDROID
+	case record.MACAddr:
+		return pgtype.MacaddrOID
 	case record.Row:
 		return pgtype.RecordOID
 	}
@@ -64,7 +70,7 @@ var arrayOIDs = map[uint32]uint32{
 	pgtype.NumericOID: pgtype.NumericArrayOID, pgtype.TextOID: pgtype.TextArrayOID, pgtype.ByteaOID: pgtype.ByteaArrayOID,
 	pgtype.TimestamptzOID: pgtype.TimestamptzArrayOID, pgtype.IntervalOID: pgtype.IntervalArrayOID, pgtype.JSONBOID: pgtype.JSONBArrayOID,
 	pgtype.DateOID: pgtype.DateArrayOID, pgtype.TimeOID: pgtype.TimeArrayOID, pgtype.TimestampOID: pgtype.TimestampArrayOID,
-	pgtype.UUIDOID: pgtype.UUIDArrayOID, pgtype.RecordOID: pgtype.RecordArrayOID,
+	pgtype.UUIDOID: pgtype.UUIDArrayOID, pgtype.InetOID: pgtype.InetArrayOID, pgtype.CIDROID: pgtype.CIDRArrayOID, pgtype.MacaddrOID: pgtype.MacaddrArrayOID, pgtype.RecordOID: pgtype.RecordArrayOID,
 }
 
 // sizeOf is a type's size as RowDescription has it: -1 varies.
@@ -80,6 +86,8 @@ func sizeOf(oid uint32) int16 {
 		return 8
 	case pgtype.IntervalOID, pgtype.UUIDOID:
 		return 16
+	case pgtype.MacaddrOID:
+		return 6
 	case pgtype.NameOID:
 		return 64
 	}
@@ -111,6 +119,12 @@ func typeOf(oid uint32) record.Type {
 		return record.Time
 	case pgtype.UUIDOID:
 		return record.UUID
+	case pgtype.InetOID:
+		return record.Inet
+	case pgtype.CIDROID:
+		return record.CIDR
+	case pgtype.MacaddrOID:
+		return record.MACAddr
 	case pgtype.IntervalOID:
 		return record.IntervalT
 	case pgtype.JSONBOID, pgtype.JSONOID:
@@ -173,8 +187,10 @@ func appendBinary(dst []byte, c *record.Column, i int, oid uint32) ([]byte, erro
 		return appendNumeric(dst, string(c.At(i)))
 	case record.JSONB:
 		return append(append(dst, 1), c.At(i)...), nil
-	case record.Text, record.Bytea, record.UUID:
+	case record.Text, record.Bytea, record.UUID, record.MACAddr:
 		return append(dst, c.At(i)...), nil
+	case record.Inet, record.CIDR:
+		return appendNetwork(dst, c.At(i), c.Type == record.CIDR), nil
 	case record.Row:
 		return appendRecord(dst, c.At(i))
 	}
@@ -446,6 +462,13 @@ func decodeBinaryBytes(oid uint32, b []byte) (record.Value, error) {
 			return record.Value{}, fault.SQL(fault.Invalid, "22P03", "incorrect binary data format of uuid")
 		}
 		return record.Value{Type: record.UUID, Bytes: append([]byte{}, b...)}, nil
+	case pgtype.MacaddrOID:
+		if len(b) != 6 {
+			return record.Value{}, fault.SQL(fault.Invalid, "22P03", "incorrect binary data format of macaddr")
+		}
+		return record.Value{Type: record.MACAddr, Bytes: append([]byte{}, b...)}, nil
+	case pgtype.InetOID, pgtype.CIDROID:
+		return networkIn(b, oid == pgtype.CIDROID)
 	case pgtype.TextOID, pgtype.VarcharOID, pgtype.BPCharOID, pgtype.NameOID:
 		return record.ParseText(record.Text, string(b))
 	case 0, pgtype.UnknownOID:

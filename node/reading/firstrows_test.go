@@ -1,12 +1,49 @@
 package reading
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
+
+// TestFirstRowsInOrder: a small answer comes by its key, without the columns that are there for that alone; a large one as it comes.
+func TestFirstRowsInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := record.Schema{{Name: "name", Type: record.Text}, {Name: "_row", Type: record.BigInt}}
+		p := &plan.Plan{Output: all[:1], Order: []int{1}, Stages: []plan.Stage{{Ops: []plan.Op{{Schema: all}}}}}
+		rows := record.NewDelta(all, 3)
+		for i, name := range []string{"c", "a", "b"} {
+			rows.Cols[0].AppendString(name)
+			rows.Cols[1].AppendInt(int64([]int{3, 10, 2}[i]))
+			rows.N++
+		}
+		for times, want := range map[int]string{1: "bca", mostOrdered: strings.Repeat("cab", mostOrdered)} {
+			var got strings.Builder
+			f := &firstRows{schema: p.Output, emit: func(d *record.Delta) error {
+				if len(d.Cols) != 1 {
+					t.Errorf("%d columns, want 1", len(d.Cols))
+				}
+				for i := range d.N {
+					got.Write(d.Cols[0].At(i))
+				}
+				return nil
+			}}
+			f.inOrder(p)
+			for range times {
+				if err := f.take(rows); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := f.end(); err != nil || got.String() != want {
+				t.Errorf("%d times: %.20s... of %d rows, %v; want %.20s...", times, got.String(), got.Len(), err, want)
+			}
+		}
+	})
+}
 
 func TestFirstRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package reading
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,6 +54,9 @@ type Layout struct {
 	maxStaleness time.Duration // of the tick, when it was picked
 
 	Measure *Measured // nil: nobody asked
+
+	asNow   ids.Tick // not 0: rows count only if they are as they are now; see AsNow
+	unasked bool     // nobody has said that the nodes have the partitions, and answer
 
 	moved *movedPartitions // where to note partitions that aren't here, or there, any more; nil: that is an error
 
@@ -249,7 +253,8 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 		}
 	}
 	out := &firstRows{schema: p.Output, emit: emit}
-	err := gw.queryOnce(ctx, p, l, out.take)
+	out.inOrder(p)
+	err := gw.firstTry(ctx, p, l, out.take)
 	if Elsewhere(err) && !l.Alone && l.Measure == nil && !errors.As(err, new(searched)) {
 		wait, cancel := retry.WithinDeadline(ctx, gw.n.cfg.StatementTimeout)
 		defer cancel()
@@ -258,10 +263,13 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 			if lerr != nil {
 				return lerr
 			}
-			if now.Alone {
+			switch {
+			case now.Alone && l.asNow != 0: // this node can't tell what others have changed since
+				return ErrNotAsNow
+			case now.Alone && !l.unasked:
 				return err
 			}
-			l.nodes = now.nodes
+			l.nodes, l.Alone, l.unasked = now.nodes, now.Alone, false
 			err = gw.queryOnce(ctx, p, l, out.take)
 		}
 	}
@@ -269,7 +277,21 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 		out.drop()
 		return err
 	}
-	return out.pass()
+	return out.end()
+}
+
+// firstTry is queryOnce, for no longer than a statement waits to hear where partitions are, if nobody was asked.
+func (gw Gateway) firstTry(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) error {
+	if _, here := l.nodes[gw.n.id]; !l.unasked || here && len(l.nodes) == 1 {
+		return gw.queryOnce(ctx, p, l, emit)
+	}
+	try, cancel := context.WithTimeout(ctx, catalog.StaleGrace)
+	defer cancel()
+	err := gw.queryOnce(try, p, l, emit)
+	if err != nil && try.Err() != nil && ctx.Err() == nil {
+		return fault.New(fault.Unavailable, "a node doesn't answer: %v", err) // whatever it was, Query looks where the partitions are
+	}
+	return err
 }
 
 // Elsewhere tells whether an error says that another node may have the answer, or the same one a moment later.
@@ -285,6 +307,10 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit f
 		if LeafOf(&p.Stages[i]) < 0 || p.Stages[i].Exchange == nil || !p.Stages[i].Exchange.Gather {
 			return fault.New(fault.Internal, "stage %d of an ad-hoc plan is no scan", i)
 		}
+	}
+	some, rest := gw.anyRowsOf(p, l)
+	if some != nil {
+		p = rest
 	}
 	g := &gathering{stage: &p.Stages[last], tick: l.Tick, emit: emit, memory: gw.n.queries.Begin(ctx)}
 	defer g.memory.End()
@@ -318,10 +344,14 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit f
 			return err
 		}
 	}
-	if last > 0 {
-		if err := gw.gather(ctx, p, l, g.take); err != nil {
-			return err
-		}
+	switch {
+	case some != nil:
+		err = some.gather(ctx, gw, p, l, g.take)
+	case last > 0:
+		err = gw.gather(ctx, p, l, g.take)
+	}
+	if err != nil {
+		return err
 	}
 	err = flushTo(g.frag, l.Tick, emit)
 	if l.Measure != nil {
@@ -383,6 +413,7 @@ func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func
 		return b, nil
 	})
 	var mu sync.Mutex
+	var failed error
 	g, ctx := errgroup.WithContext(ctx)
 	for stage := range len(p.Stages) - 1 {
 		ops := p.Stages[stage].Ops
@@ -392,22 +423,34 @@ func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func
 			defer mu.Unlock()
 			return take(stage, d)
 		}
+		nodes := l.nodesOf(gw.n.catalog(), &p.Stages[stage])
+		start := func(f func() error) { g.Go(gw.n.guarded(f)) }
+		if len(p.Stages) == 2 && onePartition(nodes) { // a row is looked for, which costs less than a goroutine whose stack has to grow
+			start = func(f func() error) {
+				if failed == nil {
+					failed = f()
+				}
+			}
+		}
 		if l.overlaid() {
-			g.Go(gw.n.guarded(func() error { return gw.scanOwn(ctx, p, stage, l, locked) }))
+			start(func() error { return gw.scanOwn(ctx, p, stage, l, locked) })
 		}
 		scan := &stageScan{stage: stage, schema: schema, encode: encode, left: left[stage], take: locked}
-		for node, parts := range l.nodes {
-			g.Go(gw.n.guarded(func() error {
+		for node, parts := range nodes {
+			start(func() error {
 				return gw.whereverTheyAre(ctx, p, l, node, parts, func(node ids.NodeID, parts []ids.PartitionID, l *Layout) error {
 					if node == gw.n.id {
+						if l.asNow != 0 && !gw.n.reads.asNow(&p.Stages[stage], parts, l) {
+							return ErrNotAsNow
+						}
 						return gw.n.reads.scan(ctx, p, stage, parts, l, locked)
 					}
 					return gw.scanThere(ctx, node, parts, l, scan)
 				})
-			}))
+			})
 		}
 	}
-	return g.Wait()
+	return cmp.Or(failed, g.Wait())
 }
 
 func partitionNumbers(parts []ids.PartitionID) []uint32 {
@@ -436,6 +479,7 @@ func (gw Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.Pa
 	began := false
 	err = gw.askToScan(ctx, node, &internalv1.ScanRequest{
 		Plan: encoded, Partitions: partitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
+		AsNow: uint64(l.asNow),
 	}, l, s.schema, func(d *record.Delta) error {
 		began = true
 		return s.take(d)
@@ -458,13 +502,16 @@ func (gw Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internalv
 		return fault.FromGRPC(err)
 	}
 	var rows Pieces
-	for {
+	for first := true; ; first = false {
 		resp, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
+		if err != nil && !errors.Is(err, io.EOF) {
+			return fault.FromGRPC(err)
+		}
+		if first && req.AsNow != 0 && !resp.GetAsNow() {
+			return ErrNotAsNow
 		}
 		if err != nil {
-			return fault.FromGRPC(err)
+			return nil
 		}
 		if l.Measure != nil && len(resp.OpRows) > 0 {
 			l.Measure.add(int(req.Stage), resp.OpRows)

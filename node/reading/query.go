@@ -3,6 +3,7 @@ package reading
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -133,6 +134,14 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 	if req.TellMoved {
 		l.moved = &movedPartitions{}
 	}
+	if l.asNow = ids.Tick(req.AsNow); l.asNow != 0 {
+		if !pr.asNow(&p.Stages[req.Stage], parts, l) {
+			return ErrNotAsNow
+		}
+		if err := stream.Send(&internalv1.ScanResponse{AsNow: true}); err != nil {
+			return err
+		}
+	}
 	err = pr.scan(stream.Context(), p, int(req.Stage), parts, l, func(d *record.Delta) error {
 		return sendDelta(d, func(piece []byte, more bool) error {
 			return stream.Send(&internalv1.ScanResponse{Delta: piece, More: more})
@@ -191,21 +200,25 @@ func (pr Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts [
 		todo <- id
 	}
 	close(todo)
+	work := func(ctx context.Context) error {
+		for id := range todo {
+			began := false
+			err := pr.scanPartition(ctx, first, leaf, id, l, number, memory, func(d *record.Delta) error {
+				began = began || d != nil && d.N > 0
+				return locked(d)
+			})
+			if err != nil && (began || !l.moved.take(err, id)) {
+				return err
+			}
+		}
+		return nil
+	}
+	if len(parts) == 1 {
+		return work(ctx)
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	for range min(processors, len(parts)) {
-		g.Go(pr.n.guarded(func() error {
-			for id := range todo {
-				began := false
-				err := pr.scanPartition(ctx, first, leaf, id, l, number, memory, func(d *record.Delta) error {
-					began = began || d != nil && d.N > 0
-					return locked(d)
-				})
-				if err != nil && (began || !l.moved.take(err, id)) {
-					return err
-				}
-			}
-			return nil
-		}))
+		g.Go(pr.n.guarded(func() error { return work(ctx) }))
 	}
 	return g.Wait()
 }
@@ -258,6 +271,12 @@ func (s *PartitionScan) flush() error {
 // scanPartition runs a stage over one partition.
 func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory *Holding, emit func(*record.Delta) error) error {
 	scan := first.Ops[leaf].Scan
+	backwards := false
+	if l.Measure == nil {
+		if f := pr.firstBy(first, leaf); f != nil {
+			first, emit, backwards = f.stage, f.upTo(emit), f.backwards
+		}
+	}
 	err := pr.scanInto(ctx, first, leaf, p, l, number, memory, emit, func(s *PartitionScan) error {
 		switch scan.Kind {
 		case plan.ScanView:
@@ -266,13 +285,13 @@ func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf 
 					return notServedYet(err)
 				}
 			}
-			return pr.scanView(ctx, s, &first.Ops[leaf], p)
+			return pr.scanView(ctx, s, &first.Ops[leaf], p, backwards)
 		case plan.ScanStream, plan.ScanDead:
 			return pr.scanStream(ctx, s, scan, p)
 		}
 		return fault.New(fault.Internal, "no scan of kind %q", scan.Kind)
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, errEnough) {
 		return pr.Spared(p, err)
 	}
 	return nil
@@ -334,7 +353,7 @@ func (pr Partitions) Gone(what string, scan *plan.Scan) error {
 	return fault.New(fault.NotFound, "%s %q is gone", what, scan.Name)
 }
 
-func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, op *plan.Op, p ids.PartitionID) error {
+func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, op *plan.Op, p ids.PartitionID, backwards bool) error {
 	def := pr.n.catalog().Views[ids.StreamID(op.Scan.Object)]
 	if def == nil {
 		return pr.Gone("view", op.Scan)
@@ -346,7 +365,7 @@ func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, op *plan.Op
 			return fault.New(fault.Internal, "view %q has no column %q", op.Scan.Name, name)
 		}
 	}
-	err := pr.n.runtime.ReadScan(ctx, ids.StreamID(op.Scan.Object), p, s.asOf, WithKeys(op.Scan, p), func(d *record.Delta) error {
+	err := pr.n.runtime.ReadScan(ctx, ids.StreamID(op.Scan.Object), p, s.asOf, WithKeys(op.Scan, p), backwards, func(d *record.Delta) error {
 		d = s.left.drop(d, schema)
 		cols := make([]record.Column, len(pick))
 		for i, c := range pick {

@@ -66,6 +66,7 @@ type reading struct {
 	whileServing func(context.Context) (context.Context, context.CancelFunc)
 	guarded      func(func() error) func() error
 
+	reached  reachedTicks
 	gateway  Gateway
 	reads    Partitions
 	follower Follower

@@ -66,6 +66,8 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 	if after == 0 {
 		first, err := fo.n.SwapTick(ctx, view.ID)
 		switch {
+		case ctx.Err() != nil:
+			return fo.ended(ctx, view)
 		case err != nil:
 			return err
 		case asOf > 0 && asOf < first:
@@ -73,7 +75,9 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 		}
 		minTick = max(minTick, first)
 		tick, err := fo.subscribeSnapshot(ctx, view, asOf, minTick, to)
-		if err != nil {
+		if err != nil && ctx.Err() != nil {
+			return fo.ended(ctx, view)
+		} else if err != nil {
 			return err
 		}
 		after, told = tick, time.Now()
@@ -88,14 +92,8 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 	out := &wholeTicks{to: to, columns: columns, widens: widens, done: after, every: fo.n.cfg.SubscribeProgress, told: told}
 	for {
 		err := fo.subscribeOnce(ctx, view, out)
-		if fo.n.serving.Err() != nil {
-			return Stopping()
-		}
-		if cause := context.Cause(ctx); fault.Retryable(cause) {
-			return cause // cut off
-		}
 		if ctx.Err() != nil {
-			return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "subscription to %q ended", view.Name)
+			return fo.ended(ctx, view)
 		}
 		out.drop()
 		if fo.replaced(view, err) {
@@ -110,10 +108,21 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 		if !fault.Retryable(err) {
 			return err
 		}
-		if err := retry.Pause(ctx, retry.Soon); err != nil {
-			return fault.Wrap(fault.KindOfContext(ctx), err, "subscription to %q ended", view.Name)
+		if retry.Pause(ctx, retry.Soon) != nil {
+			return fo.ended(ctx, view)
 		}
 	}
+}
+
+// ended says why a subscription's context has: who subscribes again elsewhere, or later, may go on then.
+func (fo Follower) ended(ctx context.Context, view *sql.Object) error {
+	if fo.n.serving.Err() != nil {
+		return Stopping()
+	}
+	if cause := context.Cause(ctx); fault.Retryable(cause) {
+		return cause // cut off
+	}
+	return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "subscription to %q ended", view.Name)
 }
 
 // subscribeSnapshot sends the view's rows as of one tick.

@@ -12,8 +12,6 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-var errEnough = errors.New("enough")
-
 // Inputs at random paces: what comes out is in the order of the ticks, complete, and never ahead of the slowest.
 func TestMergeKeepsTicksWhole(t *testing.T) {
 	for seed := range uint64(200) {

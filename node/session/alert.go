@@ -17,22 +17,15 @@ func (s *Session) CreateAlert(ctx context.Context, st *syntax.CreateAlert, out o
 	if err := s.creates(what); err != nil {
 		return "", err
 	}
-	v, err := plannedFor(ctx, s, func(c sql.Catalog) (viewPlan, error) {
-		p, depends, err := sql.PlanAlert(st, c)
-		return viewPlan{p, depends}, err
-	})
-	if err != nil {
-		return "", err
-	}
 	def := &internalv1.AlertDef{
 		Notify: st.Notify, NotifyAll: st.NotifyAll, Severity: st.Severity, Summary: st.Summary, ForUs: st.For, KeepUs: st.Keep,
 		BuiltIn: ctx.Value(clusterKey{}) != nil,
 	}
-	for _, k := range v.plan.Key {
-		def.Labels = append(def.Labels, v.plan.Output[k].Name)
-	}
 	old := s.n.catalog().ByName[st.Name]
-	res, err := s.proposeView(ctx, &st.CreateView, v, def)
+	res, err := s.proposeView(ctx, &st.CreateView, def, func(c sql.Catalog) (viewPlan, error) {
+		p, depends, err := sql.PlanAlert(st, c)
+		return viewPlan{p, depends}, err
+	})
 	if err != nil {
 		return "", err
 	}

@@ -114,7 +114,7 @@ func (a *alertStatus) judgeView(v ViewStatus) {
 // countInstances counts as of a tick that all partitions have, so that it never waits for a view that is behind.
 func (n *Server) countInstances(ctx context.Context, c *catalog.Snapshot, a *alertStatus, tick ids.Tick) error {
 	silenced := "false"
-	for _, q := range c.Silences(time.Now()) {
+	for _, q := range c.Silences() {
 		if q.Alert != a.def.Name {
 			continue
 		}

@@ -277,7 +277,7 @@ func (s *Session) keeps(ctx context.Context, from string, p promise) error {
 	if err != nil {
 		return err
 	}
-	plan, l, err := s.laidOut(ctx, func(c sql.Catalog) (*plan.Plan, error) { return sql.PlanSelect(statements[0].(*syntax.Select), c) })
+	plan, l, err := s.laidOut(ctx, false, func(c sql.Catalog) (*plan.Plan, error) { return sql.PlanSelect(statements[0].(*syntax.Select), c) })
 	if err != nil {
 		return err
 	}

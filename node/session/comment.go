@@ -15,8 +15,9 @@ import (
 var commentKinds = map[syntax.ObjectKind]internalv1.ObjectKind{
 	syntax.ObjectTable: internalv1.ObjectKind_OBJECT_KIND_TABLE, syntax.ObjectStream: internalv1.ObjectKind_OBJECT_KIND_STREAM,
 	syntax.ObjectSequence: internalv1.ObjectKind_OBJECT_KIND_SEQUENCE, syntax.ObjectType: internalv1.ObjectKind_OBJECT_KIND_TYPE,
-	syntax.ObjectSchema: internalv1.ObjectKind_OBJECT_KIND_SCHEMA,
-	syntax.ObjectView:   internalv1.ObjectKind_OBJECT_KIND_VIEW, syntax.ObjectPlainView: internalv1.ObjectKind_OBJECT_KIND_PLAIN_VIEW,
+	syntax.ObjectFunction: internalv1.ObjectKind_OBJECT_KIND_FUNCTION,
+	syntax.ObjectSchema:   internalv1.ObjectKind_OBJECT_KIND_SCHEMA,
+	syntax.ObjectView:     internalv1.ObjectKind_OBJECT_KIND_VIEW, syntax.ObjectPlainView: internalv1.ObjectKind_OBJECT_KIND_PLAIN_VIEW,
 }
 
 func (s *Session) comment(ctx context.Context, st *syntax.Comment, out output) (string, error) {

@@ -13,6 +13,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/ring"
+	"github.com/millrace/millrace/storage"
 )
 
 // commitBatchBytes is how large the batches of a change are, about; a larger record goes alone.
@@ -217,7 +218,7 @@ func (s *Session) send(ctx context.Context, l *logChanges, w commits.Write) (ids
 	writer := s.n.tables.writer(ids.StreamID(l.stream.Id))
 	lane, batch := writer.lane(l.at), w.Batches[0].Batch
 	batch.ProducerId, batch.Sequence = lane.producer, lane.next
-	for {
+	for sent := false; ; sent = true {
 		appended, err := s.sendOnce(ctx, l, w)
 		switch {
 		case err == nil:
@@ -225,6 +226,9 @@ func (s *Session) send(ctx context.Context, l *logChanges, w commits.Write) (ids
 			writer.giveBack(l.at, lane)
 			return ids.Tick(appended.Tick), nil
 		case fault.HasReason(err, partition.ReasonChanged):
+			writer.giveBack(l.at, lane)
+			return 0, err
+		case !sent && fault.HasReason(err, storage.ReasonDiskFull): // it wasn't taken, and may not be for hours
 			writer.giveBack(l.at, lane)
 			return 0, err
 		case !fault.Retryable(err):

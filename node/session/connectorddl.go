@@ -12,9 +12,12 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/node/sinks"
+	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -237,9 +240,25 @@ func (s *Session) createSink(ctx context.Context, st *syntax.CreateSink, out out
 
 // checkSink fills the definition of a sink to be, and lets its connector look whether the target takes the rows.
 func (s *Session) checkSink(ctx context.Context, st *syntax.CreateSink, def *internalv1.SinkDef, out output) error {
-	reads, err := plannedFor(ctx, s, func(c sql.Catalog) (*sql.Object, error) { return sql.SinkReads(st, c) })
+	in, err := plannedFor(ctx, s, func(c sql.Catalog) (*sql.SinkInput, error) { return sql.SinkReads(st, c) })
 	if err != nil {
 		return err
+	}
+	def.Reads = in.Object
+	if in.Plan != nil {
+		def.Query, def.DependsOn = in.Query, in.DependsOn
+		if def.Plan, err = plan.Marshal(in.Plan); err != nil {
+			return fault.Wrap(fault.Internal, err, "plan of %q", st.Name)
+		}
+	}
+	reads := s.n.catalog().SinkReads(def)
+	if reads == nil {
+		return fault.New(fault.Unavailable, "what the sink is to read has just gone")
+	}
+	if in.Plan != nil {
+		if _, err := dataflow.New(in.Plan.Stages[0].Ops, dataflow.Env{Mode: dataflow.Live}); err != nil {
+			return fault.Wrap(fault.Unsupported, err, "sink %q", st.Name)
+		}
 	}
 	b, err := s.bound(ctx, st.Name, st.Connector, SinkOptions)
 	if err != nil {
@@ -248,7 +267,7 @@ func (s *Session) checkSink(ctx context.Context, st *syntax.CreateSink, def *int
 	if b.connector.OpenSink == nil {
 		return st.Connector.Fail("connector", "CREATE STREAM or TABLE ... WITH (connector = '"+b.connector.Type+"', ...) reads it", "%s can't be written to", b.connector.Type)
 	}
-	def.Reads, def.Connector = reads.ID, b.def
+	def.Connector = b.def
 	spec, err := s.n.SinkSpec(s.n.catalog(), def, reads, b.options)
 	if err != nil {
 		return b.place(err)
@@ -350,6 +369,13 @@ func (s *Session) alterConnector(ctx context.Context, st *syntax.AlterConnector,
 	}
 	if res.Notice != "" {
 		return what, out.notice("42P01", res.Notice)
+	}
+	if !st.Paused {
+		object := res.ObjectId
+		if v := s.n.catalog().Views[ids.StreamID(object)]; v != nil && v.Table != 0 {
+			object = v.Table
+		}
+		s.n.RetryConnector(ctx, object)
 	}
 	return what, s.atOnce(what, out)
 }

@@ -99,7 +99,7 @@ func (w *tableWriter) giveBack(p ids.PartitionID, l *writeLane) {
 func (s *Session) change(ctx context.Context, st syntax.Statement, out output) (string, error) {
 	memory := s.n.Queries.Begin(ctx)
 	defer memory.End()
-	c, err := s.changeBy(ctx, func(c sql.Catalog) (*sql.Change, error) { return sql.PlanChange(st, c) }, nil, memory)
+	c, err := s.changeBy(ctx, func(c sql.Catalog) (*sql.Change, error) { return s.n.Kept.PlanChange(st, c) }, nil, memory)
 	if err != nil {
 		return "", err
 	}
@@ -261,13 +261,25 @@ func (c *changer) run(ctx context.Context) error {
 	current := false // what is read is no older than the statement
 	leave := func() {}
 	defer func() { leave() }()
+	ofOne := true // it may be about one row
 	for attempt := 0; ; attempt++ {
-		l, err := c.s.layoutSince(ctx, c.readPlan(), 0) // the append tells whether that was too old
+		l, err := (*reading.Layout)(nil), error(nil)
+		if ofOne {
+			l = c.alone(ctx)
+		}
+		if ofOne = l != nil; !ofOne {
+			l, err = c.s.layoutSince(ctx, c.readPlan(), 0) // the append tells whether that was too old
+		}
 		var writes map[ids.PartitionID]*write
 		if err == nil {
 			writes, err = c.evaluateAlone(ctx, l)
 		} else if !reading.IsReplaced(err) {
 			return err
+		}
+		if ofOne && (reading.NotAsNow(err) || reading.Elsewhere(err)) {
+			ofOne = false
+			attempt--
+			continue
 		}
 		if reading.IsReplaced(err) {
 			if err := c.replan(ctx); err != nil {
@@ -281,7 +293,7 @@ func (c *changer) run(ctx context.Context) error {
 		if fault.Retryable(err) {
 			return err
 		}
-		if !current && !c.confirms(writes, err) {
+		if !current && !ofOne && !c.confirms(writes, err) {
 			if err := c.s.CatchUp(ctx); err != nil {
 				return err
 			}
@@ -305,7 +317,7 @@ func (c *changer) run(ctx context.Context) error {
 		if err != nil || !again {
 			return err
 		}
-		if attempt == 0 {
+		if ofOne = false; attempt == 0 {
 			if leave, err = c.takeTurn(ctx); err != nil {
 				leave = func() {}
 				return err

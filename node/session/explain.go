@@ -18,12 +18,37 @@ func (s *Session) explain(ctx context.Context, st *syntax.ExplainStatement, out 
 	if err != nil {
 		return "", err
 	}
+	if st.JSON {
+		return s.explainJSON(ctx, st, lines, out)
+	}
 	rows := record.NewDelta(explainFields, len(lines))
 	for _, line := range lines {
 		rows.Cols[0].AppendString(line)
 		rows.N++
 	}
 	if err := out.schema(explainFields); err != nil {
+		return "", err
+	}
+	return "EXPLAIN", out.rows(rows)
+}
+
+// explainJSON tells programs of a query's plan.
+func (s *Session) explainJSON(ctx context.Context, st *syntax.ExplainStatement, lines []string, out output) (string, error) {
+	var p *plan.Plan
+	if _, ok := st.Statement.(*syntax.Select); ok {
+		var err error
+		if p, err = plannedFor(ctx, s, func(c sql.Catalog) (*plan.Plan, error) { return sql.PlanExplain(st, c) }); err != nil {
+			return "", err
+		}
+	}
+	text, err := explain.JSON(p, lines)
+	if err != nil {
+		return "", err
+	}
+	rows := record.NewDelta(explainJSONFields, 1)
+	rows.Cols[0].AppendBytes(text)
+	rows.N++
+	if err := out.schema(explainJSONFields); err != nil {
 		return "", err
 	}
 	return "EXPLAIN", out.rows(rows)
@@ -37,8 +62,11 @@ func (s *Session) explained(ctx context.Context, st *syntax.ExplainStatement) ([
 		}
 		return s.explainView(ctx, o)
 	}
-	if m, ok := st.Statement.(*syntax.Merge); ok {
-		return s.explainMerge(ctx, m)
+	switch inner := st.Statement.(type) {
+	case *syntax.Merge:
+		return s.explainMerge(ctx, inner)
+	case *syntax.ExecutePrepared:
+		return nil, errOfConnections
 	}
 	p, err := plannedFor(ctx, s, func(c sql.Catalog) (*plan.Plan, error) { return sql.PlanExplain(st, c) })
 	if err != nil {

@@ -258,6 +258,9 @@ func kindOf(c *catalog.Snapshot, name string) (syntax.ObjectKind, bool) {
 	if o := c.ByName[name]; o != nil {
 		return o.Kind, true
 	}
+	if def, _ := c.Function(name); def != nil {
+		return syntax.ObjectFunction, true
+	}
 	if c.Types[name] != nil {
 		return syntax.ObjectType, true
 	}

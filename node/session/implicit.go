@@ -41,7 +41,7 @@ func (s *Session) joins(ctx context.Context, st syntax.Statement) error {
 		return s.endImplicit(ctx)
 	}
 	switch st.(type) {
-	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges:
+	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify:
 		if followed && s.tx.status == txIdle {
 			s.beginImplicit()
 		}
@@ -114,6 +114,9 @@ func (s *Session) again(ctx context.Context, was *implicit) bool {
 	s.beginImplicit()
 	for i, st := range was.statements {
 		tag, err := s.run(ctx, st, nil)
+		if err == nil {
+			err = s.keepNotes(ctx)
+		}
 		if err != nil || tag != was.tags[i] {
 			s.tx = transaction{status: txIdle}
 			return false
@@ -129,6 +132,9 @@ func (p *pgSession) Followed() { p.followed = true }
 // Settle implements pgwire.Session.
 func (p *pgSession) Settle(ctx context.Context) error {
 	p.followed = false
+	if err := p.keepNotes(ctx); err != nil { // of a query that was read in pieces
+		return err
+	}
 	if p.tx.implicit == nil {
 		return nil
 	}

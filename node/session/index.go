@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/catalog"
@@ -82,6 +83,11 @@ func (s *Session) indexColumns(ctx context.Context, st *syntax.CreateIndex, out 
 	if err := s.settle(ctx); err != nil {
 		return "", err
 	}
+	if len(st.Order) > 0 && !s.n.Coord.Knows(coordinator.NetworksVersion) { // which older nodes don't know, and nothing depends on
+		plain := *st
+		plain.Order = nil
+		st = &plain
+	}
 	if c := s.n.catalog(); st.Unnamed && !st.IfNotExists {
 		named := *st
 		for n := 1; hasIndex(c, named.Name) || c.ByName[named.Name] != nil; n++ {
@@ -96,7 +102,7 @@ func (s *Session) indexColumns(ctx context.Context, st *syntax.CreateIndex, out 
 		return "CREATE INDEX", s.created("CREATE INDEX", st.Name, out)
 	}
 	res, err := s.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateIndex{CreateIndex: &internalv1.CreateIndex{
-		On: st.On, Object: o.ID, Def: &internalv1.IndexDef{Name: st.Name, Columns: st.Columns}, IfNotExists: st.IfNotExists,
+		On: st.On, Object: o.ID, Def: &internalv1.IndexDef{Name: st.Name, Columns: st.Columns, Order: st.Order}, IfNotExists: st.IfNotExists,
 	}}})
 	if err != nil {
 		return "", err

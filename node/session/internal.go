@@ -58,3 +58,22 @@ func (n *Server) MakeInternal(ctx context.Context, text string) error {
 	}
 	return nil
 }
+
+// MakeInternalStream makes an internal stream by its CREATE STREAM, unless it is there. Errors: as of MakeInternal.
+func (n *Server) MakeInternalStream(ctx context.Context, text string) error {
+	parsed, err := syntax.Parse(text)
+	if err != nil {
+		return err
+	}
+	def, err := sql.StreamOf(parsed[0].(*syntax.CreateStream))
+	if err != nil {
+		return err
+	}
+	_, err = Own(n).Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
+		Def: &internalv1.StreamDef{Stream: def, Sql: text, Internal: true}, IfNotExists: true,
+	}}})
+	if c := n.catalog(); err == nil && !c.Internal(c.ByName[def.Name]) {
+		return fault.SQL(fault.Exists, "42P07", "%q is there already, and isn't the cluster's; rename it", def.Name)
+	}
+	return err
+}

@@ -18,8 +18,17 @@ func (s *Session) lockingQuery(ctx context.Context, st *syntax.Select, out outpu
 	if err := s.writable("SELECT FOR UPDATE"); err != nil {
 		return "", err
 	}
+	tag, err := s.lockRows(ctx, st, out, true)
+	if reading.NotAsNow(err) {
+		return s.lockRows(ctx, st, out, false)
+	}
+	return tag, err
+}
+
+// lockRows is lockingQuery. With now a row that is looked for by its key may be read at a tick that is at hand: then it can fail with reading.NotAsNow, before anything was told.
+func (s *Session) lockRows(ctx context.Context, st *syntax.Select, out output, now bool) (string, error) {
 	var tables []sql.LockedTable
-	p, l, err := s.laidOut(ctx, func(c sql.Catalog) (p *plan.Plan, err error) {
+	p, l, err := s.laidOut(ctx, now, func(c sql.Catalog) (p *plan.Plan, err error) {
 		p, tables, err = sql.PlanLocked(st, c)
 		return p, err
 	})
@@ -39,11 +48,18 @@ func (s *Session) lockingQuery(ctx context.Context, st *syntax.Select, out outpu
 		}
 		locks = append(locks, r)
 	}
-	if err := out.schema(p.Output[:own]); err != nil {
-		return "", err
+	n, told := int64(0), false
+	tell := func() error {
+		if told {
+			return nil
+		}
+		told = true
+		return out.schema(p.Output[:own])
 	}
-	n := int64(0)
 	err = s.n.Gateway.Query(ctx, p, l, func(d *record.Delta) error {
+		if err := tell(); err != nil {
+			return err
+		}
 		for i := range d.N {
 			n += d.Weight(i)
 		}
@@ -54,6 +70,17 @@ func (s *Session) lockingQuery(ctx context.Context, st *syntax.Select, out outpu
 		}
 		return out.rows(reading.Scaled(p.Output[:own], &record.Delta{N: d.N, Cols: d.Cols[:own], Weights: d.Weights}))
 	})
+	if heard := l.Heard(); heard != 0 {
+		if n == 0 && (err == nil || reading.Elsewhere(err)) { // that it isn't there nothing would tell when the transaction moves on
+			return "", reading.ErrNotAsNow
+		}
+		if err == nil && s.tx.tick == 0 {
+			s.tx.tick, s.tx.behind = l.Tick, heard
+		}
+	}
+	if err == nil {
+		err = tell()
+	}
 	if err != nil {
 		return "", err
 	}

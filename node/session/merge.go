@@ -63,6 +63,7 @@ func (s *Session) together(ctx context.Context, run func() error) error {
 		if err := s.CatchUp(ctx); err != nil {
 			return err
 		}
+		s.notes.take()
 		s.begin(syntax.TransactionModes{})
 		s.tx.whole = &wholeStatement{}
 		err := run()

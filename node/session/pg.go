@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/node/pgcatalog"
 	"github.com/millrace/millrace/node/pgwire"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -36,7 +37,7 @@ func (b pgBackend) Begin(g pgwire.Greeting) (pgwire.Session, []string, error) {
 	g.User = cmp.Or(g.Who.Name, anonymous) // who came with a token has named no role
 	g.Database = cmp.Or(g.Database, g.User)
 	p := b.n.policy()
-	s.protocol, s.warns = ProtocolPG, true
+	s.protocol, s.warns, s.client = ProtocolPG, true, g.Client
 	s.defaults["session_authorization"] = g.User
 	given := map[string]string{}
 	maps.Copy(given, p.RoleByID(g.Who.Role).GetSettings())
@@ -74,7 +75,13 @@ type pgSession struct {
 // pgOutput is the wire's output as a session has it.
 type pgOutput struct{ pgwire.Output }
 
-func (o pgOutput) schema(s record.Schema) error       { return o.Schema(s) }
+func (o pgOutput) schema(s record.Schema) error { return o.Schema(s) }
+func (o pgOutput) origins(list []plan.Origin) {
+	if told, ok := o.Output.(pgwire.Originated); ok {
+		told.Origins(list)
+	}
+}
+
 func (o pgOutput) rows(d *record.Delta) error         { return o.Rows(d) }
 func (o pgOutput) progress(t ids.Tick) error          { return o.Progress(t) }
 func (o pgOutput) notice(state, message string) error { return o.Notice(state, message) }
@@ -218,6 +225,7 @@ func (p *pgSession) Into(ctx context.Context, relation string, columns []string)
 // Close implements pgwire.Session.
 func (p *pgSession) Close() {
 	p.abandon()
+	p.unlisten()
 	p.endTemporary()
 	p.endLocks()
 }
@@ -249,7 +257,10 @@ func (p *pgSession) Locale() *record.Locale { return p.locale }
 func (p *pgSession) IdleTimeout() time.Duration { return p.idleTimeout }
 
 // Reset implements pgwire.State.
-func (p *pgSession) Reset() error { return cmp.Or(p.UnlockAll(), p.reset("all")) }
+func (p *pgSession) Reset() error {
+	p.unlisten()
+	return cmp.Or(p.UnlockAll(), p.reset("all"))
+}
 
 // CatalogVersion implements pgwire.State.
 func (p *pgSession) CatalogVersion() any {
@@ -282,8 +293,12 @@ func (p *pgSession) Schemas() []pgcatalog.Schema {
 func (p *pgSession) SearchPath() []string { return p.searchPath(p.n.catalog()) }
 
 // Parse implements pgwire.State.
-func (p *pgSession) Parse(text string, cut func(name, left string)) ([]syntax.Statement, error) {
-	return p.n.Kept.Parse(&syntax.Parser{Database: p.greeting.Database, Known: p.n.known, Names: sessionNames{p.Session}, Cut: cut}, text)
+func (p *pgSession) Parse(text string, runs bool, cut func(name, left string)) ([]syntax.Statement, error) {
+	parser := &syntax.Parser{Database: p.greeting.Database, Known: p.n.known, Names: sessionNames{p.Session}, Cut: cut}
+	if runs {
+		return p.n.Kept.ParseToRun(parser, text)
+	}
+	return p.n.Kept.Parse(parser, text)
 }
 
 // Relations implements pgcatalog.Source.

@@ -58,6 +58,7 @@ type settledSource struct {
 	path           []string
 	sequences      []pgcatalog.Sequence
 	types          []pgcatalog.UserType
+	functions      []pgcatalog.Function
 }
 
 func settled(src pgcatalog.Source) *settledSource {
@@ -69,8 +70,12 @@ func settled(src pgcatalog.Source) *settledSource {
 	out.schemas, out.path = src.Schemas(), src.SearchPath()
 	out.policy, out.who, out.login = src.(pgcatalog.Rights).Rights()
 	out.sequences, out.types = src.(pgcatalog.Sequences).Sequences(), src.(pgcatalog.Types).Types()
+	out.functions = src.(pgcatalog.Functions).Functions()
 	return out
 }
+
+// Functions implements pgcatalog.Functions.
+func (s *settledSource) Functions() []pgcatalog.Function { return s.functions }
 
 // Setting implements pgcatalog.Source.
 func (s *settledSource) Setting(name string) (string, bool) {

@@ -148,7 +148,7 @@ func (s *Session) showSilences(ctx context.Context) (*table, error) {
 		return nil, err
 	}
 	t := newTable(showFields("silences")...)
-	for _, q := range s.n.catalog().Silences(time.Now()) {
+	for _, q := range s.n.catalog().Silences() {
 		// What is silenced are values of the alert's rows.
 		t.add(int64(q.Id), q.Alert, orNull(s.errorAbout(q.Alert, q.Condition)), q.UntilUs, orNull(s.errorAbout(q.Alert, q.Comment)))
 	}

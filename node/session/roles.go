@@ -78,7 +78,7 @@ func (s *Session) tryAccess(ask func(*accessChanger) error) (*accessChanger, *in
 		}
 	}
 	if c.policy = s.n.policy(); s.heldAccess() != nil {
-		c.policy = access.NewPolicy(c.state.Access, c.state.Schemas...)
+		c.policy = access.NewPolicy(c.state.Access, c.state.Schemas...).By(s.n.catalog().Time)
 		if s.n.policy().Open() {
 			c.who = access.Founder(c.who.From)
 		}

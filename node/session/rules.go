@@ -63,6 +63,10 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.RenameSchema]():    statementRule(func(s *Session, st *syntax.RenameSchema) error { return s.ownsSchema(st.Name) }),
 	reflect.TypeFor[*syntax.CreateEnum]():      statementRule(func(s *Session, st *syntax.CreateEnum) error { return s.mayCreate(st.Name, false) }),
 	reflect.TypeFor[*syntax.CreateDomain]():    statementRule(func(s *Session, st *syntax.CreateDomain) error { return s.mayCreate(st.Name, false) }),
+	reflect.TypeFor[*syntax.CreateFunction]():  statementRule((*Session).mayCreateFunction),
+	reflect.TypeFor[*syntax.DropFunction]():    free, // these three check by themselves, once they know which function is meant
+	reflect.TypeFor[*syntax.AlterFunction]():   free,
+	reflect.TypeFor[*syntax.CommentFunction](): free,
 	reflect.TypeFor[*syntax.AlterEnum]():       statementRule(func(s *Session, st *syntax.AlterEnum) error { return s.owns(st.Name) }),
 	reflect.TypeFor[*syntax.CreateSequence]():  statementRule(func(s *Session, st *syntax.CreateSequence) error { return s.mayCreate(st.Name, false) }),
 	reflect.TypeFor[*syntax.CreateIndex]():     statementRule(func(s *Session, st *syntax.CreateIndex) error { return s.owns(st.On) }),
@@ -108,6 +112,9 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.CloseCursor]():      free,
 	reflect.TypeFor[*syntax.Deallocate]():       free,
 	reflect.TypeFor[*syntax.Discard]():          free,
+	reflect.TypeFor[*syntax.Listen]():           free, // as in PostgreSQL, channels are everybody's who has logged in
+	reflect.TypeFor[*syntax.Unlisten]():         free,
+	reflect.TypeFor[*syntax.Notify]():           free,
 }
 
 func superusers(s *Session, st syntax.Statement) error {
@@ -283,6 +290,8 @@ func (s *Session) mayShow(st *syntax.Show) error {
 // mayDescribe lets everybody know columns, as PostgreSQL does, but not the text of what he may not read.
 func (s *Session) mayDescribe(st *syntax.Describe) error {
 	switch {
+	case st.Kind == syntax.ObjectFunction:
+		return nil
 	case st.Kind == syntax.ObjectReceiver || st.Kind == syntax.ObjectSecret:
 		return s.n.policy().Superuser(s.Asker(), "SHOW CREATE "+string(st.Kind))
 	case st.Kind == syntax.ObjectConnection:

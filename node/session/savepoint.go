@@ -21,6 +21,7 @@ type savepoint struct {
 	values   map[string]string
 	local    map[string]string
 	created  int // how much CREATE had made
+	listens  int // how many LISTEN and UNLISTEN there were
 }
 
 // savepoint runs SAVEPOINT, RELEASE and ROLLBACK TO.
@@ -38,7 +39,7 @@ func (s *Session) savepoint(st *syntax.Transaction, out output) (string, error) 
 		}
 		tx.savepoints = append(tx.savepoints, savepoint{
 			name: st.Name, changes: tx.changes.mark(), pending: len(tx.pending), bytes: tx.bytes, readOnly: tx.readOnly, values: maps.Clone(s.values), local: maps.Clone(tx.local),
-			created: len(tx.created),
+			created: len(tx.created), listens: len(tx.listening),
 		})
 		return string(st.Action), nil
 	}
@@ -60,7 +61,7 @@ func (s *Session) savepoint(st *syntax.Transaction, out output) (string, error) 
 	tx.changes.backTo(p.changes)
 	clear(tx.pending[p.pending:])
 	tx.status, tx.pending, tx.bytes, tx.readOnly = txOpen, tx.pending[:p.pending], p.bytes, p.readOnly
-	tx.savepoints, tx.local = tx.savepoints[:at+1], maps.Clone(p.local)
+	tx.savepoints, tx.local, tx.listening = tx.savepoints[:at+1], maps.Clone(p.local), tx.listening[:p.listens]
 	s.restore(p.values)
 	return "ROLLBACK", stays(tx.created[p.created:], "ROLLBACK", out)
 }

@@ -85,6 +85,7 @@ type Deps struct {
 	Problems        func(context.Context) ([]health.Problem, error)
 	ReceiverResults func(context.Context) (map[string]ReceiverResult, error)
 	Cluster         func(context.Context) (*millracev1.DescribeResponse, error)
+	RetryConnector  func(ctx context.Context, object uint64)
 	OpenSource      func(ctx context.Context, c *catalog.Snapshot, def *internalv1.StreamDef, log *slog.Logger) (connect.Source, []string, error)
 }
 
@@ -94,6 +95,8 @@ type Server struct {
 	tables   tableWriters
 	writers  writers
 	sessions atomic.Uint64 // that may have temporary tables, since the process began
+
+	listeners listeners
 }
 
 func (n *Server) catalog() *catalog.Snapshot { return n.Current.Load() }

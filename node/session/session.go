@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/node/channels"
 	"github.com/millrace/millrace/node/pgcatalog"
 	"github.com/millrace/millrace/node/reading"
 	"github.com/millrace/millrace/plan"
@@ -46,6 +47,11 @@ type Session struct {
 	warns        bool            // its client hears of warnings
 	within       bool            // a statement that is timed as a whole; see pgSession.Began
 	followed     bool            // by other statements, before its client hears that all is done: see implicit.go
+
+	notes      notes
+	notifiedAt ids.Tick           // of the last notifications that it has sent, until its client has heard of them; 0: none
+	listener   *channels.Listener // nil: it has never listened
+	client     channels.Client    // who hears of notifications; nil: nobody
 
 	pg pgcatalog.Source // what PostgreSQL's catalog is made of; nil: see source
 }
@@ -91,6 +97,11 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out output) (stri
 	if _, ends := st.(*syntax.Transaction); s.tx.status == txFailed && !ends {
 		return "", errAborted
 	}
+	if s.tx.status == txOpen { // what a query has sent that was read in pieces
+		if err := s.keepNotes(ctx); err != nil {
+			return "", err
+		}
+	}
 	began := time.Now()
 	if s.timeout > 0 {
 		var cancel context.CancelFunc
@@ -102,6 +113,9 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out output) (stri
 		out = watched
 	}
 	tag, err := s.run(ctx, st, out)
+	if err == nil {
+		err = s.keepNotes(ctx)
+	}
 	s.joined(st, tag, watched.told)
 	if err != nil {
 		if context.Cause(ctx) == errStatementTimeout || s.timeout > 0 && fault.KindOf(err) == fault.Deadline && time.Until(began.Add(s.timeout)) < s.timeout/10+nodesApart {
@@ -223,6 +237,14 @@ func (s *Session) run(ctx context.Context, st syntax.Statement, out output) (str
 		return s.createIndex(ctx, st, out)
 	case *syntax.CreateEnum:
 		return s.createEnum(ctx, st, out)
+	case *syntax.CreateFunction:
+		return s.createFunction(ctx, st, out)
+	case *syntax.DropFunction:
+		return s.dropFunction(ctx, st, out)
+	case *syntax.AlterFunction:
+		return s.alterFunction(ctx, st, out)
+	case *syntax.CommentFunction:
+		return s.commentFunction(ctx, st, out)
 	case *syntax.CreateDomain:
 		return s.createDomain(ctx, st, out)
 	case *syntax.AlterEnum:
@@ -255,11 +277,19 @@ func (s *Session) run(ctx context.Context, st syntax.Statement, out output) (str
 		return s.setStatement(st, out)
 	case *syntax.Transaction:
 		return s.transaction(ctx, st, out)
+	case *syntax.Notify:
+		return "NOTIFY", s.addNote(ctx, st.Channel, st.Payload)
+	case *syntax.Listen:
+		return "LISTEN", s.listen(ctx, listening{channel: st.Channel})
+	case *syntax.Unlisten:
+		return "UNLISTEN", s.listen(ctx, listening{channel: st.Channel, ends: true})
 	case *syntax.Copy, *syntax.DeclareCursor, *syntax.Fetch, *syntax.CloseCursor, *syntax.PrepareStatement, *syntax.ExecutePrepared, *syntax.Deallocate, *syntax.Discard:
-		return "", fault.SQL(fault.Unsupported, "0A000", "cursors, prepared statements, COPY and DISCARD are for connections of PostgreSQL's protocol")
+		return "", errOfConnections
 	}
 	return "", fault.New(fault.Unsupported, "no statement of type %T", st)
 }
+
+var errOfConnections = fault.SQL(fault.Unsupported, "0A000", "cursors, prepared statements, COPY and DISCARD are for connections of PostgreSQL's protocol")
 
 // planned plans with the catalog at hand, and when that lacks a name, with one as new as the leader's. Where that can't be
 // had, a node that has just started, or is cut off, must not say that a stream or view doesn't exist.
@@ -280,12 +310,17 @@ func (s *Session) query(ctx context.Context, st *syntax.Select, out output) (str
 	}
 	watched := &toldOutput{output: out}
 	// Only a tick that was forgotten begins anew here. Partitions that move are Gateway.Query's business, views that are replaced laidOut's.
+	now := s.tx.status == txIdle // else what it has read would have to be looked at when the transaction moves on
 	for try := 1; ; try++ {
-		run, err := s.OpenQuery(ctx, st, false)
+		run, err := s.openQuery(ctx, st, false, now)
 		if err != nil {
 			return "", err
 		}
 		tag, err := run(ctx, watched)
+		if now && !watched.told && (reading.NotAsNow(err) || reading.Elsewhere(err)) {
+			now = false
+			continue
+		}
 		if !outrun(err) || watched.told || s.tx.tick > 0 || try == maxOutrun || retry.Pause(ctx, retry.Soon) != nil {
 			return tag, err
 		}
@@ -308,6 +343,15 @@ type toldOutput struct {
 	told bool
 }
 
+func (o *toldOutput) origins(list []plan.Origin) { tellOrigins(o.output, list) }
+
+// tellOrigins lets who wants to know it know of which relations' columns the rows to come have the values.
+func tellOrigins(out output, list []plan.Origin) {
+	if o, ok := out.(interface{ origins([]plan.Origin) }); ok {
+		o.origins(list)
+	}
+}
+
 func (o *toldOutput) schema(s record.Schema) error {
 	o.told = true
 	return o.output.schema(s)
@@ -315,7 +359,12 @@ func (o *toldOutput) schema(s record.Schema) error {
 
 // OpenQuery plans a query and picks its tick; run gives its rows. With later it may be called while the session does other things.
 func (s *Session) OpenQuery(ctx context.Context, st *syntax.Select, later bool) (run func(context.Context, output) (string, error), err error) {
-	p, l, err := s.laidOut(ctx, func(c sql.Catalog) (*plan.Plan, error) { return s.n.Kept.PlanSelect(st, c) })
+	return s.openQuery(ctx, st, later, false)
+}
+
+// openQuery is OpenQuery. With now a row that is looked for by its key may be read at a tick that is at hand, where run can fail with reading.NotAsNow.
+func (s *Session) openQuery(ctx context.Context, st *syntax.Select, later, now bool) (run func(context.Context, output) (string, error), err error) {
+	p, l, err := s.laidOut(ctx, now, func(c sql.Catalog) (*plan.Plan, error) { return s.n.Kept.PlanSelect(st, c) })
 	if err != nil {
 		return nil, err
 	}
@@ -336,6 +385,7 @@ func (s *Session) OpenQuery(ctx context.Context, st *syntax.Select, later bool) 
 				return nil
 			}
 			told = true
+			tellOrigins(out, p.Origins)
 			return out.schema(p.Output)
 		}
 		err := s.n.Gateway.Query(s.limited(ctx), p, l, func(d *record.Delta) error {
@@ -354,8 +404,8 @@ func (s *Session) OpenQuery(ctx context.Context, st *syntax.Select, later bool) 
 	}, nil
 }
 
-// laidOut plans a statement and picks its tick; anew where a view that it reads was replaced meanwhile.
-func (s *Session) laidOut(ctx context.Context, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Layout, error) {
+// laidOut plans a statement and picks its tick; anew where a view that it reads was replaced meanwhile. now is openQuery's.
+func (s *Session) laidOut(ctx context.Context, now bool, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Layout, error) {
 	for try := 0; ; try++ {
 		p, err := plannedFor(ctx, s, f)
 		if err == nil {
@@ -363,6 +413,9 @@ func (s *Session) laidOut(ctx context.Context, f func(sql.Catalog) (*plan.Plan, 
 		}
 		if err != nil {
 			return nil, nil, err
+		}
+		if l := s.oneRow(ctx, p, now); l != nil {
+			return p, l, nil
 		}
 		l, err := s.layout(ctx, p)
 		if !reading.IsReplaced(err) || try == 3 {
@@ -415,9 +468,12 @@ func (s *Session) tickFor(ctx context.Context, p *plan.Plan, wanted ids.Tick) (*
 	if err := s.n.CheckSeenTick(newest); err != nil {
 		return nil, err
 	}
-	pinned := s.tx.tick // a statement of a transaction reads what its first one read
+	pinned, from := s.tx.tick, ids.Tick(0) // a statement of a transaction reads what its first one read
 	if minTick = max(minTick, newest); past {
 		minTick, pinned = newest, 0
+	} else if pinned > 0 && s.tx.behind > 0 {
+		from, pinned, wanted = pinned, 0, 0
+		minTick = max(minTick, from, s.tx.behind)
 	}
 	wait, cancel := retry.WithinDeadline(ctx, s.n.Limits.StatementTimeout)
 	defer cancel()
@@ -454,7 +510,12 @@ func (s *Session) tickFor(ctx context.Context, p *plan.Plan, wanted ids.Tick) (*
 	case pinned > 0:
 		l.Tick = pinned
 	case s.tx.status == txOpen:
-		s.tx.tick = l.Tick
+		if from > 0 {
+			if err := s.moveOn(wait, l, from); err != nil {
+				return nil, err
+			}
+		}
+		s.tx.tick, s.tx.behind = l.Tick, 0
 	}
 	if l.Alone {
 		return l, nil
@@ -581,7 +642,9 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 	}
 	switch st := st.(type) {
 	case *syntax.ExplainStatement:
-		d.Output = explainFields
+		if d.Output = explainFields; st.JSON {
+			d.Output = explainJSONFields
+		}
 	case *syntax.Show:
 		d.Output = showFields(st.What)
 	case *syntax.Describe:

@@ -128,7 +128,7 @@ func seconds(us int64) any {
 	if us < 0 {
 		return nil
 	}
-	return (time.Duration(us) * time.Microsecond).Seconds()
+	return float64(us) / 1e6 // Duration.Seconds is off in the last digit: 14.793444000000001
 }
 
 func timeOrNull(us int64) any {
@@ -263,7 +263,7 @@ func (s *Session) showCreateConnected(ctx context.Context, st *syntax.Describe, 
 			return syntax.SecretDefinition(x.Name, x.File, x.Env), nil
 		}
 		x := c.Sink(st.Name)
-		return syntax.SinkDefinition(x.Name, c.NameOf(x.Reads), catalog.ConnectorOf(x.Connector)), nil
+		return syntax.SinkDefinition(x.Name, x.Query, c.NameOf(x.Reads), catalog.ConnectorOf(x.Connector)), nil
 	})
 	if err != nil {
 		return "", err

@@ -35,7 +35,7 @@ func (s *sqlService) Execute(req *millracev1.ExecuteRequest, stream millracev1.S
 		return fault.SQL(fault.TooLarge, "54000", "the text has %d bytes, the limit is %d (--max-statement)", len(req.Sql), s.n.Limits.MaxStatementBytes)
 	}
 	began := time.Now()
-	statements, err := s.n.Kept.Parse(&syntax.Parser{Known: s.n.known, Names: sessionNames{sess}}, req.Sql)
+	statements, err := s.n.Kept.ParseToRun(&syntax.Parser{Known: s.n.known, Names: sessionNames{sess}}, req.Sql)
 	if err != nil {
 		s.n.Observe(ProtocolGRPC, kindUnparsed, began, err)
 		return err

@@ -35,6 +35,7 @@ const (
 type transaction struct {
 	status      txStatus
 	tick        ids.Tick // that all reads are as of; 0: none yet
+	behind      ids.Tick // not 0: tick may be older than this, which the transaction has to see something of; see onerow.go
 	readOnly    bool
 	isolation   string
 	reads       *readings       // of a serializable one that may write; nil: nothing yet
@@ -50,6 +51,7 @@ type transaction struct {
 	settled     bool      // CREATE or ALTER has done what was held back, of which the client hasn't been warned yet
 	commits     bool      // none is open, but what one held back is being done: whether it may write was found when it came
 	constraints deferrals // SET CONSTRAINTS
+	listening   []listening
 }
 
 // pendingWrite is a DROP of objects or schemas, or changes of roles and rights, which COMMIT does after it has written the changes of rows.
@@ -109,7 +111,7 @@ func (s *Session) end(ctx context.Context, st *syntax.Transaction, out output) (
 				return "", err
 			}
 		}
-		if err := s.apart(func() error { return s.commitAll(ctx, &tx) }); err != nil {
+		if err := s.apart(func() error { return s.commitListening(ctx, &tx) }); err != nil {
 			return "", cmp.Or(stays(tx.created, "an error of COMMIT", out), err)
 		}
 	} else if err := stays(tx.created, "ROLLBACK", out); err != nil {
@@ -121,8 +123,24 @@ func (s *Session) end(ctx context.Context, st *syntax.Transaction, out output) (
 	return tag, nil
 }
 
+// commitListening is commitAll with LISTEN and UNLISTEN: what the transaction has sent to a channel that it listens to, it hears of.
+func (s *Session) commitListening(ctx context.Context, tx *transaction) error {
+	if len(tx.listening) == 0 {
+		return s.commitAll(ctx, tx)
+	}
+	over, err := s.listenTo(ctx, tx.listening)
+	if err == nil {
+		err = s.commitAll(ctx, tx)
+	}
+	over(err == nil)
+	return err
+}
+
 // commitAll does what a transaction has held back. None is open.
 func (s *Session) commitAll(ctx context.Context, tx *transaction) error {
+	if to, sent := s.notes.take(); len(sent) > 0 { // by a statement that is a transaction of its own, or isn't through
+		tx.changes.notify(to, sent)
+	}
 	if !tx.changes.Empty() {
 		if tx.isolation == serializable && tx.reads == nil { // it has written all the same
 			tx.reads = newReadings()
@@ -152,6 +170,7 @@ func (s *Session) abandon() { s.tx = transaction{status: txIdle} }
 
 // fail marks an open transaction as failed. What it held before its last savepoint it can go back to.
 func (s *Session) fail() {
+	s.notes.take()
 	if s.tx.implicit != nil {
 		s.tx = transaction{status: txIdle}
 	}

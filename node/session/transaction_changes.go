@@ -18,6 +18,7 @@ type changeSet struct {
 	undoing bool     // there is a savepoint
 	// unsettled says that constraints have to be checked once more at COMMIT: those that are deferred, or were looked at as of a later tick.
 	unsettled bool
+	notified  map[string]bool // notifications among the records, by their values; nil: there are none
 }
 
 // tableChanges is what a transaction has changed of one table.

@@ -70,7 +70,10 @@ func (s *Session) commitChanges(ctx context.Context, changes *changeSet, tick id
 		}
 		stamped, done, err := s.apply(ctx, set)
 		if err == nil {
-			s.wrote(stamped)
+			if s.wrote(stamped); changes.notified != nil {
+				s.notifiedAt = stamped
+				s.n.Coord.AwaitTicks() // who listens hears of it with the next one
+			}
 			return nil
 		}
 		if part = part || done > 0; !fault.HasReason(err, partition.ReasonChanged) {

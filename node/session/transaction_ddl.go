@@ -187,6 +187,8 @@ func (s *Session) rename(ctx context.Context, st *syntax.Rename, out output) (st
 		kind, tag = internalv1.ObjectKind_OBJECT_KIND_SEQUENCE, "ALTER SEQUENCE"
 	case syntax.ObjectType:
 		kind, tag = internalv1.ObjectKind_OBJECT_KIND_TYPE, "ALTER TYPE"
+	case syntax.ObjectFunction:
+		kind, tag = internalv1.ObjectKind_OBJECT_KIND_FUNCTION, "ALTER FUNCTION"
 	case syntax.ObjectIndex:
 		kind, tag = internalv1.ObjectKind_OBJECT_KIND_INDEX, "ALTER INDEX"
 	}

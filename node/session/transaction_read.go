@@ -60,6 +60,9 @@ func (c *changeSet) Reader(scan *plan.Scan) func(context.Context, *reading.Parti
 	switch t, s := c.scanned(scan), c.appendedTo(scan.Object); {
 	case t != nil:
 		rows := t.wanted(scan)
+		if len(rows) == 0 {
+			return nil
+		}
 		return func(ctx context.Context, to *reading.PartitionScan) error { return t.read(ctx, to, scan, rows) }
 	case s != nil && scan.Kind == plan.ScanStream && scan.AsOf == 0:
 		return func(ctx context.Context, to *reading.PartitionScan) error { return s.read(ctx, to, scan) }

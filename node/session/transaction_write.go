@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/node/reading"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 )
@@ -57,23 +58,43 @@ func (f *fingerprints) of(d *record.Delta, i int) uint64 {
 
 // within carries the statement out in the open transaction, whose later statements see what it changes.
 func (c *changer) within(ctx context.Context) error {
-	first := c.s.tx.tick == 0 // the statement picks what the transaction reads
-	for {
-		l, err := c.s.layout(ctx, c.readPlan())
-		if err != nil {
-			return err
+	tx := &c.s.tx
+	picks := tx.tick == 0 || tx.behind != 0 // the statement picks what the transaction reads
+	for ofOne := true; ; ofOne = false {
+		l, err := (*reading.Layout)(nil), error(nil)
+		if ofOne {
+			l = c.alongside(ctx)
 		}
-		writes, err := c.evaluateIn(ctx, l, c.s.tx.changes)
-		// What it doesn't change, as a row isn't there, say, COMMIT doesn't check: that is believed only of a tick above all that had been issued.
-		if first && !fault.Retryable(err) && !c.confirms(writes, err) {
+		if l == nil {
+			if l, err = c.s.layout(ctx, c.readPlan()); err != nil {
+				return err
+			}
+		}
+		writes, err := c.evaluateIn(ctx, l, tx.changes)
+		heard, confirmed := l.Heard(), c.confirms(writes, err)
+		switch {
+		case heard != 0:
+			// A row that the statement doesn't change isn't looked at any more when the transaction moves on to another tick, nor by COMMIT.
+			if reading.NotAsNow(err) || reading.Elsewhere(err) || err == nil && !confirmed {
+				continue
+			}
+		case picks && !fault.Retryable(err) && !confirmed:
+			// What it doesn't change, as a row isn't there, say, COMMIT doesn't check: that is believed only of a tick above all that had been issued.
 			if err := c.s.CatchUp(ctx); err != nil {
 				return err
 			}
-			c.s.tx.tick, first = 0, false
+			if picks = false; tx.changes.Empty() {
+				tx.tick = 0
+			} else {
+				tx.behind = c.s.seen
+			}
 			continue
 		}
 		if err != nil {
 			return err
+		}
+		if heard != 0 && tx.tick == 0 {
+			tx.tick, tx.behind = l.Tick, heard
 		}
 		for _, w := range writes {
 			c.changed += w.rows
@@ -81,7 +102,7 @@ func (c *changer) within(ctx context.Context) error {
 				return err
 			}
 		}
-		return c.keep(ctx, l, c.s.tx.changes)
+		return c.keep(ctx, l, tx.changes)
 	}
 }
 

@@ -120,6 +120,7 @@ type ViewStatus struct {
 	*ViewTotals
 	Lag      any // milliseconds; nil: unknown while a partition has not begun
 	WaitsFor any // nil: it keeps up
+	Missing  int // partitions that no node answers for
 	Culprit  int // the stage that holds the view back; -1: none, or none is known
 }
 
@@ -134,6 +135,7 @@ func (n *Server) Status(c *catalog.Snapshot, d *internalv1.ViewDef, v *ViewTotal
 	out := ViewStatus{ViewTotals: v, Culprit: -1}
 	if missing := c.Partitions() - int(v.Covered); missing > 0 && !v.stands() {
 		v.State = "backfilling" // parts of it are on their way to another node
+		out.Missing = missing
 		out.WaitsFor = fmt.Sprintf("%d of %d partitions, which no node answers for now", missing, c.Partitions())
 	}
 	if v.Covered > 0 {

@@ -55,12 +55,13 @@ func (b *batch) add(tick ids.Tick, d *record.Delta) {
 	for _, c := range b.work.Pick {
 		picked.Cols = append(picked.Cols, d.Cols[c])
 	}
+	if b.work.Stream && b.work.Query == nil {
+		passed(b.next, d)
+	}
 	for i := range d.N {
 		e := entry{tick: tick}
 		if b.work.Stream {
-			partition, offset := d.Cols[len(d.Cols)-2].Ints[i], d.Cols[len(d.Cols)-1].Ints[i]
-			b.next[partition] = offset + 1
-			e.number = recordNumber(partition, offset)
+			e.number = recordNumber(placeOf(d, i))
 		}
 		switch {
 		case b.at != nil:
@@ -77,6 +78,19 @@ func (b *batch) append(d *record.Delta, i int, e entry) {
 	e.row = int32(b.rows.N)
 	b.rows.AppendRow(d, i, 1)
 	b.entries = append(b.entries, e)
+}
+
+// placeOf returns the partition and the offset of a stream's record.
+func placeOf(d *record.Delta, i int) (partition, offset int64) {
+	return d.Cols[len(d.Cols)-2].Ints[i], d.Cols[len(d.Cols)-1].Ints[i]
+}
+
+// passed notes in next what stands behind some records of a stream, by partition; of each they come in order.
+func passed(next map[int64]int64, d *record.Delta) {
+	for i := range d.N {
+		partition, offset := placeOf(d, i)
+		next[partition] = offset + 1
+	}
 }
 
 // recordNumber tells the records of a tick apart: offsets of one tick and partition lie close together.

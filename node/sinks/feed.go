@@ -39,7 +39,10 @@ type Work struct {
 	Pick      []int // the feed's columns that the sink's are
 	// Stream says that the feed is one: its rows are only ever added, from the first one on, and the two columns behind all others are the
 	// partition and the offset of each.
-	Stream  bool
+	Stream bool
+	// Query, if set, makes the sink's rows of some records of a stream, in the form of a feed's. What it returns is nobody else's. An error text, if any, is
+	// of an expression that failed and gave NULL.
+	Query   func(ids.Tick, *record.Delta) (rows *record.Delta, failed string, err error)
 	Created ids.Tick // of the sink
 	// Restored is the moment of the backup that the sink came out of; 0: of none. What the target got after it isn't known here.
 	Restored ids.Tick

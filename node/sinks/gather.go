@@ -2,6 +2,7 @@ package sinks
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -11,9 +12,11 @@ import (
 
 // gathering takes whole ticks from a Feed into the next batch while the one before is written. The feed waits while it is full.
 type gathering struct {
-	ctx   context.Context
-	work  *Work
-	parts []*record.Delta // of a tick that isn't whole
+	ctx    context.Context
+	work   *Work
+	parts  []*record.Delta // of a tick that isn't whole
+	behind map[int64]int64 // that the work's query was given of it: the offsets behind the records, by partition
+	note   func(failed string)
 
 	mu    sync.Mutex
 	next  *batch
@@ -21,12 +24,25 @@ type gathering struct {
 	ready chan struct{} // buffered: the next batch is full
 }
 
-func newGathering(ctx context.Context, w *Work, after ids.Tick) *gathering {
-	return &gathering{ctx: ctx, work: w, next: newBatch(w, after), room: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
+func newGathering(ctx context.Context, w *Work, after ids.Tick, note func(failed string)) *gathering {
+	return &gathering{
+		ctx: ctx, work: w, behind: map[int64]int64{}, note: note, next: newBatch(w, after), room: make(chan struct{}, 1), ready: make(chan struct{}, 1),
+	}
 }
 
 // Change implements Changes.
 func (g *gathering) Change(tick ids.Tick, rows *record.Delta, last bool) error {
+	if rows != nil && rows.N > 0 && g.work.Query != nil {
+		passed(g.behind, rows)
+		made, failed, err := g.work.Query(tick, rows)
+		if err != nil {
+			return err
+		}
+		if failed != "" {
+			g.note(failed)
+		}
+		rows = made
+	}
 	if rows != nil && rows.N > 0 {
 		g.parts = append(g.parts, rows)
 	}
@@ -44,6 +60,8 @@ func (g *gathering) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 	g.next.tick = tick
 	clear(g.parts)
 	g.parts = g.parts[:0]
+	maps.Copy(g.next.next, g.behind) // also of records that the query gave no row for
+	clear(g.behind)
 	if g.next.full() {
 		g.next.pack()
 	}

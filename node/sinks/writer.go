@@ -46,6 +46,9 @@ func (w *Writer) Run(ctx context.Context) {
 	w.health.Keep(ctx, w.Log, w.hidden, w.run)
 }
 
+// Retry ends the wait for the next try.
+func (w *Writer) Retry() { w.health.Retry() }
+
 func (w *Writer) hidden() []string {
 	if s := w.secrets.Load(); s != nil {
 		return *s
@@ -206,7 +209,7 @@ func (s *session) follow(ctx context.Context) error {
 // followOnce is follow until the feed or the target fails.
 func (s *session) followOnce(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	g := newGathering(ctx, s.Work, s.at)
+	g := newGathering(ctx, s.Work, s.at, s.health.Note)
 	var feed sync.WaitGroup
 	feed.Go(func() { cancel(s.Feed.Follow(ctx, s.at, g)) })
 	err := s.writeAll(ctx, g)

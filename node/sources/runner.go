@@ -109,6 +109,15 @@ func (r *Runner) Stop() {
 	r.all.Wait()
 }
 
+// Retry has the source of a stream try again at once, should it run here and wait for its next try.
+func (r *Runner) Retry(stream uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if t := r.tasks[stream]; t != nil {
+		t.health.Retry()
+	}
+}
+
 // Status tells how the sources do that run here.
 func (r *Runner) Status() []*internalv1.ConnectorStatus {
 	r.mu.Lock()

@@ -36,6 +36,7 @@ const (
 	ObjectKind_OBJECT_KIND_SEQUENCE    ObjectKind = 8
 	ObjectKind_OBJECT_KIND_TYPE        ObjectKind = 9
 	ObjectKind_OBJECT_KIND_INDEX       ObjectKind = 10 // only in RenameObject
+	ObjectKind_OBJECT_KIND_FUNCTION    ObjectKind = 11
 )
 
 // Enum value maps for ObjectKind.
@@ -52,6 +53,7 @@ var (
 		8:  "OBJECT_KIND_SEQUENCE",
 		9:  "OBJECT_KIND_TYPE",
 		10: "OBJECT_KIND_INDEX",
+		11: "OBJECT_KIND_FUNCTION",
 	}
 	ObjectKind_value = map[string]int32{
 		"OBJECT_KIND_UNSPECIFIED": 0,
@@ -65,6 +67,7 @@ var (
 		"OBJECT_KIND_SEQUENCE":    8,
 		"OBJECT_KIND_TYPE":        9,
 		"OBJECT_KIND_INDEX":       10,
+		"OBJECT_KIND_FUNCTION":    11,
 	}
 )
 
@@ -155,6 +158,7 @@ type Command struct {
 	//	*Command_DropTypes
 	//	*Command_ChangeConstraints
 	//	*Command_ChangeLocks
+	//	*Command_CreateFunction
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -682,6 +686,15 @@ func (x *Command) GetChangeLocks() *ChangeLocks {
 	return nil
 }
 
+func (x *Command) GetCreateFunction() *CreateFunction {
+	if x != nil {
+		if x, ok := x.Op.(*Command_CreateFunction); ok {
+			return x.CreateFunction
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -886,6 +899,10 @@ type Command_ChangeLocks struct {
 	ChangeLocks *ChangeLocks `protobuf:"bytes,86,opt,name=change_locks,json=changeLocks,proto3,oneof"`
 }
 
+type Command_CreateFunction struct {
+	CreateFunction *CreateFunction `protobuf:"bytes,87,opt,name=create_function,json=createFunction,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -985,6 +1002,8 @@ func (*Command_DropTypes) isCommand_Op() {}
 func (*Command_ChangeConstraints) isCommand_Op() {}
 
 func (*Command_ChangeLocks) isCommand_Op() {}
+
+func (*Command_CreateFunction) isCommand_Op() {}
 
 // Bootstrap makes the cluster, with one member that holds every partition. Refused when there is a cluster already.
 type Bootstrap struct {
@@ -2264,6 +2283,59 @@ func (x *ChangeConstraints) GetTo() string {
 	return ""
 }
 
+// CreateFunction makes a function, or, with replace, gives one with the same arguments another body.
+type CreateFunction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Def           *FunctionDef           `protobuf:"bytes,1,opt,name=def,proto3" json:"def,omitempty"`
+	Replace       bool                   `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateFunction) Reset() {
+	*x = CreateFunction{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateFunction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateFunction) ProtoMessage() {}
+
+func (x *CreateFunction) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateFunction.ProtoReflect.Descriptor instead.
+func (*CreateFunction) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CreateFunction) GetDef() *FunctionDef {
+	if x != nil {
+		return x.Def
+	}
+	return nil
+}
+
+func (x *CreateFunction) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
 // ChangeLocks takes an advisory lock, unless another session's is against it, and lets others go.
 type ChangeLocks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2276,7 +2348,7 @@ type ChangeLocks struct {
 
 func (x *ChangeLocks) Reset() {
 	*x = ChangeLocks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2360,7 @@ func (x *ChangeLocks) String() string {
 func (*ChangeLocks) ProtoMessage() {}
 
 func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2373,7 @@ func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeLocks.ProtoReflect.Descriptor instead.
 func (*ChangeLocks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangeLocks) GetTake() *AdvisoryLock {
@@ -2337,7 +2409,7 @@ type SetNumbers struct {
 
 func (x *SetNumbers) Reset() {
 	*x = SetNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2421,7 @@ func (x *SetNumbers) String() string {
 func (*SetNumbers) ProtoMessage() {}
 
 func (x *SetNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2434,7 @@ func (x *SetNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNumbers.ProtoReflect.Descriptor instead.
 func (*SetNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetNumbers) GetLog() uint64 {
@@ -2400,7 +2472,7 @@ type CommentOn struct {
 
 func (x *CommentOn) Reset() {
 	*x = CommentOn{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2484,7 @@ func (x *CommentOn) String() string {
 func (*CommentOn) ProtoMessage() {}
 
 func (x *CommentOn) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2497,7 @@ func (x *CommentOn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommentOn.ProtoReflect.Descriptor instead.
 func (*CommentOn) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CommentOn) GetName() string {
@@ -2484,7 +2556,7 @@ type AlterColumns struct {
 
 func (x *AlterColumns) Reset() {
 	*x = AlterColumns{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2496,7 +2568,7 @@ func (x *AlterColumns) String() string {
 func (*AlterColumns) ProtoMessage() {}
 
 func (x *AlterColumns) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2509,7 +2581,7 @@ func (x *AlterColumns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterColumns.ProtoReflect.Descriptor instead.
 func (*AlterColumns) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AlterColumns) GetName() string {
@@ -2579,7 +2651,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2663,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2676,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -2647,7 +2719,7 @@ type ColumnChange struct {
 
 func (x *ColumnChange) Reset() {
 	*x = ColumnChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +2731,7 @@ func (x *ColumnChange) String() string {
 func (*ColumnChange) ProtoMessage() {}
 
 func (x *ColumnChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +2744,7 @@ func (x *ColumnChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnChange.ProtoReflect.Descriptor instead.
 func (*ColumnChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ColumnChange) GetColumn() string {
@@ -2906,7 +2978,7 @@ type TakeNumbers struct {
 
 func (x *TakeNumbers) Reset() {
 	*x = TakeNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2918,7 +2990,7 @@ func (x *TakeNumbers) String() string {
 func (*TakeNumbers) ProtoMessage() {}
 
 func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2931,7 +3003,7 @@ func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeNumbers.ProtoReflect.Descriptor instead.
 func (*TakeNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TakeNumbers) GetLog() uint64 {
@@ -2959,7 +3031,7 @@ type CreateReceiver struct {
 
 func (x *CreateReceiver) Reset() {
 	*x = CreateReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2971,7 +3043,7 @@ func (x *CreateReceiver) String() string {
 func (*CreateReceiver) ProtoMessage() {}
 
 func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2984,7 +3056,7 @@ func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReceiver.ProtoReflect.Descriptor instead.
 func (*CreateReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateReceiver) GetDef() *ReceiverDef {
@@ -3019,7 +3091,7 @@ type DropReceiver struct {
 
 func (x *DropReceiver) Reset() {
 	*x = DropReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3031,7 +3103,7 @@ func (x *DropReceiver) String() string {
 func (*DropReceiver) ProtoMessage() {}
 
 func (x *DropReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3044,7 +3116,7 @@ func (x *DropReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReceiver.ProtoReflect.Descriptor instead.
 func (*DropReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DropReceiver) GetName() string {
@@ -3078,7 +3150,7 @@ type CreateSilence struct {
 
 func (x *CreateSilence) Reset() {
 	*x = CreateSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3162,7 @@ func (x *CreateSilence) String() string {
 func (*CreateSilence) ProtoMessage() {}
 
 func (x *CreateSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3175,7 @@ func (x *CreateSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSilence.ProtoReflect.Descriptor instead.
 func (*CreateSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateSilence) GetDef() *SilenceDef {
@@ -3130,7 +3202,7 @@ type DropSilence struct {
 
 func (x *DropSilence) Reset() {
 	*x = DropSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3214,7 @@ func (x *DropSilence) String() string {
 func (*DropSilence) ProtoMessage() {}
 
 func (x *DropSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3227,7 @@ func (x *DropSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSilence.ProtoReflect.Descriptor instead.
 func (*DropSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DropSilence) GetId() uint64 {
@@ -3188,7 +3260,7 @@ type AlterAlert struct {
 
 func (x *AlterAlert) Reset() {
 	*x = AlterAlert{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3272,7 @@ func (x *AlterAlert) String() string {
 func (*AlterAlert) ProtoMessage() {}
 
 func (x *AlterAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3285,7 @@ func (x *AlterAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterAlert.ProtoReflect.Descriptor instead.
 func (*AlterAlert) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AlterAlert) GetName() string {
@@ -3277,7 +3349,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3361,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3374,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RegisterBroker) GetId() string {
@@ -3329,7 +3401,7 @@ type TakeProducerIds struct {
 
 func (x *TakeProducerIds) Reset() {
 	*x = TakeProducerIds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3341,7 +3413,7 @@ func (x *TakeProducerIds) String() string {
 func (*TakeProducerIds) ProtoMessage() {}
 
 func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3354,7 +3426,7 @@ func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeProducerIds.ProtoReflect.Descriptor instead.
 func (*TakeProducerIds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TakeProducerIds) GetCount() uint32 {
@@ -3374,7 +3446,7 @@ type SetKafkaEntities struct {
 
 func (x *SetKafkaEntities) Reset() {
 	*x = SetKafkaEntities{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3458,7 @@ func (x *SetKafkaEntities) String() string {
 func (*SetKafkaEntities) ProtoMessage() {}
 
 func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3471,7 @@ func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKafkaEntities.ProtoReflect.Descriptor instead.
 func (*SetKafkaEntities) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetKafkaEntities) GetEntities() []*KafkaEntity {
@@ -3422,7 +3494,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3434,7 +3506,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3447,7 +3519,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -3489,7 +3561,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3501,7 +3573,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3514,7 +3586,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -3542,7 +3614,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3554,7 +3626,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3567,7 +3639,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -3601,7 +3673,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3685,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +3698,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DropSecret) GetName() string {
@@ -3654,7 +3726,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +3738,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +3751,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -3713,7 +3785,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +3797,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3810,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DropConnection) GetName() string {
@@ -3765,7 +3837,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3777,7 +3849,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3790,7 +3862,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -3822,7 +3894,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3834,7 +3906,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3847,7 +3919,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -3903,7 +3975,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +3987,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4000,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -3964,7 +4036,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4048,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4061,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -4018,7 +4090,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4102,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4115,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -4085,7 +4157,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4097,7 +4169,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4110,7 +4182,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -4132,7 +4204,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4216,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4229,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -4200,7 +4272,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4284,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4297,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -4254,7 +4326,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4338,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4351,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -4306,7 +4378,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4318,7 +4390,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4331,7 +4403,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -4360,7 +4432,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4444,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4457,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -4477,7 +4549,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,7 +4561,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4502,7 +4574,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -4543,7 +4615,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4555,7 +4627,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4568,7 +4640,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -4594,7 +4666,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4678,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4691,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -4652,13 +4724,14 @@ type NodeReport struct {
 	DiskShort      bool                   `protobuf:"varint,18,opt,name=disk_short,json=diskShort,proto3" json:"disk_short,omitempty"`                                                         // the disk is nearly full: the node takes no appends, and others should lead its partitions
 	Appended       map[uint64]uint64      `protobuf:"bytes,19,rep,name=appended,proto3" json:"appended,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // bytes a second, by role, of those that may append only so many
 	AppendBytes    uint64                 `protobuf:"varint,20,opt,name=append_bytes,json=appendBytes,proto3" json:"append_bytes,omitempty"`                                                   // payloads of the batches taken since the process began
+	Unreached      []string               `protobuf:"bytes,21,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                                           // members that hold replicas of what is led here, and that this node hasn't reached for some seconds
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4670,7 +4743,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4683,7 +4756,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -4826,6 +4899,13 @@ func (x *NodeReport) GetAppendBytes() uint64 {
 	return 0
 }
 
+func (x *NodeReport) GetUnreached() []string {
+	if x != nil {
+		return x.Unreached
+	}
+	return nil
+}
+
 type ReplicaProgress struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -4841,7 +4921,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4853,7 +4933,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4866,7 +4946,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -4930,7 +5010,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5022,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5035,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -4992,7 +5072,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5084,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5097,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -5064,7 +5144,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5076,7 +5156,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5089,7 +5169,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -5109,7 +5189,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5121,7 +5201,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5134,7 +5214,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -5159,7 +5239,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5251,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5264,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 type BarrierResponse struct {
@@ -5197,7 +5277,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5209,7 +5289,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5222,7 +5302,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -5247,7 +5327,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5339,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5352,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 type ClusterOverview struct {
@@ -5289,7 +5369,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5301,7 +5381,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5314,7 +5394,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -5366,13 +5446,14 @@ type MemberStatus struct {
 	SilentUs      uint64                 `protobuf:"varint,3,opt,name=silent_us,json=silentUs,proto3" json:"silent_us,omitempty"`                 // since its last sign of life, microseconds
 	Report        *NodeReport            `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`                                      // its last one; unset when none came
 	Slow          bool                   `protobuf:"varint,5,opt,name=slow,proto3" json:"slow,omitempty"`                                         // it takes seconds for what others do in milliseconds: they lead its partitions
+	Apart         []string               `protobuf:"bytes,6,rep,name=apart,proto3" json:"apart,omitempty"`                                        // ids of members that it doesn't reach although the leader reaches both: others lead its partitions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5465,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5478,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -5435,6 +5516,13 @@ func (x *MemberStatus) GetSlow() bool {
 	return false
 }
 
+func (x *MemberStatus) GetApart() []string {
+	if x != nil {
+		return x.Apart
+	}
+	return nil
+}
+
 type PartitionMove struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -5450,7 +5538,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +5550,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +5563,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -5538,7 +5626,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5550,7 +5638,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5563,7 +5651,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -5596,7 +5684,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5608,7 +5696,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5621,7 +5709,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -5641,7 +5729,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5653,7 +5741,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5666,7 +5754,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -5699,7 +5787,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5711,7 +5799,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5724,7 +5812,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -5786,7 +5874,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5798,7 +5886,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5811,7 +5899,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -5838,7 +5926,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5850,7 +5938,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5863,7 +5951,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -5926,7 +6014,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xb9\x1e\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x8a\x1f\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -5995,7 +6083,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"drop_types\x18T \x01(\v2\x1f.millrace.internal.v1.DropTypesH\x00R\tdropTypes\x12X\n" +
 	"\x12change_constraints\x18U \x01(\v2'.millrace.internal.v1.ChangeConstraintsH\x00R\x11changeConstraints\x12F\n" +
-	"\fchange_locks\x18V \x01(\v2!.millrace.internal.v1.ChangeLocksH\x00R\vchangeLocksB\x04\n" +
+	"\fchange_locks\x18V \x01(\v2!.millrace.internal.v1.ChangeLocksH\x00R\vchangeLocks\x12O\n" +
+	"\x0fcreate_function\x18W \x01(\v2$.millrace.internal.v1.CreateFunctionH\x00R\x0ecreateFunctionB\x04\n" +
 	"\x02op\"\xdb\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -6087,7 +6176,10 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acascade\x18\x05 \x01(\bR\acascade\x12\x1c\n" +
 	"\tvalidated\x18\x06 \x03(\tR\tvalidated\x12\x16\n" +
 	"\x06rename\x18\a \x01(\tR\x06rename\x12\x0e\n" +
-	"\x02to\x18\b \x01(\tR\x02to\"\xb2\x01\n" +
+	"\x02to\x18\b \x01(\tR\x02to\"_\n" +
+	"\x0eCreateFunction\x123\n" +
+	"\x03def\x18\x01 \x01(\v2!.millrace.internal.v1.FunctionDefR\x03def\x12\x18\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\"\xb2\x01\n" +
 	"\vChangeLocks\x126\n" +
 	"\x04take\x18\x01 \x01(\v2\".millrace.internal.v1.AdvisoryLockR\x04take\x126\n" +
 	"\x04free\x18\x02 \x03(\v2\".millrace.internal.v1.AdvisoryLockR\x04free\x123\n" +
@@ -6276,7 +6368,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2\x1d.millrace.internal.v1.CommandR\acommand\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\"N\n" +
 	"\x0fProposeResponse\x12;\n" +
-	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\x99\x06\n" +
+	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xb7\x06\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12#\n" +
@@ -6301,7 +6393,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"disk_short\x18\x12 \x01(\bR\tdiskShort\x12J\n" +
 	"\bappended\x18\x13 \x03(\v2..millrace.internal.v1.NodeReport.AppendedEntryR\bappended\x12!\n" +
-	"\fappend_bytes\x18\x14 \x01(\x04R\vappendBytes\x1a;\n" +
+	"\fappend_bytes\x18\x14 \x01(\x04R\vappendBytes\x12\x1c\n" +
+	"\tunreached\x18\x15 \x03(\tR\tunreached\x1a;\n" +
 	"\rAppendedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xfc\x01\n" +
@@ -6346,13 +6439,14 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12<\n" +
 	"\amembers\x18\x04 \x03(\v2\".millrace.internal.v1.MemberStatusR\amembers\x129\n" +
 	"\x05moves\x18\x05 \x03(\v2#.millrace.internal.v1.PartitionMoveR\x05moves\x12\x18\n" +
-	"\anotices\x18\x06 \x03(\tR\anotices\"\xc2\x01\n" +
+	"\anotices\x18\x06 \x03(\tR\anotices\"\xd8\x01\n" +
 	"\fMemberStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.millrace.internal.v1.MemberStateR\x05state\x12\x1b\n" +
 	"\tsilent_us\x18\x03 \x01(\x04R\bsilentUs\x128\n" +
 	"\x06report\x18\x04 \x01(\v2 .millrace.internal.v1.NodeReportR\x06report\x12\x12\n" +
-	"\x04slow\x18\x05 \x01(\bR\x04slow\"\xd1\x01\n" +
+	"\x04slow\x18\x05 \x01(\bR\x04slow\x12\x14\n" +
+	"\x05apart\x18\x06 \x03(\tR\x05apart\"\xd1\x01\n" +
 	"\rPartitionMove\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -6396,7 +6490,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\a \x01(\x04R\n" +
 	"generation\x12\x16\n" +
-	"\x06sealed\x18\b \x01(\bR\x06sealed*\x96\x02\n" +
+	"\x06sealed\x18\b \x01(\bR\x06sealed*\xb0\x02\n" +
 	"\n" +
 	"ObjectKind\x12\x1b\n" +
 	"\x17OBJECT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -6410,7 +6504,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x14OBJECT_KIND_SEQUENCE\x10\b\x12\x14\n" +
 	"\x10OBJECT_KIND_TYPE\x10\t\x12\x15\n" +
 	"\x11OBJECT_KIND_INDEX\x10\n" +
-	"2\x87\x05\n" +
+	"\x12\x18\n" +
+	"\x14OBJECT_KIND_FUNCTION\x10\v2\x87\x05\n" +
 	"\aControl\x12V\n" +
 	"\aPropose\x12$.millrace.internal.v1.ProposeRequest\x1a%.millrace.internal.v1.ProposeResponse\x12P\n" +
 	"\x06Attach\x12 .millrace.internal.v1.NodeReport\x1a .millrace.internal.v1.TickNotice(\x010\x01\x12M\n" +
@@ -6434,7 +6529,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(*Command)(nil),                  // 1: millrace.internal.v1.Command
@@ -6459,133 +6554,135 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*AlterType)(nil),                // 20: millrace.internal.v1.AlterType
 	(*DropTypes)(nil),                // 21: millrace.internal.v1.DropTypes
 	(*ChangeConstraints)(nil),        // 22: millrace.internal.v1.ChangeConstraints
-	(*ChangeLocks)(nil),              // 23: millrace.internal.v1.ChangeLocks
-	(*SetNumbers)(nil),               // 24: millrace.internal.v1.SetNumbers
-	(*CommentOn)(nil),                // 25: millrace.internal.v1.CommentOn
-	(*AlterColumns)(nil),             // 26: millrace.internal.v1.AlterColumns
-	(*ViewText)(nil),                 // 27: millrace.internal.v1.ViewText
-	(*ColumnChange)(nil),             // 28: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 29: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 30: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 31: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 32: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 33: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 34: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 35: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 36: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 37: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 38: millrace.internal.v1.AlterTopic
-	(*KeepChanges)(nil),              // 39: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 40: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 41: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 42: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 43: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 44: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 45: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 46: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 47: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 48: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 49: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 50: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 51: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 52: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 53: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 54: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 55: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 56: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 57: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 58: millrace.internal.v1.NodeReport
-	(*ReplicaProgress)(nil),          // 59: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 60: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 61: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 62: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 63: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 64: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 65: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 66: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 67: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 68: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 69: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 70: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 71: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 72: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 73: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 74: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 75: millrace.internal.v1.GossipMeta
-	nil,                              // 76: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 77: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 78: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 79: millrace.internal.v1.TickNotice.AppendSharesEntry
-	(*Origin)(nil),                   // 80: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 81: millrace.internal.v1.ChangeAccess
-	(*Member)(nil),                   // 82: millrace.internal.v1.Member
-	(*Access)(nil),                   // 83: millrace.internal.v1.Access
-	(MemberState)(0),                 // 84: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 85: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 86: millrace.internal.v1.ViewDef
-	(*IndexDef)(nil),                 // 87: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 88: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 89: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 90: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 91: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 92: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 93: millrace.internal.v1.ForeignKeyDef
-	(*AdvisoryLock)(nil),             // 94: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 95: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 96: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 97: millrace.v1.Check
-	(*v1.Column)(nil),                // 98: millrace.v1.Column
-	(v1.Identity)(0),                 // 99: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 100: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 101: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 102: millrace.internal.v1.KafkaEntity
-	(*SecretDef)(nil),                // 103: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 104: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 105: millrace.internal.v1.SinkDef
-	(*PartitionConfig)(nil),          // 106: millrace.internal.v1.PartitionConfig
+	(*CreateFunction)(nil),           // 23: millrace.internal.v1.CreateFunction
+	(*ChangeLocks)(nil),              // 24: millrace.internal.v1.ChangeLocks
+	(*SetNumbers)(nil),               // 25: millrace.internal.v1.SetNumbers
+	(*CommentOn)(nil),                // 26: millrace.internal.v1.CommentOn
+	(*AlterColumns)(nil),             // 27: millrace.internal.v1.AlterColumns
+	(*ViewText)(nil),                 // 28: millrace.internal.v1.ViewText
+	(*ColumnChange)(nil),             // 29: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 30: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 31: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 32: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 33: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 34: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 35: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 36: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 37: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 38: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 39: millrace.internal.v1.AlterTopic
+	(*KeepChanges)(nil),              // 40: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 41: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 42: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 43: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 44: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 45: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 46: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 47: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 48: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 49: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 50: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 51: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 52: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 53: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 54: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 55: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 56: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 57: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 58: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 59: millrace.internal.v1.NodeReport
+	(*ReplicaProgress)(nil),          // 60: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 61: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 62: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 63: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 64: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 65: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 66: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 67: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 68: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 69: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 70: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 71: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 72: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 73: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 74: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 75: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 76: millrace.internal.v1.GossipMeta
+	nil,                              // 77: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 78: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 79: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 80: millrace.internal.v1.TickNotice.AppendSharesEntry
+	(*Origin)(nil),                   // 81: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 82: millrace.internal.v1.ChangeAccess
+	(*Member)(nil),                   // 83: millrace.internal.v1.Member
+	(*Access)(nil),                   // 84: millrace.internal.v1.Access
+	(MemberState)(0),                 // 85: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 86: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 87: millrace.internal.v1.ViewDef
+	(*IndexDef)(nil),                 // 88: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 89: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 90: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 91: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 92: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 93: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 94: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 95: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 96: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 97: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 98: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 99: millrace.v1.Check
+	(*v1.Column)(nil),                // 100: millrace.v1.Column
+	(v1.Identity)(0),                 // 101: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 102: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 103: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 104: millrace.internal.v1.KafkaEntity
+	(*SecretDef)(nil),                // 105: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 106: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 107: millrace.internal.v1.SinkDef
+	(*PartitionConfig)(nil),          // 108: millrace.internal.v1.PartitionConfig
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	80,  // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	81,  // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	2,   // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	3,   // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	4,   // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
 	5,   // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
 	6,   // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
 	7,   // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	48,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	49,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	53,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	46,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	47,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	51,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	52,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	49,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	50,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	54,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	47,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	48,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	52,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	53,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
 	8,   // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
 	9,   // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
 	10,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
 	11,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
 	12,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
 	13,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
-	26,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	29,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	30,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	31,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	32,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	33,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	34,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	35,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	36,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	38,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	39,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	37,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	40,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	41,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	42,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	43,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	44,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	45,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	81,  // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
-	25,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
-	24,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
+	27,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
+	30,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	31,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	32,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	33,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	34,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	35,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	36,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	37,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	39,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	40,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	38,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	41,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	42,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	43,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	44,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	45,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	46,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	82,  // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	26,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
+	25,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	14,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
 	15,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
 	16,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
@@ -6595,83 +6692,85 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	20,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
 	21,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
 	22,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
-	23,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
-	82,  // 51: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	83,  // 52: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	82,  // 53: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	84,  // 54: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	84,  // 55: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	85,  // 56: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	86,  // 57: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	87,  // 58: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	88,  // 59: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 60: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	89,  // 61: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	90,  // 62: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	90,  // 63: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	91,  // 64: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	92,  // 65: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	93,  // 66: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	94,  // 67: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	94,  // 68: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	95,  // 69: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 70: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 71: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	28,  // 72: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	96,  // 73: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	90,  // 74: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	27,  // 75: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	97,  // 76: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	98,  // 77: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	97,  // 78: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	99,  // 79: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	100, // 80: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	101, // 81: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	102, // 82: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	76,  // 83: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	103, // 84: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	104, // 85: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	105, // 86: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 87: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	77,  // 88: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	85,  // 89: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	90,  // 90: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 91: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	50,  // 92: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	106, // 93: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	106, // 94: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	106, // 95: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	55,  // 96: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	82,  // 97: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	1,   // 98: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	54,  // 99: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	59,  // 100: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	60,  // 101: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	78,  // 102: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	79,  // 103: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	68,  // 104: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	69,  // 105: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	84,  // 106: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	58,  // 107: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	56,  // 108: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	58,  // 109: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	62,  // 110: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	66,  // 111: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	64,  // 112: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	72,  // 113: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	70,  // 114: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	57,  // 115: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	61,  // 116: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	63,  // 117: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	67,  // 118: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	65,  // 119: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	57,  // 120: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	71,  // 121: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	115, // [115:122] is the sub-list for method output_type
-	108, // [108:115] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	24,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
+	23,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
+	83,  // 52: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	84,  // 53: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	83,  // 54: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	85,  // 55: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	85,  // 56: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	86,  // 57: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	87,  // 58: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	88,  // 59: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	89,  // 60: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 61: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	90,  // 62: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	91,  // 63: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	91,  // 64: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	92,  // 65: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	93,  // 66: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	94,  // 67: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	95,  // 68: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	96,  // 69: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	96,  // 70: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	97,  // 71: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 72: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 73: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	29,  // 74: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	98,  // 75: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	91,  // 76: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	28,  // 77: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	99,  // 78: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	100, // 79: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	99,  // 80: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	101, // 81: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	102, // 82: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	103, // 83: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	104, // 84: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	77,  // 85: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	105, // 86: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	106, // 87: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	107, // 88: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 89: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	78,  // 90: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	86,  // 91: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	91,  // 92: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 93: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	51,  // 94: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	108, // 95: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	108, // 96: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	108, // 97: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	56,  // 98: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	83,  // 99: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	1,   // 100: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	55,  // 101: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	60,  // 102: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	61,  // 103: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	79,  // 104: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	80,  // 105: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	69,  // 106: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	70,  // 107: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	85,  // 108: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	59,  // 109: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	57,  // 110: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	59,  // 111: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	63,  // 112: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	67,  // 113: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	65,  // 114: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	73,  // 115: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	71,  // 116: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	58,  // 117: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	62,  // 118: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	64,  // 119: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	68,  // 120: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	66,  // 121: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	58,  // 122: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	72,  // 123: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	117, // [117:124] is the sub-list for method output_type
+	110, // [110:117] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -6732,8 +6831,9 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_DropTypes)(nil),
 		(*Command_ChangeConstraints)(nil),
 		(*Command_ChangeLocks)(nil),
+		(*Command_CreateFunction)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[27].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[28].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
 		(*ColumnChange_Drop)(nil),
 		(*ColumnChange_SetDefault)(nil),
@@ -6748,15 +6848,15 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[33].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[44].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[34].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   79,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,86 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type RetryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"` // a sink, or the stream that a source fills
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryRequest) Reset() {
+	*x = RetryRequest{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryRequest) ProtoMessage() {}
+
+func (x *RetryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryRequest.ProtoReflect.Descriptor instead.
+func (*RetryRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *RetryRequest) GetObject() uint64 {
+	if x != nil {
+		return x.Object
+	}
+	return 0
+}
+
+type RetryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryResponse) Reset() {
+	*x = RetryResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryResponse) ProtoMessage() {}
+
+func (x *RetryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryResponse.ProtoReflect.Descriptor instead.
+func (*RetryResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{1}
+}
+
 type ProgressRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Object  uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"`
@@ -35,7 +115,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -47,7 +127,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -60,7 +140,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{0}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ProgressRequest) GetObject() uint64 {
@@ -110,7 +190,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -122,7 +202,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -135,7 +215,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ProgressResponse) GetTick() uint64 {
@@ -175,14 +255,17 @@ type ScanRequest struct {
 	Analyze    bool                   `protobuf:"varint,5,opt,name=analyze,proto3" json:"analyze,omitempty"`      // tell at the end how many rows each operator gave
 	Superseded *SupersededRows        `protobuf:"bytes,6,opt,name=superseded,proto3" json:"superseded,omitempty"` // with a plan of version 10 or higher, so that older nodes refuse it
 	// A partition that has gone to another node before its turn came is told in moved, and isn't an error.
-	TellMoved     bool `protobuf:"varint,7,opt,name=tell_moved,json=tellMoved,proto3" json:"tell_moved,omitempty"`
+	TellMoved bool `protobuf:"varint,7,opt,name=tell_moved,json=tellMoved,proto3" json:"tell_moved,omitempty"`
+	// Not 0: the stage looks for one row of a table by its key, and may only answer if nobody has changed that since tick. The node must have heard of a tick as
+	// new as this. It says as_now then; one of an older version doesn't, and its answer isn't taken.
+	AsNow         uint64 `protobuf:"varint,8,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -194,7 +277,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -207,7 +290,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ScanRequest) GetPlan() []byte {
@@ -259,6 +342,13 @@ func (x *ScanRequest) GetTellMoved() bool {
 	return false
 }
 
+func (x *ScanRequest) GetAsNow() uint64 {
+	if x != nil {
+		return x.AsNow
+	}
+	return 0
+}
+
 // SupersededRows is the rows of a table that a scan leaves out: the transaction that asks has changed them, and reads them from itself.
 type SupersededRows struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -270,7 +360,7 @@ type SupersededRows struct {
 
 func (x *SupersededRows) Reset() {
 	*x = SupersededRows{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -282,7 +372,7 @@ func (x *SupersededRows) String() string {
 func (*SupersededRows) ProtoMessage() {}
 
 func (x *SupersededRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -295,7 +385,7 @@ func (x *SupersededRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededRows.ProtoReflect.Descriptor instead.
 func (*SupersededRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SupersededRows) GetKeyColumns() []string {
@@ -318,13 +408,14 @@ type ScanResponse struct {
 	OpRows        []uint64               `protobuf:"varint,2,rep,packed,name=op_rows,json=opRows,proto3" json:"op_rows,omitempty"` // by operator of the stage
 	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`                          // delta goes on in the next message
 	Moved         []uint32               `protobuf:"varint,4,rep,packed,name=moved,proto3" json:"moved,omitempty"`                 // partitions of which nothing was read; at the end
+	AsNow         bool                   `protobuf:"varint,5,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"`           // in the first message: the row is as it was at the request's tick
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +427,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +440,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ScanResponse) GetDelta() []byte {
@@ -380,6 +471,13 @@ func (x *ScanResponse) GetMoved() []uint32 {
 	return nil
 }
 
+func (x *ScanResponse) GetAsNow() bool {
+	if x != nil {
+		return x.AsNow
+	}
+	return false
+}
+
 type ChangesRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	View       uint64                 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -393,7 +491,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -405,7 +503,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -418,7 +516,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChangesRequest) GetView() uint64 {
@@ -461,7 +559,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -473,7 +571,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -486,7 +584,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChangesResponse) GetPartition() uint32 {
@@ -532,7 +630,7 @@ type RecordsRequest struct {
 
 func (x *RecordsRequest) Reset() {
 	*x = RecordsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +642,7 @@ func (x *RecordsRequest) String() string {
 func (*RecordsRequest) ProtoMessage() {}
 
 func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +655,7 @@ func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsRequest.ProtoReflect.Descriptor instead.
 func (*RecordsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RecordsRequest) GetStream() uint64 {
@@ -627,7 +725,7 @@ type RecordsResponse struct {
 
 func (x *RecordsResponse) Reset() {
 	*x = RecordsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +737,7 @@ func (x *RecordsResponse) String() string {
 func (*RecordsResponse) ProtoMessage() {}
 
 func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +750,7 @@ func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsResponse.ProtoReflect.Descriptor instead.
 func (*RecordsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RecordsResponse) GetBaseOffset() uint64 {
@@ -736,7 +834,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +846,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +859,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StatsRequest) GetDead() bool {
@@ -797,7 +895,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +907,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +920,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StatsResponse) GetStreams() []*StreamStats {
@@ -874,7 +972,7 @@ type ConnectorStatus struct {
 
 func (x *ConnectorStatus) Reset() {
 	*x = ConnectorStatus{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +984,7 @@ func (x *ConnectorStatus) String() string {
 func (*ConnectorStatus) ProtoMessage() {}
 
 func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +997,7 @@ func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorStatus.ProtoReflect.Descriptor instead.
 func (*ConnectorStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConnectorStatus) GetObject() uint64 {
@@ -999,7 +1097,7 @@ type StreamStats struct {
 
 func (x *StreamStats) Reset() {
 	*x = StreamStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1011,7 +1109,7 @@ func (x *StreamStats) String() string {
 func (*StreamStats) ProtoMessage() {}
 
 func (x *StreamStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1024,7 +1122,7 @@ func (x *StreamStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamStats.ProtoReflect.Descriptor instead.
 func (*StreamStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StreamStats) GetStream() uint64 {
@@ -1082,7 +1180,7 @@ type ViewStats struct {
 
 func (x *ViewStats) Reset() {
 	*x = ViewStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1192,7 @@ func (x *ViewStats) String() string {
 func (*ViewStats) ProtoMessage() {}
 
 func (x *ViewStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1205,7 @@ func (x *ViewStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewStats.ProtoReflect.Descriptor instead.
 func (*ViewStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ViewStats) GetView() uint64 {
@@ -1206,7 +1304,7 @@ type IndexStats struct {
 
 func (x *IndexStats) Reset() {
 	*x = IndexStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1316,7 @@ func (x *IndexStats) String() string {
 func (*IndexStats) ProtoMessage() {}
 
 func (x *IndexStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1329,7 @@ func (x *IndexStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexStats.ProtoReflect.Descriptor instead.
 func (*IndexStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *IndexStats) GetIndex() uint64 {
@@ -1284,7 +1382,7 @@ type StageStats struct {
 
 func (x *StageStats) Reset() {
 	*x = StageStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1394,7 @@ func (x *StageStats) String() string {
 func (*StageStats) ProtoMessage() {}
 
 func (x *StageStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1407,7 @@ func (x *StageStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStats.ProtoReflect.Descriptor instead.
 func (*StageStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StageStats) GetStage() uint32 {
@@ -1470,7 +1568,7 @@ type StagePartition struct {
 
 func (x *StagePartition) Reset() {
 	*x = StagePartition{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1482,7 +1580,7 @@ func (x *StagePartition) String() string {
 func (*StagePartition) ProtoMessage() {}
 
 func (x *StagePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1495,7 +1593,7 @@ func (x *StagePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagePartition.ProtoReflect.Descriptor instead.
 func (*StagePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StagePartition) GetPartition() uint32 {
@@ -1572,7 +1670,7 @@ type InputStats struct {
 
 func (x *InputStats) Reset() {
 	*x = InputStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1682,7 @@ func (x *InputStats) String() string {
 func (*InputStats) ProtoMessage() {}
 
 func (x *InputStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1695,7 @@ func (x *InputStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputStats.ProtoReflect.Descriptor instead.
 func (*InputStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *InputStats) GetOp() uint32 {
@@ -1626,7 +1724,7 @@ type PartitionStats struct {
 
 func (x *PartitionStats) Reset() {
 	*x = PartitionStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +1736,7 @@ func (x *PartitionStats) String() string {
 func (*PartitionStats) ProtoMessage() {}
 
 func (x *PartitionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +1749,7 @@ func (x *PartitionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStats.ProtoReflect.Descriptor instead.
 func (*PartitionStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PartitionStats) GetPartition() uint32 {
@@ -1691,7 +1789,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1801,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1814,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HealthRequest) GetBehindUs() uint64 {
@@ -1741,7 +1839,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1753,7 +1851,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1766,7 +1864,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HealthResponse) GetDiskFreeBytes() uint64 {
@@ -1831,7 +1929,7 @@ type TLSHealth struct {
 
 func (x *TLSHealth) Reset() {
 	*x = TLSHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1941,7 @@ func (x *TLSHealth) String() string {
 func (*TLSHealth) ProtoMessage() {}
 
 func (x *TLSHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1954,7 @@ func (x *TLSHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSHealth.ProtoReflect.Descriptor instead.
 func (*TLSHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TLSHealth) GetRequired() bool {
@@ -1901,7 +1999,7 @@ type StreamHealth struct {
 
 func (x *StreamHealth) Reset() {
 	*x = StreamHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2011,7 @@ func (x *StreamHealth) String() string {
 func (*StreamHealth) ProtoMessage() {}
 
 func (x *StreamHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2024,7 @@ func (x *StreamHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHealth.ProtoReflect.Descriptor instead.
 func (*StreamHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StreamHealth) GetStream() uint64 {
@@ -1973,7 +2071,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2083,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2096,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HistoryRequest) GetSinceMs() int64 {
@@ -2018,7 +2116,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2128,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2141,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HistoryResponse) GetAtMs() []int64 {
@@ -2072,7 +2170,7 @@ type FigureHistory struct {
 
 func (x *FigureHistory) Reset() {
 	*x = FigureHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2182,7 @@ func (x *FigureHistory) String() string {
 func (*FigureHistory) ProtoMessage() {}
 
 func (x *FigureHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2195,7 @@ func (x *FigureHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FigureHistory.ProtoReflect.Descriptor instead.
 func (*FigureHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FigureHistory) GetName() string {
@@ -2125,7 +2223,10 @@ var File_millrace_internal_v1_query_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\"\x8a\x01\n" +
+	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\"&\n" +
+	"\fRetryRequest\x12\x16\n" +
+	"\x06object\x18\x01 \x01(\x04R\x06object\"\x0f\n" +
+	"\rRetryResponse\"\x8a\x01\n" +
 	"\x0fProgressRequest\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\bR\x04view\x12\x19\n" +
@@ -2139,7 +2240,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"partitions\x12\x1f\n" +
 	"\voldest_tick\x18\x03 \x01(\x04R\n" +
 	"oldestTick\x12#\n" +
-	"\runclosed_tick\x18\x04 \x01(\x04R\funclosedTick\"\xea\x01\n" +
+	"\runclosed_tick\x18\x04 \x01(\x04R\funclosedTick\"\x81\x02\n" +
 	"\vScanRequest\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\fR\x04plan\x12\x1e\n" +
 	"\n" +
@@ -2152,16 +2253,18 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"superseded\x18\x06 \x01(\v2$.millrace.internal.v1.SupersededRowsR\n" +
 	"superseded\x12\x1d\n" +
 	"\n" +
-	"tell_moved\x18\a \x01(\bR\ttellMoved\"E\n" +
+	"tell_moved\x18\a \x01(\bR\ttellMoved\x12\x15\n" +
+	"\x06as_now\x18\b \x01(\x04R\x05asNow\"E\n" +
 	"\x0eSupersededRows\x12\x1f\n" +
 	"\vkey_columns\x18\x01 \x03(\tR\n" +
 	"keyColumns\x12\x12\n" +
-	"\x04keys\x18\x02 \x03(\fR\x04keys\"g\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\"~\n" +
 	"\fScanResponse\x12\x14\n" +
 	"\x05delta\x18\x01 \x01(\fR\x05delta\x12\x17\n" +
 	"\aop_rows\x18\x02 \x03(\x04R\x06opRows\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
-	"\x05moved\x18\x04 \x03(\rR\x05moved\"}\n" +
+	"\x05moved\x18\x04 \x03(\rR\x05moved\x12\x15\n" +
+	"\x06as_now\x18\x05 \x01(\bR\x05asNow\"}\n" +
 	"\x0eChangesRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x1e\n" +
 	"\n" +
@@ -2337,7 +2440,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\rFigureHistory\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06object\x18\x02 \x01(\tR\x06object\x12\x16\n" +
-	"\x06values\x18\x03 \x03(\x01R\x06values2\xe6\x04\n" +
+	"\x06values\x18\x03 \x03(\x01R\x06values2\xb8\x05\n" +
 	"\x05Query\x12Y\n" +
 	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12O\n" +
 	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12X\n" +
@@ -2345,7 +2448,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aRecords\x12$.millrace.internal.v1.RecordsRequest\x1a%.millrace.internal.v1.RecordsResponse0\x01\x12P\n" +
 	"\x05Stats\x12\".millrace.internal.v1.StatsRequest\x1a#.millrace.internal.v1.StatsResponse\x12S\n" +
 	"\x06Health\x12#.millrace.internal.v1.HealthRequest\x1a$.millrace.internal.v1.HealthResponse\x12V\n" +
-	"\aHistory\x12$.millrace.internal.v1.HistoryRequest\x1a%.millrace.internal.v1.HistoryResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\aHistory\x12$.millrace.internal.v1.HistoryRequest\x1a%.millrace.internal.v1.HistoryResponse\x12P\n" +
+	"\x05Retry\x12\".millrace.internal.v1.RetryRequest\x1a#.millrace.internal.v1.RetryResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_query_proto_rawDescOnce sync.Once
@@ -2359,66 +2463,70 @@ func file_millrace_internal_v1_query_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_query_proto_rawDescData
 }
 
-var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_millrace_internal_v1_query_proto_goTypes = []any{
-	(*ProgressRequest)(nil),  // 0: millrace.internal.v1.ProgressRequest
-	(*ProgressResponse)(nil), // 1: millrace.internal.v1.ProgressResponse
-	(*ScanRequest)(nil),      // 2: millrace.internal.v1.ScanRequest
-	(*SupersededRows)(nil),   // 3: millrace.internal.v1.SupersededRows
-	(*ScanResponse)(nil),     // 4: millrace.internal.v1.ScanResponse
-	(*ChangesRequest)(nil),   // 5: millrace.internal.v1.ChangesRequest
-	(*ChangesResponse)(nil),  // 6: millrace.internal.v1.ChangesResponse
-	(*RecordsRequest)(nil),   // 7: millrace.internal.v1.RecordsRequest
-	(*RecordsResponse)(nil),  // 8: millrace.internal.v1.RecordsResponse
-	(*StatsRequest)(nil),     // 9: millrace.internal.v1.StatsRequest
-	(*StatsResponse)(nil),    // 10: millrace.internal.v1.StatsResponse
-	(*ConnectorStatus)(nil),  // 11: millrace.internal.v1.ConnectorStatus
-	(*StreamStats)(nil),      // 12: millrace.internal.v1.StreamStats
-	(*ViewStats)(nil),        // 13: millrace.internal.v1.ViewStats
-	(*IndexStats)(nil),       // 14: millrace.internal.v1.IndexStats
-	(*StageStats)(nil),       // 15: millrace.internal.v1.StageStats
-	(*StagePartition)(nil),   // 16: millrace.internal.v1.StagePartition
-	(*InputStats)(nil),       // 17: millrace.internal.v1.InputStats
-	(*PartitionStats)(nil),   // 18: millrace.internal.v1.PartitionStats
-	(*HealthRequest)(nil),    // 19: millrace.internal.v1.HealthRequest
-	(*HealthResponse)(nil),   // 20: millrace.internal.v1.HealthResponse
-	(*TLSHealth)(nil),        // 21: millrace.internal.v1.TLSHealth
-	(*StreamHealth)(nil),     // 22: millrace.internal.v1.StreamHealth
-	(*HistoryRequest)(nil),   // 23: millrace.internal.v1.HistoryRequest
-	(*HistoryResponse)(nil),  // 24: millrace.internal.v1.HistoryResponse
-	(*FigureHistory)(nil),    // 25: millrace.internal.v1.FigureHistory
+	(*RetryRequest)(nil),     // 0: millrace.internal.v1.RetryRequest
+	(*RetryResponse)(nil),    // 1: millrace.internal.v1.RetryResponse
+	(*ProgressRequest)(nil),  // 2: millrace.internal.v1.ProgressRequest
+	(*ProgressResponse)(nil), // 3: millrace.internal.v1.ProgressResponse
+	(*ScanRequest)(nil),      // 4: millrace.internal.v1.ScanRequest
+	(*SupersededRows)(nil),   // 5: millrace.internal.v1.SupersededRows
+	(*ScanResponse)(nil),     // 6: millrace.internal.v1.ScanResponse
+	(*ChangesRequest)(nil),   // 7: millrace.internal.v1.ChangesRequest
+	(*ChangesResponse)(nil),  // 8: millrace.internal.v1.ChangesResponse
+	(*RecordsRequest)(nil),   // 9: millrace.internal.v1.RecordsRequest
+	(*RecordsResponse)(nil),  // 10: millrace.internal.v1.RecordsResponse
+	(*StatsRequest)(nil),     // 11: millrace.internal.v1.StatsRequest
+	(*StatsResponse)(nil),    // 12: millrace.internal.v1.StatsResponse
+	(*ConnectorStatus)(nil),  // 13: millrace.internal.v1.ConnectorStatus
+	(*StreamStats)(nil),      // 14: millrace.internal.v1.StreamStats
+	(*ViewStats)(nil),        // 15: millrace.internal.v1.ViewStats
+	(*IndexStats)(nil),       // 16: millrace.internal.v1.IndexStats
+	(*StageStats)(nil),       // 17: millrace.internal.v1.StageStats
+	(*StagePartition)(nil),   // 18: millrace.internal.v1.StagePartition
+	(*InputStats)(nil),       // 19: millrace.internal.v1.InputStats
+	(*PartitionStats)(nil),   // 20: millrace.internal.v1.PartitionStats
+	(*HealthRequest)(nil),    // 21: millrace.internal.v1.HealthRequest
+	(*HealthResponse)(nil),   // 22: millrace.internal.v1.HealthResponse
+	(*TLSHealth)(nil),        // 23: millrace.internal.v1.TLSHealth
+	(*StreamHealth)(nil),     // 24: millrace.internal.v1.StreamHealth
+	(*HistoryRequest)(nil),   // 25: millrace.internal.v1.HistoryRequest
+	(*HistoryResponse)(nil),  // 26: millrace.internal.v1.HistoryResponse
+	(*FigureHistory)(nil),    // 27: millrace.internal.v1.FigureHistory
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
-	3,  // 0: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
-	12, // 1: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
-	13, // 2: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
-	18, // 3: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
-	11, // 4: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	15, // 5: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
-	14, // 6: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	17, // 7: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
-	16, // 8: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
-	13, // 9: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	22, // 10: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
-	11, // 11: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	21, // 12: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	25, // 13: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	0,  // 14: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	2,  // 15: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	5,  // 16: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	7,  // 17: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	9,  // 18: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	19, // 19: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	23, // 20: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	1,  // 21: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	4,  // 22: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	6,  // 23: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	8,  // 24: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	10, // 25: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	20, // 26: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	24, // 27: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	21, // [21:28] is the sub-list for method output_type
-	14, // [14:21] is the sub-list for method input_type
+	5,  // 0: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
+	14, // 1: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
+	15, // 2: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
+	20, // 3: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
+	13, // 4: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	17, // 5: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
+	16, // 6: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
+	19, // 7: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
+	18, // 8: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
+	15, // 9: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
+	24, // 10: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	13, // 11: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	23, // 12: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	27, // 13: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	2,  // 14: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	4,  // 15: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	7,  // 16: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	9,  // 17: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	11, // 18: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	21, // 19: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	25, // 20: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	0,  // 21: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	3,  // 22: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	6,  // 23: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	8,  // 24: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	10, // 25: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	12, // 26: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	22, // 27: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	26, // 28: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	1,  // 29: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	22, // [22:30] is the sub-list for method output_type
+	14, // [14:22] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -2435,7 +2543,7 @@ func file_millrace_internal_v1_query_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_query_proto_rawDesc), len(file_millrace_internal_v1_query_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	Query_Stats_FullMethodName    = "/millrace.internal.v1.Query/Stats"
 	Query_Health_FullMethodName   = "/millrace.internal.v1.Query/Health"
 	Query_History_FullMethodName  = "/millrace.internal.v1.Query/History"
+	Query_Retry_FullMethodName    = "/millrace.internal.v1.Query/Retry"
 )
 
 // QueryClient is the client API for Query service.
@@ -48,6 +49,8 @@ type QueryClient interface {
 	Health(ctx context.Context, in *HealthRequest, opts ...grpc.CallOption) (*HealthResponse, error)
 	// History tells the figures of this node's last hour.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
+	// Retry has a source or sink that runs on this node try again at once, should it wait for its next try.
+	Retry(ctx context.Context, in *RetryRequest, opts ...grpc.CallOption) (*RetryResponse, error)
 }
 
 type queryClient struct {
@@ -155,6 +158,16 @@ func (c *queryClient) History(ctx context.Context, in *HistoryRequest, opts ...g
 	return out, nil
 }
 
+func (c *queryClient) Retry(ctx context.Context, in *RetryRequest, opts ...grpc.CallOption) (*RetryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetryResponse)
+	err := c.cc.Invoke(ctx, Query_Retry_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueryServer is the server API for Query service.
 // All implementations must embed UnimplementedQueryServer
 // for forward compatibility.
@@ -175,6 +188,8 @@ type QueryServer interface {
 	Health(context.Context, *HealthRequest) (*HealthResponse, error)
 	// History tells the figures of this node's last hour.
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
+	// Retry has a source or sink that runs on this node try again at once, should it wait for its next try.
+	Retry(context.Context, *RetryRequest) (*RetryResponse, error)
 	mustEmbedUnimplementedQueryServer()
 }
 
@@ -205,6 +220,9 @@ func (UnimplementedQueryServer) Health(context.Context, *HealthRequest) (*Health
 }
 func (UnimplementedQueryServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
+}
+func (UnimplementedQueryServer) Retry(context.Context, *RetryRequest) (*RetryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Retry not implemented")
 }
 func (UnimplementedQueryServer) mustEmbedUnimplementedQueryServer() {}
 func (UnimplementedQueryServer) testEmbeddedByValue()               {}
@@ -332,6 +350,24 @@ func _Query_History_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Query_Retry_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RetryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).Retry(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_Retry_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).Retry(ctx, req.(*RetryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Query_ServiceDesc is the grpc.ServiceDesc for Query service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -354,6 +390,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "History",
 			Handler:    _Query_History_Handler,
+		},
+		{
+			MethodName: "Retry",
+			Handler:    _Query_Retry_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -786,6 +786,7 @@ func (x *LogResetProducer) GetRecord() []byte {
 type ReplicateResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Replies       []*LogReply            `protobuf:"bytes,1,rep,name=replies,proto3" json:"replies,omitempty"`
+	DiskShort     bool                   `protobuf:"varint,2,opt,name=disk_short,json=diskShort,proto3" json:"disk_short,omitempty"` // the follower's disk is nearly full: appends that can't do without it should be refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -825,6 +826,13 @@ func (x *ReplicateResponse) GetReplies() []*LogReply {
 		return x.Replies
 	}
 	return nil
+}
+
+func (x *ReplicateResponse) GetDiskShort() bool {
+	if x != nil {
+		return x.DiskShort
+	}
+	return false
 }
 
 type LogReply struct {
@@ -1175,9 +1183,11 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x04R\n" +
 	"producerId\x12\x16\n" +
-	"\x06record\x18\x03 \x01(\fR\x06record\"M\n" +
+	"\x06record\x18\x03 \x01(\fR\x06record\"l\n" +
 	"\x11ReplicateResponse\x128\n" +
-	"\areplies\x18\x01 \x03(\v2\x1e.millrace.internal.v1.LogReplyR\areplies\"\xc5\x02\n" +
+	"\areplies\x18\x01 \x03(\v2\x1e.millrace.internal.v1.LogReplyR\areplies\x12\x1d\n" +
+	"\n" +
+	"disk_short\x18\x02 \x01(\bR\tdiskShort\"\xc5\x02\n" +
 	"\bLogReply\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x126\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\".millrace.internal.v1.LogReplyKindR\x04kind\x121\n" +

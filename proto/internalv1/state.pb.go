@@ -124,6 +124,7 @@ type ClusterState struct {
 	Sequences     []*SequenceDef  `protobuf:"bytes,28,rep,name=sequences,proto3" json:"sequences,omitempty"` // by id; those of identity columns aren't among them
 	Types         []*TypeDef      `protobuf:"bytes,29,rep,name=types,proto3" json:"types,omitempty"`         // by id
 	Locks         []*AdvisoryLock `protobuf:"bytes,30,rep,name=locks,proto3" json:"locks,omitempty"`         // in the order in which they were taken
+	Functions     []*FunctionDef  `protobuf:"bytes,31,rep,name=functions,proto3" json:"functions,omitempty"` // by id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -368,6 +369,106 @@ func (x *ClusterState) GetLocks() []*AdvisoryLock {
 	return nil
 }
 
+func (x *ClusterState) GetFunctions() []*FunctionDef {
+	if x != nil {
+		return x.Functions
+	}
+	return nil
+}
+
+// FunctionDef is a function that CREATE FUNCTION made. There is none for a call in a plan, which has the function's expression.
+type FunctionDef struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                       // from the same numbers as objects
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                    // with the types of its arguments, which tell functions of one name apart: app.f(integer,text)
+	Sql           string                 `protobuf:"bytes,3,opt,name=sql,proto3" json:"sql,omitempty"`                                      // the statement that made it
+	Body          string                 `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`                                    // its query, with the schemas of what it names
+	DependsOn     []uint64               `protobuf:"varint,5,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"` // object ids, as a ViewDef's; none where the body was a text of its own
+	Comment       string                 `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`
+	Reads         []*Former              `protobuf:"bytes,7,rep,name=reads,proto3" json:"reads,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FunctionDef) Reset() {
+	*x = FunctionDef{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FunctionDef) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FunctionDef) ProtoMessage() {}
+
+func (x *FunctionDef) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FunctionDef.ProtoReflect.Descriptor instead.
+func (*FunctionDef) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *FunctionDef) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *FunctionDef) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FunctionDef) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
+}
+
+func (x *FunctionDef) GetBody() string {
+	if x != nil {
+		return x.Body
+	}
+	return ""
+}
+
+func (x *FunctionDef) GetDependsOn() []uint64 {
+	if x != nil {
+		return x.DependsOn
+	}
+	return nil
+}
+
+func (x *FunctionDef) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
+func (x *FunctionDef) GetReads() []*Former {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
 // SchemaDef is a schema that CREATE SCHEMA made. A relation is in it if its name begins with the schema's and a dot.
 type SchemaDef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -380,7 +481,7 @@ type SchemaDef struct {
 
 func (x *SchemaDef) Reset() {
 	*x = SchemaDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -392,7 +493,7 @@ func (x *SchemaDef) String() string {
 func (*SchemaDef) ProtoMessage() {}
 
 func (x *SchemaDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -405,7 +506,7 @@ func (x *SchemaDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaDef.ProtoReflect.Descriptor instead.
 func (*SchemaDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *SchemaDef) GetId() uint64 {
@@ -453,7 +554,7 @@ type SequenceDef struct {
 
 func (x *SequenceDef) Reset() {
 	*x = SequenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -465,7 +566,7 @@ func (x *SequenceDef) String() string {
 func (*SequenceDef) ProtoMessage() {}
 
 func (x *SequenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -478,7 +579,7 @@ func (x *SequenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceDef.ProtoReflect.Descriptor instead.
 func (*SequenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SequenceDef) GetId() uint64 {
@@ -604,7 +705,7 @@ type TypeDef struct {
 
 func (x *TypeDef) Reset() {
 	*x = TypeDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +717,7 @@ func (x *TypeDef) String() string {
 func (*TypeDef) ProtoMessage() {}
 
 func (x *TypeDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +730,7 @@ func (x *TypeDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeDef.ProtoReflect.Descriptor instead.
 func (*TypeDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TypeDef) GetId() uint64 {
@@ -708,7 +809,7 @@ type SecretDef struct {
 
 func (x *SecretDef) Reset() {
 	*x = SecretDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +821,7 @@ func (x *SecretDef) String() string {
 func (*SecretDef) ProtoMessage() {}
 
 func (x *SecretDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +834,7 @@ func (x *SecretDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretDef.ProtoReflect.Descriptor instead.
 func (*SecretDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SecretDef) GetId() uint64 {
@@ -778,7 +879,7 @@ type ConnectionDef struct {
 
 func (x *ConnectionDef) Reset() {
 	*x = ConnectionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +891,7 @@ func (x *ConnectionDef) String() string {
 func (*ConnectionDef) ProtoMessage() {}
 
 func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +904,7 @@ func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionDef.ProtoReflect.Descriptor instead.
 func (*ConnectionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ConnectionDef) GetId() uint64 {
@@ -858,7 +959,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +971,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +984,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Connector) GetType() string {
@@ -937,20 +1038,24 @@ func (x *Connector) GetStart() string {
 
 // SinkDef is what brings the rows of a view or table, or the records of a stream, to another system.
 type SinkDef struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`    // from the same numbers as objects
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // in their namespace, too
-	Sql           string                 `protobuf:"bytes,3,opt,name=sql,proto3" json:"sql,omitempty"`
-	Reads         uint64                 `protobuf:"varint,4,opt,name=reads,proto3" json:"reads,omitempty"` // id of the view, table or stream
-	Connector     *Connector             `protobuf:"bytes,5,opt,name=connector,proto3" json:"connector,omitempty"`
-	CreatedTick   uint64                 `protobuf:"varint,6,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`    // from the same numbers as objects
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // in their namespace, too
+	Sql         string                 `protobuf:"bytes,3,opt,name=sql,proto3" json:"sql,omitempty"`
+	Reads       uint64                 `protobuf:"varint,4,opt,name=reads,proto3" json:"reads,omitempty"` // id of the view, table or stream
+	Connector   *Connector             `protobuf:"bytes,5,opt,name=connector,proto3" json:"connector,omitempty"`
+	CreatedTick uint64                 `protobuf:"varint,6,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"`
+	// Of a sink with a query of its own: what makes its rows of the stream's records (plan.Marshal), its text, and the ids of what that names.
+	Plan          []byte   `protobuf:"bytes,7,opt,name=plan,proto3" json:"plan,omitempty"`
+	Query         string   `protobuf:"bytes,8,opt,name=query,proto3" json:"query,omitempty"`
+	DependsOn     []uint64 `protobuf:"varint,9,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SinkDef) Reset() {
 	*x = SinkDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1067,7 @@ func (x *SinkDef) String() string {
 func (*SinkDef) ProtoMessage() {}
 
 func (x *SinkDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1080,7 @@ func (x *SinkDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SinkDef.ProtoReflect.Descriptor instead.
 func (*SinkDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SinkDef) GetId() uint64 {
@@ -1020,6 +1125,27 @@ func (x *SinkDef) GetCreatedTick() uint64 {
 	return 0
 }
 
+func (x *SinkDef) GetPlan() []byte {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *SinkDef) GetQuery() string {
+	if x != nil {
+		return x.Query
+	}
+	return ""
+}
+
+func (x *SinkDef) GetDependsOn() []uint64 {
+	if x != nil {
+		return x.DependsOn
+	}
+	return nil
+}
+
 // KafkaEntity is something that Kafka's tools keep in a cluster apart from its topics: a user's credential, a client's quota.
 type KafkaEntity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1031,7 +1157,7 @@ type KafkaEntity struct {
 
 func (x *KafkaEntity) Reset() {
 	*x = KafkaEntity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1169,7 @@ func (x *KafkaEntity) String() string {
 func (*KafkaEntity) ProtoMessage() {}
 
 func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1182,7 @@ func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaEntity.ProtoReflect.Descriptor instead.
 func (*KafkaEntity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *KafkaEntity) GetKey() string {
@@ -1093,7 +1219,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1231,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1244,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Member) GetId() string {
@@ -1224,7 +1350,7 @@ type PartitionConfig struct {
 
 func (x *PartitionConfig) Reset() {
 	*x = PartitionConfig{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1362,7 @@ func (x *PartitionConfig) String() string {
 func (*PartitionConfig) ProtoMessage() {}
 
 func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1375,7 @@ func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionConfig.ProtoReflect.Descriptor instead.
 func (*PartitionConfig) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PartitionConfig) GetId() uint32 {
@@ -1330,7 +1456,7 @@ type StreamDef struct {
 
 func (x *StreamDef) Reset() {
 	*x = StreamDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1468,7 @@ func (x *StreamDef) String() string {
 func (*StreamDef) ProtoMessage() {}
 
 func (x *StreamDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1481,7 @@ func (x *StreamDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamDef.ProtoReflect.Descriptor instead.
 func (*StreamDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StreamDef) GetStream() *v1.Stream {
@@ -1468,7 +1594,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1606,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1619,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Session) GetNode() string {
@@ -1530,7 +1656,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1668,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1681,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -1597,13 +1723,14 @@ type UniqueDef struct {
 	Bare          bool                   `protobuf:"varint,6,opt,name=bare,proto3" json:"bare,omitempty"`                               // made by CREATE UNIQUE INDEX, and dropped by DROP INDEX
 	Primary       bool                   `protobuf:"varint,7,opt,name=primary,proto3" json:"primary,omitempty"`                         // a primary key that was added later: the log's own key numbers the rows
 	Where         *v1.Check              `protobuf:"bytes,8,opt,name=where,proto3" json:"where,omitempty"`                              // of a unique index: only rows for which it is true are compared
+	Order         []uint32               `protobuf:"varint,9,rep,packed,name=order,proto3" json:"order,omitempty"`                      // of a unique index, as IndexDef.order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1742,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1755,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -1687,6 +1814,13 @@ func (x *UniqueDef) GetWhere() *v1.Check {
 	return nil
 }
 
+func (x *UniqueDef) GetOrder() []uint32 {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
 // ForeignKeyDef says that a table's rows refer to rows of another one.
 type ForeignKeyDef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1706,7 +1840,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1852,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1865,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -1829,13 +1963,14 @@ type ViewDef struct {
 	Schema        uint32            `protobuf:"varint,17,opt,name=schema,proto3" json:"schema,omitempty"`                                                                              // of a table: which of its log's schemas the rows have
 	Alert         *AlertDef         `protobuf:"bytes,18,opt,name=alert,proto3" json:"alert,omitempty"`                                                                                 // set: the view is an alert, whose plan ends with the operator that keeps the instances' state
 	Comments      map[string]string `protobuf:"bytes,19,rep,name=comments,proto3" json:"comments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as a StreamDef's; a table's are there
+	Calls         []*FunctionDef    `protobuf:"bytes,20,rep,name=calls,proto3" json:"calls,omitempty"`                                                                                 // the functions that its text names, as they were when it was planned
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1982,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1995,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -1996,6 +2131,13 @@ func (x *ViewDef) GetComments() map[string]string {
 	return nil
 }
 
+func (x *ViewDef) GetCalls() []*FunctionDef {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
 // AlertDef is what a view that is an alert has beside its query.
 type AlertDef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2013,7 +2155,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2167,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2180,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -2111,7 +2253,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2123,7 +2265,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2136,7 +2278,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -2189,7 +2331,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2343,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2356,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -2276,7 +2418,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2430,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2443,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -2372,7 +2514,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2526,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2539,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -2427,13 +2569,14 @@ type IndexDef struct {
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`    // from the same numbers as objects
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // in the same namespace
 	Columns       []string               `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"`
+	Order         []uint32               `protobuf:"varint,4,rep,packed,name=order,proto3" json:"order,omitempty"` // of each column, as pg_index.indoption has it: 1 descending, 2 NULLs first; empty: all ascending, NULLs last
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2445,7 +2588,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2458,7 +2601,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -2482,11 +2625,18 @@ func (x *IndexDef) GetColumns() []string {
 	return nil
 }
 
+func (x *IndexDef) GetOrder() []uint32 {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
 var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a\x18millrace/v1/ingest.proto\"\xd6\v\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a\x18millrace/v1/ingest.proto\"\x97\f\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2526,7 +2676,17 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\aschemas\x18\x1b \x03(\v2\x1f.millrace.internal.v1.SchemaDefR\aschemas\x12?\n" +
 	"\tsequences\x18\x1c \x03(\v2!.millrace.internal.v1.SequenceDefR\tsequences\x123\n" +
 	"\x05types\x18\x1d \x03(\v2\x1d.millrace.internal.v1.TypeDefR\x05types\x128\n" +
-	"\x05locks\x18\x1e \x03(\v2\".millrace.internal.v1.AdvisoryLockR\x05locks\"I\n" +
+	"\x05locks\x18\x1e \x03(\v2\".millrace.internal.v1.AdvisoryLockR\x05locks\x12?\n" +
+	"\tfunctions\x18\x1f \x03(\v2!.millrace.internal.v1.FunctionDefR\tfunctions\"\xc4\x01\n" +
+	"\vFunctionDef\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
+	"\x03sql\x18\x03 \x01(\tR\x03sql\x12\x12\n" +
+	"\x04body\x18\x04 \x01(\tR\x04body\x12\x1d\n" +
+	"\n" +
+	"depends_on\x18\x05 \x03(\x04R\tdependsOn\x12\x18\n" +
+	"\acomment\x18\x06 \x01(\tR\acomment\x122\n" +
+	"\x05reads\x18\a \x03(\v2\x1c.millrace.internal.v1.FormerR\x05reads\"I\n" +
 	"\tSchemaDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2591,14 +2751,18 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb7\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x02\n" +
 	"\aSinkDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03sql\x18\x03 \x01(\tR\x03sql\x12\x14\n" +
 	"\x05reads\x18\x04 \x01(\x04R\x05reads\x12=\n" +
 	"\tconnector\x18\x05 \x01(\v2\x1f.millrace.internal.v1.ConnectorR\tconnector\x12!\n" +
-	"\fcreated_tick\x18\x06 \x01(\x04R\vcreatedTick\"5\n" +
+	"\fcreated_tick\x18\x06 \x01(\x04R\vcreatedTick\x12\x12\n" +
+	"\x04plan\x18\a \x01(\fR\x04plan\x12\x14\n" +
+	"\x05query\x18\b \x01(\tR\x05query\x12\x1d\n" +
+	"\n" +
+	"depends_on\x18\t \x03(\x04R\tdependsOn\"5\n" +
 	"\vKafkaEntity\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"\xa5\x02\n" +
@@ -2664,7 +2828,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x03R\x03key\x12\x12\n" +
 	"\x04pair\x18\x02 \x01(\bR\x04pair\x12\x16\n" +
 	"\x06shared\x18\x03 \x01(\bR\x06shared\x127\n" +
-	"\asession\x18\x04 \x01(\v2\x1d.millrace.internal.v1.SessionR\asession\"\xd8\x01\n" +
+	"\asession\x18\x04 \x01(\v2\x1d.millrace.internal.v1.SessionR\asession\"\xee\x01\n" +
 	"\tUniqueDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2674,7 +2838,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x05 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04bare\x18\x06 \x01(\bR\x04bare\x12\x18\n" +
 	"\aprimary\x18\a \x01(\bR\aprimary\x12(\n" +
-	"\x05where\x18\b \x01(\v2\x12.millrace.v1.CheckR\x05where\"\x8b\x02\n" +
+	"\x05where\x18\b \x01(\v2\x12.millrace.v1.CheckR\x05where\x12\x14\n" +
+	"\x05order\x18\t \x03(\rR\x05order\"\x8b\x02\n" +
 	"\rForeignKeyDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2688,7 +2853,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\xd3\x05\n" +
+	" \x01(\bR\tunchecked\"\x8c\x06\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -2714,7 +2879,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05reads\x18\x10 \x03(\v2\x1c.millrace.internal.v1.FormerR\x05reads\x12\x16\n" +
 	"\x06schema\x18\x11 \x01(\rR\x06schema\x124\n" +
 	"\x05alert\x18\x12 \x01(\v2\x1e.millrace.internal.v1.AlertDefR\x05alert\x12G\n" +
-	"\bcomments\x18\x13 \x03(\v2+.millrace.internal.v1.ViewDef.CommentsEntryR\bcomments\x1a;\n" +
+	"\bcomments\x18\x13 \x03(\v2+.millrace.internal.v1.ViewDef.CommentsEntryR\bcomments\x127\n" +
+	"\x05calls\x18\x14 \x03(\v2!.millrace.internal.v1.FunctionDefR\x05calls\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x01\n" +
@@ -2761,11 +2927,12 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x06Former\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
-	"\acolumns\x18\x03 \x01(\rR\acolumns\"H\n" +
+	"\acolumns\x18\x03 \x01(\rR\acolumns\"^\n" +
 	"\bIndexDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
-	"\acolumns\x18\x03 \x03(\tR\acolumns*\xdd\x01\n" +
+	"\acolumns\x18\x03 \x03(\tR\acolumns\x12\x14\n" +
+	"\x05order\x18\x04 \x03(\rR\x05order*\xdd\x01\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MEMBER_STATE_JOINING\x10\x01\x12\x16\n" +
@@ -2789,98 +2956,102 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),        // 0: millrace.internal.v1.MemberState
 	(*ClusterState)(nil),    // 1: millrace.internal.v1.ClusterState
-	(*SchemaDef)(nil),       // 2: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),     // 3: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),         // 4: millrace.internal.v1.TypeDef
-	(*SecretDef)(nil),       // 5: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),   // 6: millrace.internal.v1.ConnectionDef
-	(*Connector)(nil),       // 7: millrace.internal.v1.Connector
-	(*SinkDef)(nil),         // 8: millrace.internal.v1.SinkDef
-	(*KafkaEntity)(nil),     // 9: millrace.internal.v1.KafkaEntity
-	(*Member)(nil),          // 10: millrace.internal.v1.Member
-	(*PartitionConfig)(nil), // 11: millrace.internal.v1.PartitionConfig
-	(*StreamDef)(nil),       // 12: millrace.internal.v1.StreamDef
-	(*Session)(nil),         // 13: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),    // 14: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),       // 15: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),   // 16: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),         // 17: millrace.internal.v1.ViewDef
-	(*AlertDef)(nil),        // 18: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),     // 19: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),      // 20: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),    // 21: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),          // 22: millrace.internal.v1.Former
-	(*IndexDef)(nil),        // 23: millrace.internal.v1.IndexDef
-	nil,                     // 24: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                     // 25: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                     // 26: millrace.internal.v1.Connector.OptionsEntry
-	nil,                     // 27: millrace.internal.v1.Connector.SecretsEntry
-	nil,                     // 28: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                     // 29: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                     // 30: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                     // 31: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                     // 32: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                     // 33: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),          // 34: millrace.internal.v1.Access
-	(*Change)(nil),          // 35: millrace.internal.v1.Change
-	(*v1.Check)(nil),        // 36: millrace.v1.Check
-	(*v1.Stream)(nil),       // 37: millrace.v1.Stream
-	(*v1.Column)(nil),       // 38: millrace.v1.Column
+	(*FunctionDef)(nil),     // 2: millrace.internal.v1.FunctionDef
+	(*SchemaDef)(nil),       // 3: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),     // 4: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),         // 5: millrace.internal.v1.TypeDef
+	(*SecretDef)(nil),       // 6: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),   // 7: millrace.internal.v1.ConnectionDef
+	(*Connector)(nil),       // 8: millrace.internal.v1.Connector
+	(*SinkDef)(nil),         // 9: millrace.internal.v1.SinkDef
+	(*KafkaEntity)(nil),     // 10: millrace.internal.v1.KafkaEntity
+	(*Member)(nil),          // 11: millrace.internal.v1.Member
+	(*PartitionConfig)(nil), // 12: millrace.internal.v1.PartitionConfig
+	(*StreamDef)(nil),       // 13: millrace.internal.v1.StreamDef
+	(*Session)(nil),         // 14: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),    // 15: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),       // 16: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),   // 17: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),         // 18: millrace.internal.v1.ViewDef
+	(*AlertDef)(nil),        // 19: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),     // 20: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),      // 21: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),    // 22: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),          // 23: millrace.internal.v1.Former
+	(*IndexDef)(nil),        // 24: millrace.internal.v1.IndexDef
+	nil,                     // 25: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                     // 26: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                     // 27: millrace.internal.v1.Connector.OptionsEntry
+	nil,                     // 28: millrace.internal.v1.Connector.SecretsEntry
+	nil,                     // 29: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                     // 30: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                     // 31: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                     // 32: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                     // 33: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                     // 34: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),          // 35: millrace.internal.v1.Access
+	(*Change)(nil),          // 36: millrace.internal.v1.Change
+	(*v1.Check)(nil),        // 37: millrace.v1.Check
+	(*v1.Stream)(nil),       // 38: millrace.v1.Stream
+	(*v1.Column)(nil),       // 39: millrace.v1.Column
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
-	10, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
-	11, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	12, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	17, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	21, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	19, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	20, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
-	9,  // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
-	5,  // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
-	6,  // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
-	8,  // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	34, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	35, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
-	2,  // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
-	3,  // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
-	4,  // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	14, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
-	36, // 17: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	24, // 18: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	25, // 19: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	26, // 20: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	27, // 21: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	7,  // 22: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 23: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	37, // 24: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	28, // 25: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	7,  // 26: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	29, // 27: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	15, // 28: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	16, // 29: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	13, // 30: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	30, // 31: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	13, // 32: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	36, // 33: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	38, // 34: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	23, // 35: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	22, // 36: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	18, // 37: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	31, // 38: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	32, // 39: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	38, // 40: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	22, // 41: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	33, // 42: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	13, // 43: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	11, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
+	12, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	13, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
+	18, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	22, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	20, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	21, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	10, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
+	6,  // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
+	7,  // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
+	9,  // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
+	35, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	36, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	3,  // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
+	4,  // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
+	5,  // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
+	15, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	2,  // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
+	23, // 18: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	37, // 19: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	25, // 20: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	26, // 21: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	27, // 22: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	28, // 23: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	8,  // 24: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 25: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	38, // 26: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	29, // 27: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	8,  // 28: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	30, // 29: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	16, // 30: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	17, // 31: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	14, // 32: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	31, // 33: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	14, // 34: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	37, // 35: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	39, // 36: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	24, // 37: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	23, // 38: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	19, // 39: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	32, // 40: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	2,  // 41: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	33, // 42: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	39, // 43: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	23, // 44: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	34, // 45: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	14, // 46: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -2895,7 +3066,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -181,17 +181,36 @@ func (x *explainer) scan(op *plan.Op) {
 		columns = "columns " + fieldNames(op.Schema)
 	}
 	x.line(1, "scan: %s, %s", what, columns)
-	if len(s.KeyPrefix) > 0 {
-		var vals []string
-		for _, v := range s.KeyPrefix {
-			vals = append(vals, Const(&v))
-		}
-		x.line(2, "only the keys that begin with (%s)", strings.Join(vals, ", "))
-	}
+	x.keys(s)
 	if n := len(s.KeyAmong); n > 0 {
 		x.line(2, "only the rows with %d keys", n)
 	}
 	x.index(s.Index)
+}
+
+// keys says which part of the keys a scan reads.
+func (x *explainer) keys(s *plan.Scan) {
+	beginning := func(next *record.Value) string {
+		var vals []string
+		for i := range s.KeyPrefix {
+			vals = append(vals, Const(&s.KeyPrefix[i]))
+		}
+		if next != nil {
+			vals = append(vals, Const(next))
+		}
+		return "(" + strings.Join(vals, ", ") + ")"
+	}
+	switch {
+	case s.KeyLow != nil && s.KeyHigh != nil:
+		x.line(2, "only the keys from %s to %s", beginning(s.KeyLow), beginning(s.KeyHigh))
+	case s.KeyLow != nil:
+		x.line(2, "only the keys from %s on", beginning(s.KeyLow))
+	case s.KeyHigh != nil:
+		x.line(2, "only the keys up to %s", beginning(s.KeyHigh))
+	}
+	if len(s.KeyPrefix) > 0 {
+		x.line(2, "only the keys that begin with %s", beginning(nil))
+	}
 }
 
 // index says how an index narrows a scan.

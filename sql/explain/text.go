@@ -12,7 +12,7 @@ import (
 // infix are the functions that are written between their arguments.
 var infix = map[string]string{
 	"add": "+", "sub": "-", "mul": "*", "div": "/", "mod": "%", "eq": "=", "ne": "<>", "lt": "<", "le": "<=", "gt": ">", "ge": ">=",
-	"concat_op": "||", "bit_and": "&", "bit_or": "|", "bit_xor": "#", "shift_left": "<<", "shift_right": ">>", "json_get": "->", "json_get_text": "->>",
+	"concat_op": "||", "bit_and": "&", "bit_or": "|", "bit_xor": "#", "shift_left": "<<", "shift_right": ">>", "within": "<<=", "encloses": ">>=", "json_get": "->", "json_get_text": "->>",
 	"json_contains": "@>", "json_exists": "?", "like": "LIKE", "ilike": "ILIKE", "distinct": "IS DISTINCT FROM",
 }
 
@@ -33,6 +33,17 @@ func appendExpr(dst []byte, e *plan.Expr, in record.Schema, nested bool) []byte 
 		return append(dst, "now()"...)
 	case plan.ExprCoal:
 		return appendList(append(dst, "coalesce"...), e.Args, in)
+	case plan.ExprBind: // $1 * $1 [$1 = a + b]
+		last := len(e.Args) - 1
+		dst = appendExpr(dst, &e.Args[last], in, true)
+		for i := range e.Args[:last] {
+			dst = append(dst, map[bool]string{true: " [", false: ", "}[i == 0]...)
+			dst = append(strconv.AppendInt(append(dst, '$'), int64(i+1), 10), " = "...)
+			dst = appendExpr(dst, &e.Args[i], in, false)
+		}
+		return append(dst, ']')
+	case plan.ExprArg:
+		return strconv.AppendInt(append(dst, '$'), int64(e.Col+1), 10)
 	case plan.ExprRow:
 		return appendList(append(dst, "ROW"...), e.Args, in)
 	case plan.ExprField:

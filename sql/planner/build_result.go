@@ -36,24 +36,138 @@ func (a *rewriter) keyOf(s *stream, q *tree.Query) []int {
 
 // Select plans a checked ad-hoc query.
 func Select(a *tree.Analysis, q *tree.Query) (*plan.Plan, error) {
+	missing := tree.IDSet{}
+	if a.Joins { // as it is written: who asks has put NULL for the parameters, for which hardly a join would be left
+		unmatched(q.Rel, missing)
+	}
 	p, err := planned(a, q)
 	if err != nil {
 		return nil, err
 	}
+	if a.ByKey && len(q.Sort) == 0 && q.Cut() { // LIMIT alone takes the rows that would come first without it
+		for _, id := range firstBy(q.Rel) {
+			q.Sort = append(q.Sort, tree.SortColumn{ID: id})
+		}
+	}
 	ids, names := q.IDs(), q.Names()
 	need := tree.SetOf(ids)
 	need.AddAll(tree.OrderIDs(q.Sort))
+	arranged := len(q.Sort) > 0 || q.Cut()
+	var key, order []int
+	if a.ByKey && !arranged {
+		key = tableKey(q.Rel)
+		need.AddAll(key)
+	}
 	var out *plan.Plan
 	err = p.run(func() {
 		st := p.build(q.Rel, need)
-		if len(q.Sort) > 0 || q.Cut() {
+		if arranged {
 			p.resultFirst(st, q)
 			p.sorted(st, q.Sort, q.Limit, q.Offset, need)
+		} else if a.ByKey {
+			ids, names, order = p.ordered(st, key, ids, names)
 		}
 		p.result(st, ids, names)
 		out = p.plan(st, q)
+		out.Order = order
 	})
+	if err == nil {
+		for i, o := range q.Outs {
+			if missing[o.ID] {
+				out.Unmatched = append(out.Unmatched, i)
+			}
+		}
+	}
 	return out, err
+}
+
+// unmatched collects the columns that are NULL where an outer join finds no match.
+func unmatched(r *tree.Rel, missing tree.IDSet) {
+	if r.Kind == tree.RelJoin && (r.Join == plan.JoinLeft || r.Join == plan.JoinFull) || r.Kind == tree.RelTemporal && r.Temporal.Outer {
+		missing.AddAll(r.In[1].Outs())
+	}
+	if r.Kind == tree.RelJoin && (r.Join == plan.JoinRight || r.Join == plan.JoinFull) {
+		missing.AddAll(r.In[0].Outs())
+	}
+	for _, in := range r.In {
+		unmatched(in, missing)
+	}
+}
+
+// shown returns the scan of the only object that a query shows rows of; nil: it is another query.
+func shown(r *tree.Rel) *tree.ScanRel {
+	for r.Kind == tree.RelFilter || r.Kind == tree.RelExtend {
+		r = r.In[0]
+	}
+	if r.Kind != tree.RelScan {
+		return nil
+	}
+	return r.Scan
+}
+
+// tableKey returns the key of the only table that a query shows rows of; nil: it is another query.
+func tableKey(r *tree.Rel) []int {
+	if sc := shown(r); sc != nil && sc.Object != nil && sc.Object.Table {
+		return keyOfRows(sc)
+	}
+	return nil
+}
+
+func keyOfRows(sc *tree.ScanRel) (key []int) {
+	if sc.Kind != plan.ScanView {
+		return nil
+	}
+	for _, k := range sc.Object.Key {
+		key = append(key, sc.Cols[k])
+	}
+	return key
+}
+
+// firstBy returns by which columns LIMIT alone takes rows, so that the first ones can be read without all others: by their key, or as a stream's
+// records came. nil: by all columns.
+func firstBy(r *tree.Rel) (order []int) {
+	sc := shown(r)
+	if sc == nil {
+		return nil
+	}
+	if sc.Kind != plan.ScanStream {
+		return keyOfRows(sc)
+	}
+	for _, name := range plan.Arrival {
+		at := slices.Index(sc.Names, name)
+		if at < 0 {
+			return nil
+		}
+		order = append(order, sc.Cols[at])
+	}
+	return order
+}
+
+// ordered returns by which columns a small result is put in order (see plan.Plan.Order): by the table's key, which goes along behind the result's
+// columns where it isn't one of them, or else by what identifies a row, if the result has it.
+func (p *planner) ordered(s *stream, table, ids []int, names []string) ([]int, []string, []int) {
+	var order []int
+	if len(table) > 0 {
+		for _, id := range table {
+			at := slices.Index(ids, id)
+			if at < 0 {
+				at, ids, names = len(ids), append(ids[:len(ids):len(ids)], id), append(names[:len(names):len(names)], p.a.Cols.Of(id).Name)
+			}
+			order = append(order, at)
+		}
+		return ids, names, order
+	}
+	for _, key := range s.keys {
+		if order = order[:0]; len(key) > 0 {
+			for _, id := range key {
+				order = append(order, slices.Index(ids, id))
+			}
+			if !slices.Contains(order, -1) {
+				return ids, names, order
+			}
+		}
+	}
+	return ids, names, nil
 }
 
 // View plans the checked query of a materialized view, with what is known of its rows.

@@ -21,7 +21,8 @@ func (p *planner) scan(r *tree.Rel, need tree.IDSet, where []*tree.Node) *stream
 	if sc.Kind == plan.ScanView {
 		op.KeyPrefix = keyPrefix(where, sc)
 		if !p.live {
-			op.Index = indexRead(where, sc, len(op.KeyPrefix))
+			op.KeyLow, op.KeyHigh = keyBounds(where, sc, len(op.KeyPrefix))
+			op.Index = indexRead(where, sc, len(op.KeyPrefix), op.KeyLow != nil || op.KeyHigh != nil)
 			op.KeyAmong = keyAmong(where, sc, len(op.KeyPrefix))
 		}
 	}

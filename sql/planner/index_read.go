@@ -7,13 +7,16 @@ import (
 )
 
 // indexRead picks the index that narrows a scan most, given the conditions on its rows; nil: none does better than
-// prefix leading columns of the key.
-func indexRead(where []*tree.Node, sc *tree.ScanRel, prefix int) *plan.IndexRead {
+// prefix leading columns of the key, and bounds of the next one.
+func indexRead(where []*tree.Node, sc *tree.ScanRel, prefix int, bounded bool) *plan.IndexRead {
 	if prefix > 0 && prefix == len(sc.Object.Key) {
 		return nil
 	}
 	var best *plan.IndexRead
 	most := 2 * prefix
+	if bounded {
+		most++
+	}
 	for _, ix := range sc.Object.Indexes {
 		r := &plan.IndexRead{ID: ix.ID, Name: ix.Name}
 		score := 0
@@ -42,6 +45,15 @@ func indexRead(where []*tree.Node, sc *tree.ScanRel, prefix int) *plan.IndexRead
 
 // turned is what a comparison is called with its sides exchanged.
 var turned = map[string]string{"eq": "eq", "lt": "gt", "le": "ge", "gt": "lt", "ge": "le"}
+
+// keyBounds returns the bounds of the key column behind prefix leading ones, given the conditions on the rows; nil: it has none.
+func keyBounds(where []*tree.Node, sc *tree.ScanRel, prefix int) (low, high *record.Value) {
+	if prefix >= len(sc.Object.Key) {
+		return nil, nil
+	}
+	id := sc.Cols[sc.Object.Key[prefix]]
+	return comparedWith(where, id, "ge", "gt"), comparedWith(where, id, "le", "lt")
+}
 
 // comparedWith returns a constant that a column is compared with by one of ops in some condition; nil: there is none.
 func comparedWith(where []*tree.Node, id int, ops ...string) *record.Value {

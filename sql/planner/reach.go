@@ -94,7 +94,7 @@ func (x *reaching) of(n *tree.Node) (*tree.Node, error) {
 	if !tree.UsesNow(n) {
 		return n, nil
 	}
-	out, err := n.Rewrite(func(n *tree.Node) (*tree.Node, error) {
+	out, err := tree.Unbound(n).Rewrite(func(n *tree.Node) (*tree.Node, error) {
 		if n.Kind == plan.ExprNow {
 			return nil, x.refuse(n)
 		}

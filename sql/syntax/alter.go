@@ -32,6 +32,9 @@ func (c *cursor) alter() (Statement, error) {
 	if st, ok, err := c.alterType(); ok {
 		return st, err
 	}
+	if c.word(1) == "function" || c.word(1) == "routine" {
+		return c.alterFunction()
+	}
 	if err := c.otherAlterKind(); err != nil {
 		return nil, err
 	}

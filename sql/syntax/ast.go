@@ -18,6 +18,22 @@ type Base struct {
 	Src      *Source
 	From, To int            // bytes of src.text
 	Params   []record.Value // values of $1, $2, ...; see Bind
+	Bound    *Bound         // where these came from; nil: they have none
+}
+
+// Bound is what a statement was before it got values for its parameters.
+type Bound struct {
+	Of Statement // that was parsed
+	// Written parses the text as its client has written it, where the parameters stand for literals; nil: he has written them.
+	Written func() (Statement, error)
+}
+
+// BoundOf returns a statement's; nil: it has no values.
+func BoundOf(st Statement) *Bound {
+	if b, ok := st.(interface{ base() *Base }); ok {
+		return b.base().Bound
+	}
+	return nil
 }
 
 // Text implements Statement. Relations have their schemas in it: see Source.Stored.
@@ -248,6 +264,10 @@ type (
 		// IgnoreNulls is IGNORE NULLS, before OVER or within the parentheses.
 		IgnoreNulls bool
 		Syntax      bool // came from a syntax of its own
+		// Made is the stored name of the functions that may be meant besides those that are built in; with Own they alone are.
+		Made string
+		Own  bool
+		Rows bool // it stands in FROM
 	}
 	Operator struct {
 		At

@@ -30,6 +30,9 @@ func (c *cursor) comment() (Statement, error) {
 	if c.i = 1; !c.accept("on") {
 		return nil, c.expect("ON")
 	}
+	if c.accept("function") || c.accept("routine") {
+		return c.commentFunction()
+	}
 	at := slices.IndexFunc(commentKinds, func(k commentKind) bool { return c.accept(k.words...) })
 	if at < 0 {
 		return c.otherComment()
@@ -49,18 +52,33 @@ func (c *cursor) comment() (Statement, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.Remark, err = c.remark()
+	return s, err
+}
+
+// remark takes IS 'text' or IS NULL, which ends COMMENT.
+func (c *cursor) remark() (text string, err error) {
 	if !c.accept("is") {
-		return nil, c.expect("IS and the comment")
+		return "", c.expect("IS and the comment")
 	}
 	if !c.accept("null") {
-		if s.Remark, err = c.value(); err != nil {
-			return nil, err
+		if text, err = c.value(); err != nil {
+			return "", err
 		}
 	}
-	if len(s.Remark) > MaxComment {
-		return nil, c.src.Fail(c.tokens[0].from, StateTooLong, "", "comment of %d bytes is over the limit of %d bytes", len(s.Remark), MaxComment)
+	if len(text) > MaxComment {
+		return "", c.src.Fail(c.tokens[0].from, StateTooLong, "", "comment of %d bytes is over the limit of %d bytes", len(text), MaxComment)
 	}
-	return s, c.finish()
+	return text, c.finish()
+}
+
+func (c *cursor) commentFunction() (Statement, error) {
+	s := &CommentFunction{Base: c.base()}
+	var err error
+	if s.Function, _, err = c.functionNamed(nameCalled); err == nil {
+		s.Remark, err = c.remark()
+	}
+	return s, err
 }
 
 // MaxComment bounds a comment, in bytes: every node keeps all of them.

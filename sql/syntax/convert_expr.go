@@ -48,6 +48,9 @@ func (c *converter) expr(n *pgquery.Node) (Expr, error) {
 		return c.cast(n.TypeCast)
 	case *pgquery.Node_FuncCall:
 		return c.call(n.FuncCall)
+	case *pgquery.Node_NamedArgExpr:
+		arg, err := c.expr(n.NamedArgExpr.Arg)
+		return &NamedArg{At: At(c.at(n.NamedArgExpr.Location)), Name: n.NamedArgExpr.Name, Arg: arg}, err
 	case *pgquery.Node_CaseExpr:
 		return c.caseExpr(n.CaseExpr)
 	case *pgquery.Node_NullTest:
@@ -98,8 +101,6 @@ func (c *converter) refuseExpr(n *pgquery.Node) error {
 	switch n := n.GetNode().(type) {
 	case *pgquery.Node_SetToDefault:
 		return src.Fail(c.at(n.SetToDefault.Location), StateSyntax, "", "DEFAULT is not allowed here")
-	case *pgquery.Node_NamedArgExpr:
-		return src.Unsupported(c.at(n.NamedArgExpr.Location), "give the arguments in order", "named arguments are not supported")
 	case *pgquery.Node_CurrentOfExpr:
 		return src.Unsupported(c.find("current"), "compare the columns of the primary key", "WHERE CURRENT OF is not supported")
 	case *pgquery.Node_XmlExpr, *pgquery.Node_XmlSerialize:
@@ -366,9 +367,15 @@ func (c *converter) call(f *pgquery.FuncCall) (Expr, error) {
 	pos := c.at(f.Location)
 	name := lastName(f.Funcname)
 	syntax := f.Funcformat == pgquery.CoercionForm_COERCE_SQL_SYNTAX
-	switch {
-	case len(f.Funcname) == 2 && !slices.Contains(systemSchemas, f.Funcname[0].GetString_().GetSval()) || len(f.Funcname) > 2:
-		return nil, c.src.Unsupported(pos, "write the bare name", "schemas are not supported: function %q", name)
+	made, own := "", false
+	if !syntax {
+		if made, own = c.functionAt(f, pos); own {
+			args, err := c.list(f.Args)
+			if f.FuncVariadic {
+				err = c.notVariadic(f, name)
+			}
+			return &Call{At: At(pos), Name: name, Args: args, Made: made, Own: true}, err
+		}
 	}
 	if name == "timestampdiff" || name == "timestampadd" {
 		if e, err := c.timestampCall(f, name); e != nil || err != nil {
@@ -399,7 +406,7 @@ func (c *converter) call(f *pgquery.FuncCall) (Expr, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &Call{At: At(pos), Name: name, Args: args, Star: f.AggStar, Distinct: f.AggDistinct, Row: row != nil, Syntax: syntax, Within: f.AggWithinGroup, IgnoreNulls: c.full[pos]}
+	out := &Call{At: At(pos), Name: name, Args: args, Star: f.AggStar, Distinct: f.AggDistinct, Row: row != nil, Syntax: syntax, Within: f.AggWithinGroup, IgnoreNulls: c.full[pos], Made: made}
 	if out.Order, err = c.sortClause(f.AggOrder); err != nil {
 		return nil, err
 	}

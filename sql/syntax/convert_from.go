@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -186,6 +187,11 @@ func (c *converter) tableFunction(r *pgquery.RangeFunction) (*FromItem, error) {
 		f.Kind, f.Args = FromFunction, args
 		return f, nil
 	}
+	if name == "pg_listening_channels" && len(fn.Args) == 0 {
+		f.Kind, f.Name, f.Args = FromFunction, "unnest", ListeningChannels(At(pos)).Args
+		f.Alias = cmp.Or(f.Alias, name)
+		return f, nil
+	}
 	if !r.Ordinality && (len(plan.Overloads(name)) > 0 || slices.Contains(systemValues, name)) {
 		return c.oneRow(f, fn)
 	}
@@ -203,8 +209,16 @@ func (c *converter) tableFunction(r *pgquery.RangeFunction) (*FromItem, error) {
 		}
 		return f, nil
 	}
+	if !r.Ordinality { // one that somebody has made, perhaps: the binder tells
+		return c.oneRow(f, fn)
+	}
+	return nil, UnknownTableFunction(c.src, pos, name)
+}
+
+// UnknownTableFunction is the error for a function in FROM that isn't there.
+func UnknownTableFunction(src *Source, pos int, name string) error {
 	names := append(slices.Clone(TableFunctions), "tumble", "hop", "cumulate", "session", "dead_letters", "late_records")
-	return nil, c.src.Fail(pos, StateNoFunction, Suggest(name, names), "unknown table function %q", name)
+	return src.Fail(pos, StateNoFunction, Suggest(name, names), "unknown table function %q", name)
 }
 
 // systemValues are the functions of PostgreSQL's catalog, besides those called pg_..., that tools call in FROM for their one value.
@@ -218,6 +232,9 @@ func (c *converter) oneRow(f *FromItem, fn *pgquery.FuncCall) (*FromItem, error)
 	}
 	if f.Alias == "" {
 		f.Alias = f.Name
+	}
+	if call, ok := e.(*Call); ok {
+		call.Rows = len(plan.Overloads(f.Name)) == 0 && !slices.Contains(systemValues, f.Name)
 	}
 	value := SelectItem{e, f.Alias}
 	f.Kind, f.Lateral = FromSubquery, true

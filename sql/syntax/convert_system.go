@@ -43,6 +43,11 @@ func ExpandedArray(row Expr, field string) Expr {
 	return &Call{At: c.At, Name: "generate_series", Label: field, Args: []Expr{one, &Call{At: c.At, Name: "cardinality", Args: c.Args}}}
 }
 
+// ListeningChannels is pg_listening_channels(), which gives a row for each element of what the session knows as an array.
+func ListeningChannels(at At) *Call {
+	return &Call{At: at, Name: "unnest", Args: []Expr{&Call{At: at, Name: "_pg_listening_channels"}}}
+}
+
 // namesIn takes '{int,int8}'::regtype[] apart, whose elements are names; nil: it is something else.
 func namesIn(n typeName, arg Expr) Expr {
 	text, ok := arg.(*Constant)

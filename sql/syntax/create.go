@@ -13,6 +13,9 @@ func (c *cursor) create() (Statement, error) {
 	if st := c.createFunction(); st != nil {
 		return st, nil
 	}
+	if c.makesFunction() {
+		return c.createSQLFunction()
+	}
 	c.i = 0
 	c.passStorage()
 	if replace, ok := c.temporaryView(); ok {

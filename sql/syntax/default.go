@@ -16,7 +16,7 @@ func (c *cursor) defaultValue(col *ColumnDef) error {
 	if err != nil {
 		return err
 	}
-	col.Def, col.DefAt = c.src.Text[s.From:s.To], s
+	col.Def, col.DefAt = c.src.Kept(s), s
 	return nil
 }
 

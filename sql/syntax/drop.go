@@ -44,6 +44,8 @@ func (c *cursor) drop() (Statement, error) {
 		d.Kind = ObjectSecret
 	case c.accept("type"):
 		d.Kind = ObjectType
+	case c.accept("function"), c.accept("routine"):
+		return c.dropFunction()
 	case c.accept("domain"):
 		d.Kind = ObjectDomain
 	case c.accept("sequence"):

@@ -8,9 +8,10 @@ import (
 // [ANALYZE] of a view or table by its name.
 type ExplainStatement struct {
 	Base
-	Statement Statement // *Select, *CreateView, *CreateAlert, *Insert, *Update, *Delete or *Merge; nil: see View
+	Statement Statement // *Select, *CreateView, *CreateAlert, *Insert, *Update, *Delete, *Merge or *ExecutePrepared; nil: see View
 	View      string    // the name of a view or table, when Statement is nil
 	Analyze   bool      // run the query, or say how the view is doing
+	JSON      bool      // FORMAT JSON
 
 	ViewAt int
 }
@@ -25,7 +26,7 @@ func (c *cursor) explain() (*ExplainStatement, error) {
 		return nil, c.expect("a statement, or the name of a view")
 	}
 	alone := c.i == len(c.tokens)-1 // a name, however much it looks like a misspelled statement
-	if w := c.word(c.i); w != "values" && w != "table" && w != "with" && !slices.Contains(statementWords, w) && c.tokens[c.i].tok != tokenOpen && (alone || Suggest(w, statementWords) == "") {
+	if w := c.word(c.i); w != "values" && w != "table" && w != "with" && (w != "execute" || alone) && !slices.Contains(statementWords, w) && c.tokens[c.i].tok != tokenOpen && (alone || Suggest(w, statementWords) == "") {
 		var err error
 		e.View, e.ViewAt, err = c.relation("a statement, or the name of a view")
 		if err == nil {
@@ -39,7 +40,7 @@ func (c *cursor) explain() (*ExplainStatement, error) {
 		return nil, err
 	}
 	switch inner.(type) {
-	case *Select:
+	case *Select, *ExecutePrepared:
 		e.Statement = inner
 		return e, nil
 	case *CreateView, *CreateAlert, *Insert, *Update, *Delete, *Merge:
@@ -91,8 +92,10 @@ func (c *cursor) explainOption(e *ExplainStatement) error {
 	case name == "analyze" || name == "analyse":
 		e.Analyze = !off
 	case name == "format" && LowerASCII(value) == "text", slices.Contains(explainDetails, name):
+	case name == "format" && LowerASCII(value) == "json":
+		e.JSON = true
 	case name == "format":
-		return c.src.Unsupported(pos, "leave it out", "FORMAT %s of EXPLAIN is not supported", upper(value))
+		return c.src.Unsupported(pos, "leave it out, or write JSON", "FORMAT %s of EXPLAIN is not supported", upper(value))
 	default:
 		return c.src.Fail(pos, StateSyntax, "write EXPLAIN or EXPLAIN ANALYZE and the statement", "unrecognized EXPLAIN option %q", name)
 	}

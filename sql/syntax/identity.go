@@ -26,7 +26,7 @@ func (c *cursor) generatedAs(pos int, col *ColumnDef) error {
 	if col.Def != "" {
 		return c.src.Fail(pos, StateSyntax, "", "both default and generation expression specified for column %q", col.Name)
 	}
-	col.Generated, col.GeneratedAt = c.src.Stored(d.Expr.From, d.Expr.To), d.Expr.From
+	col.Generated, col.GeneratedAt = c.src.Kept(d.Expr), d.Expr.From
 	return nil
 }
 

@@ -17,6 +17,7 @@ type CreateIndex struct {
 	Name        string
 	On          string
 	Columns     []string
+	Order       []uint32 // of the columns, as IndexOrder has it; empty: all ascending
 	IfNotExists bool
 
 	OnAt      int
@@ -151,9 +152,7 @@ func (c *cursor) indexColumns(s *CreateIndex) error {
 		if w := c.word(c.i); w == "collate" {
 			return c.src.Unsupported(c.Pos(), "text compares by bytes", "%s in CREATE INDEX is not supported", upper(w))
 		}
-		// An index finds rows and doesn't order them, so that any order is as good.
-		_ = c.accept("asc") || c.accept("desc")
-		_ = c.accept("nulls", "first") || c.accept("nulls", "last")
+		c.indexOrder(s)
 		if c.acceptToken(tokenClose) {
 			return nil
 		}
@@ -161,6 +160,40 @@ func (c *cursor) indexColumns(s *CreateIndex) error {
 			return err
 		}
 	}
+}
+
+// Parts of the order that an index is declared with, as PostgreSQL's catalog has them. An index finds rows and doesn't order them, so that it is the same
+// whatever they say; but tools compare them with what they want.
+const (
+	IndexDescending = 1 << iota
+	IndexNullsFirst
+)
+
+// indexOrder takes the order of the column before it.
+func (c *cursor) indexOrder(s *CreateIndex) {
+	order := uint32(0)
+	if !c.accept("asc") && c.accept("desc") {
+		order = IndexDescending | IndexNullsFirst
+	}
+	if c.accept("nulls", "first") {
+		order |= IndexNullsFirst
+	} else if c.accept("nulls", "last") {
+		order &^= IndexNullsFirst
+	}
+	if order != 0 {
+		s.Order = append(s.Order, make([]uint32, len(s.Columns)-len(s.Order))...)
+		s.Order[len(s.Columns)-1] = order
+	} else if len(s.Order) > 0 {
+		s.Order = append(s.Order, 0)
+	}
+}
+
+// IndexOrderText is what CREATE INDEX says of a column's order, with a blank before it.
+func IndexOrderText(order []uint32, column int) string {
+	if column >= len(order) {
+		return ""
+	}
+	return [...]string{"", " DESC NULLS LAST", " NULLS FIRST", " DESC"}[order[column]&(IndexDescending|IndexNullsFirst)]
 }
 
 // indexExpression takes a function's call, or an expression in parentheses.

@@ -23,6 +23,7 @@ const (
 	ObjectSequence   ObjectKind = "sequence"
 	ObjectType       ObjectKind = "type"
 	ObjectDomain     ObjectKind = "domain"
+	ObjectFunction   ObjectKind = "function"
 )
 
 // One is the kind with its article.

@@ -66,7 +66,7 @@ func (s *Source) Renamed(places []int, from, to string) (*Source, error) {
 		end = t.to
 	}
 	out.WriteString(s.Text[end:])
-	return &Source{Text: out.String()}, nil
+	return s.Again(out.String()), nil
 }
 
 // PlainNames returns an expression with its names as PostgreSQL writes them out: in lower case, and in quotes only where they need some.

@@ -31,8 +31,6 @@ func constraintKind(word string) string {
 var statementAdvice = map[string]string{
 	"call":     "send the statements in it by themselves",
 	"import":   adviceForeign,
-	"listen":   "follow the changes of a table or view with SUBSCRIBE",
-	"notify":   "INSERT into a stream, which others follow with SUBSCRIBE",
 	"load":     "leave it out",
 	"security": "leave it out",
 }

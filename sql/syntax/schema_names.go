@@ -44,6 +44,10 @@ type Names interface {
 	Creating() string
 	// Temporary returns the schema that pg_temp means; empty: there can be no temporary tables.
 	Temporary() string
+	// Function returns the stored name of the functions that are meant by a name without a schema, which may be built in.
+	Function(name string) string
+	// Functions returns those that somebody has made.
+	Functions() *Functions
 }
 
 // naming is a place in a text that names a relation, and what it was taken to mean.
@@ -52,6 +56,7 @@ type naming struct {
 	schema, name string // as they are written
 	use          nameUse
 	literal      bool // it stands in a string
+	reads        bool // of a function: it reads something
 	stored       string
 }
 
@@ -63,6 +68,8 @@ const (
 	nameDropped                // with IF EXISTS
 	nameNew
 	nameTemporary // of a new temporary table
+	nameCalled    // of a function
+	nameCalledPerhaps
 )
 
 // meaning is the stored name that n has.
@@ -74,6 +81,8 @@ func (n *naming) meaning(names Names) string {
 	case n.schema != "":
 	case n.use == nameNew:
 		return StoredName(names.Creating(), n.name)
+	case n.use >= nameCalled:
+		return names.Function(n.name)
 	default:
 		return names.Existing(n.name)
 	}
@@ -86,6 +95,7 @@ func (s *Source) named(n naming) string {
 	if s.Names == nil {
 		return n.stored
 	}
+	n.reads = n.use >= nameCalled && s.Names.Functions().reads(n.stored)
 	at, there := slices.BinarySearchFunc(s.namings, n.from, func(o naming, from int) int { return o.from - from })
 	if !there {
 		s.namings = slices.Insert(s.namings, at, n)
@@ -143,6 +153,14 @@ func (s *Source) Stored(from, to int) string {
 	return out.String() + s.Text[at:to]
 }
 
+// Kept returns an expression as it is kept with a table: functions have their schemas.
+func (s *Source) Kept(at Span) string {
+	if s.Names != nil {
+		_, _ = ParseExpression(s, at, "expression") // notes what it calls; whether it is one is seen elsewhere
+	}
+	return s.Stored(at.From, at.To)
+}
+
 // Bare returns the name of a table or stream that is made, within its schema.
 func (s *CreateStream) Bare() string {
 	at, ok := slices.BinarySearchFunc(s.Src.tokens, s.NameAt, func(t token, pos int) int { return t.from - pos })
@@ -198,7 +216,9 @@ func Current(st Statement, names Names) (Statement, error) {
 
 // otherwise tells whether any of named means another relation by now.
 func otherwise(named []naming, names Names) bool {
-	return slices.ContainsFunc(named, func(n naming) bool { return n.meaning(names) != n.stored })
+	return slices.ContainsFunc(named, func(n naming) bool {
+		return n.meaning(names) != n.stored || n.use >= nameCalled && n.reads != names.Functions().reads(n.stored)
+	})
 }
 
 // Share lets others run the statement of a text besides the session that has parsed it, if it may be kept for them: with Means they see whether it is as they
@@ -251,7 +271,7 @@ func (s *Source) missingSchema(n *naming, names Names) error {
 		return nil
 	case n.use == nameRead:
 		return s.Fail(n.from, StateNoRelation, "", "relation %q does not exist", n.schema+"."+n.name)
-	case n.use == nameDropped && (s.Known == nil || !s.Known(n.stored)):
+	case n.use == nameDropped && (s.Known == nil || !s.Known(n.stored)), n.use == nameCalledPerhaps:
 		return nil
 	}
 	return s.Fail(n.from, stateNoSchema, "", "schema %q does not exist", n.schema)

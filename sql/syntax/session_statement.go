@@ -1,7 +1,7 @@
 package syntax
 
 // sessionStatement parses the statements that concern a session rather than data: transactions, cursors, prepared
-// statements, COPY, DISCARD. ok is false when it is none of them.
+// statements, COPY, DISCARD, NOTIFY. ok is false when it is none of them.
 func (c *cursor) sessionStatement() (st Statement, ok bool, err error) {
 	switch c.word(0) {
 	case "begin", "start", "commit", "end", "rollback", "abort", "savepoint", "release":
@@ -22,8 +22,12 @@ func (c *cursor) sessionStatement() (st Statement, ok bool, err error) {
 		st, err = c.deallocate()
 	case "discard":
 		st, err = c.discard()
+	case "listen":
+		st, err = c.listen()
 	case "unlisten":
 		st, err = c.unlisten()
+	case "notify":
+		st, err = c.notify()
 	default:
 		return nil, false, nil
 	}
@@ -52,10 +56,10 @@ func (c *cursor) inner(what string) (Statement, error) {
 	return newCursor(c.src, c.tokens[c.i:]).statement()
 }
 
-// Discard is DISCARD ALL, PLANS, SEQUENCES or TEMP, or UNLISTEN.
+// Discard is DISCARD ALL, PLANS, SEQUENCES or TEMP.
 type Discard struct {
 	Base
-	What string // all, plans, sequences, temp; listen: UNLISTEN, which pools of connections send
+	What string // all, plans, sequences, temp
 }
 
 func (c *cursor) discard() (*Discard, error) {
@@ -67,15 +71,6 @@ func (c *cursor) discard() (*Discard, error) {
 		d.What = "temp"
 	default:
 		return nil, c.expect("ALL, PLANS, SEQUENCES or TEMP")
-	}
-	c.i = 2
-	return d, c.finish()
-}
-
-func (c *cursor) unlisten() (*Discard, error) {
-	d := &Discard{Base: c.base(), What: "listen"}
-	if c.i = 1; c.done() {
-		return nil, c.expect("* or the name of a channel")
 	}
 	c.i = 2
 	return d, c.finish()

@@ -84,7 +84,8 @@ type Describe struct {
 	Name   string
 	Create bool // tell the statement that makes it
 	// Kind is set where a receiver, a sink, a connection or a secret is meant, which aren't relations.
-	Kind ObjectKind
+	Kind     ObjectKind
+	Function *FunctionName // of SHOW CREATE FUNCTION, instead of Name
 }
 
 func (c *cursor) showCreate() (*Describe, error) {
@@ -92,6 +93,13 @@ func (c *cursor) showCreate() (*Describe, error) {
 	d := &Describe{Base: c.base(), Create: true}
 	if i := c.i + 1; i < len(c.tokens) && (c.word(c.i) != "public" || c.tokens[i].tok != tokenDot) {
 		switch {
+		case c.accept("function"):
+			f, _, err := c.functionNamed(nameCalled)
+			if err != nil {
+				return nil, err
+			}
+			d.Kind, d.Function = ObjectFunction, &f
+			return d, c.finish()
 		case c.accept("receiver"):
 			d.Kind = ObjectReceiver
 		case c.accept("sink"):

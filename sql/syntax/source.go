@@ -60,12 +60,27 @@ type Source struct {
 	Names Names                  // Parser's; may be nil
 	long  []longName             // those of the text, in order
 
+	// Made has the functions that a text may call which is kept with a table; nil: Names has them.
+	Made *Functions
+
 	database  string                     // Parser's
 	tokens    []token                    // those of the text
 	namings   []naming                   // by position; none without Names
 	resolved  bool                       // there were Names
 	functions map[string]*insertFunction // that the text has made so far, by name
+	called    []string                   // the functions that the text calls, which somebody may have made
 	apart     bool                       // the tree depends on more of what Known and Names say than namings has
+}
+
+// Again returns a text that may call what this one may.
+func (s *Source) Again(text string) *Source { return &Source{Text: text, Made: s.Functions()} }
+
+// Functions returns those that the text may call; nil: none.
+func (s *Source) Functions() *Functions {
+	if s.Made == nil && s.Names != nil {
+		return s.Names.Functions()
+	}
+	return s.Made
 }
 
 // PublicSchema is the schema that is always there.

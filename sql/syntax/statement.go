@@ -40,7 +40,7 @@ func (p *Parser) Parse(text string) ([]Statement, error) {
 	}
 	var out []Statement
 	for start := 0; start < len(tokens); {
-		end := start
+		end := start + newCursor(src, tokens[start:]).functionEnd()
 		for end < len(tokens) && tokens[end].tok != tokenSemicolon {
 			end++
 		}

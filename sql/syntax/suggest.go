@@ -96,7 +96,7 @@ var OtherFunctions = map[string]string{
 	"session_start": "SESSION(...) in FROM, and window_start", "session_end": "SESSION(...) in FROM, and window_end",
 	"int4range": twoColumns, "int8range": twoColumns, "numrange": twoColumns, "daterange": twoColumns, "tsrange": twoColumns, "tstzrange": twoColumns,
 	"to_tsvector": likeWords, "to_tsquery": likeWords, "plainto_tsquery": likeWords, "websearch_to_tsquery": likeWords,
-	"pg_notify": "INSERT into a stream, which others follow with SUBSCRIBE", "pg_column_size": "octet_length(x::text)",
+	"pg_column_size": "octet_length(x::text)",
 }
 
 // What stands for PostgreSQL's ranges, and for its search in texts.

@@ -36,6 +36,7 @@ const (
 	tokenDot    = pgquery.Token_ASCII_46
 	tokenEquals = pgquery.Token_ASCII_61
 	tokenMinus  = pgquery.Token_ASCII_45
+	tokenStar   = pgquery.Token_ASCII_42
 	tokenName   = pgquery.Token_IDENT
 )
 

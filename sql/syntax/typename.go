@@ -36,6 +36,7 @@ var TypeNames = map[string]record.Type{
 	"jsonb":    record.JSONB, "json": record.JSONB, "jsonpath": record.Text,
 	"date": record.Date, "time": record.Time, "time without time zone": record.Time,
 	"timestamp": record.Timestamp, "timestamp without time zone": record.Timestamp, "uuid": record.UUID,
+	"inet": record.Inet, "cidr": record.CIDR, "macaddr": record.MACAddr,
 	"record": record.Row,
 }
 
@@ -43,10 +44,10 @@ var TypeNames = map[string]record.Type{
 var otherTypes = map[string]string{
 	"timetz": "TIME", "time with time zone": "TIME",
 	"char": "VARCHAR", "character": "VARCHAR", "name": "TEXT", "money": "NUMERIC",
-	"serial": "BIGINT", "bigserial": "BIGINT", "inet": "TEXT", "cidr": "TEXT", "macaddr": "TEXT", "xml": "TEXT", "bit": "BYTEA", "varbit": "BYTEA",
+	"serial": "BIGINT", "bigserial": "BIGINT", "macaddr8": "MACADDR", "xml": "TEXT", "bit": "BYTEA", "varbit": "BYTEA",
 	"point": "two columns", "oid": "BIGINT", "regclass": "TEXT", "citext": "TEXT",
 	"int4range": "two columns", "int8range": "two columns", "numrange": "two columns", "daterange": "two columns", "tsrange": "two columns", "tstzrange": "two columns",
-	"tsvector": "TEXT", "tsquery": "TEXT", "hstore": "JSONB",
+	"tsvector": "TEXT", "tsquery": "TEXT", "hstore": "JSONB", "vector": "REAL[]", "halfvec": "REAL[]",
 }
 
 // made tells whether it can only be the name of a type that somebody has made.
@@ -140,6 +141,10 @@ func (n typeName) column(src *Source) (t record.Type, d record.Declared, err err
 		most = 0
 	default:
 		most = 0
+	}
+	if _, known := TypeNames[n.Name]; !known && d.Kind == record.DeclaredNothing { // whatever stands behind its name
+		t, err = n.Resolve(src)
+		return t, d, err
 	}
 	if len(n.mods) > most {
 		return t, d, src.Fail(n.At, StateSyntax, "", "type modifiers of %s: %d are given, and it takes %d", n.Name, given, most)

@@ -23,6 +23,8 @@ type Analysis struct {
 	// Changes says that it changes rows, and so reads its table even where no row can be found.
 	Changes bool
 	Shows   bool // the columns go to a client, and nowhere else: see widthOf of package sql
+	Joins   bool // the plan is to say what outer joins make NULL: see plan.Plan's Unmatched
+	ByKey   bool // a small result that nobody has put in order comes by the key of its rows: see plan.Plan's Order
 	Systems bool // there are values of types that only PostgreSQL's catalog has
 }
 

@@ -9,7 +9,7 @@ import (
 
 // ColumnInfo is what is known of a column wherever it goes.
 type ColumnInfo struct {
-	Origin Origin // of a column as it stands in an object
+	Origin plan.Origin // of a column as it stands in an object
 	Name   string
 	Type   record.Type
 	Limit  record.Declared     // of a column as it stands in an object, or the width of a number
@@ -36,12 +36,6 @@ type WindowColumn struct {
 	Twin   int   // the other bound; 0: unknown
 	// Closes says that the start tells the end: every kind of window but CUMULATE.
 	Closes bool
-}
-
-// Origin is a column of an object; the zero value is none: the column is computed.
-type Origin struct {
-	Object uint64
-	Column int // from 1
 }
 
 // ColumnTable numbers the columns of one statement, from 1.

@@ -195,7 +195,7 @@ func (n *Node) Expr(pos map[int]int) plan.Expr {
 			panic(fault.New(fault.Internal, "column %d isn't among those that an expression is over", n.Col))
 		}
 		e.Col = at
-	case plan.ExprField:
+	case plan.ExprField, plan.ExprArg:
 		e.Col = n.Col
 	case plan.ExprConst:
 		v := n.Value

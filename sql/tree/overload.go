@@ -191,6 +191,8 @@ func Implicit(from, to record.Type) bool {
 		return to == record.TimestampTZ
 	case from == record.Time:
 		return to == record.IntervalT
+	case from == record.CIDR:
+		return to == record.Inet
 	}
 	return from == record.Numeric && to == record.Double
 }

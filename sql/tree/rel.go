@@ -438,7 +438,8 @@ func (r *Rel) Copied() *Rel {
 type Index struct {
 	ID      uint64
 	Name    string
-	Columns []int // of the object
+	Columns []int    // of the object
+	Order   []uint32 // as it was declared: see syntax.IndexOrderText
 }
 
 // Inline returns n with the columns of items written out.

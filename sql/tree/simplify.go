@@ -82,6 +82,13 @@ func (s *Simplifier) rule(n *Node) *Node {
 			return row.Args[n.Col]
 		}
 		return s.computed(n)
+	case plan.ExprBind:
+		last := len(n.Args) - 1
+		if slices.ContainsFunc(n.Args[:last], atHand) { // by now
+			if out := Bind(n.Args[last], n.Pos, n.Args[:last]...); out.Size < n.Size || out.Kind != plan.ExprBind {
+				return s.Of(out)
+			}
+		}
 	case plan.ExprCall:
 		if !NullCall(n.Func) && slices.ContainsFunc(n.Args, IsNullConst) {
 			return Null(n.Type, n.Pos)

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +30,9 @@ func (b *bench) appends() error {
 		kinds = kinds[:1]
 	}
 	for _, r := range replicas {
+		if !b.like(fmt.Sprintf("nodes=%d", r)) {
+			continue
+		}
 		c, err := b.cluster(r, partitionsFor(r))
 		if err != nil {
 			return err
@@ -35,6 +40,9 @@ func (b *bench) appends() error {
 		for _, size := range []int{100, 1024} {
 			for _, kind := range kinds {
 				for _, compression := range []client.Compression{client.NoCompression, client.S2} {
+					if !b.like(strconv.Itoa(size), kind, compressionName(compression)) {
+						continue
+					}
 					if _, err := b.appendFigures(c, r, size, kind, compression); err != nil {
 						c.stop()
 						return err
@@ -45,6 +53,18 @@ func (b *bench) appends() error {
 		c.stop()
 	}
 	return nil
+}
+
+// like tells whether settings are among those that -like asks for: of each kind of setting that it names, one.
+func (b *bench) like(settings ...string) bool {
+	for _, s := range settings {
+		for _, kind := range [][]string{{"nodes=1", "nodes=3"}, {"100", "1024"}, {"json", "random"}, {"none", "s2"}} {
+			if slices.Contains(kind, s) && !slices.Contains(b.likes, s) && slices.ContainsFunc(kind, func(o string) bool { return slices.Contains(b.likes, o) }) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // partitionsFor is how many partitions Kafka's runs have, for a fair comparison.

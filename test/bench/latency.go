@@ -23,7 +23,9 @@ func (b *bench) latency() error {
 		if err != nil {
 			return err
 		}
-		err = b.latencyAt(c, replicas, 10_000) // before the disk has anything else to do
+		if err = b.awaitDisk(); err == nil {
+			err = b.latencyAt(c, replicas, 10_000) // before the disk has anything else to do
+		}
 		if err == nil {
 			var run appendRun
 			if run, err = b.appendFigures(c, replicas, 100, "json", client.NoCompression); err == nil {

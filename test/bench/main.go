@@ -27,6 +27,7 @@ type bench struct {
 	quick  bool
 	peers  string   // folder of the peers' scripts
 	extra  []string // flags of the nodes that are started
+	likes  []string // see like
 }
 
 func main() {
@@ -45,12 +46,13 @@ func main() {
 	nex.flags()
 	rounds := flag.Int("rounds", 50, "of kill -9, with -failover; a fifth as many of the other faults")
 	only := flag.String("only", "", "comma-separated: append, views, many (small views over one stream), latency, start, idle; with -growth: views, nodes, state; with -failover: kill, hang, quiet, handover, rolling, alarms; with -nexmark: q0 to q23; with -peers: append, q0 to q23")
+	like := flag.String("like", "", "with -only append, also beside Kafka: comma-separated settings to measure alone: nodes=1, nodes=3, 100, 1024, json, random, none, s2")
 	binary := flag.String("binary", "bin/millrace", "what to measure")
 	file := flag.String("out", "bench.json", "where the figures go")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, func(b *bench) error {
-		b.quick, b.peers = *quick, *dir
+		b.quick, b.peers, b.likes = *quick, *dir, strings.Split(*like, ",")
 		nex.flink = *peers
 		switch {
 		case *failover:

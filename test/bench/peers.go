@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,9 @@ func (b *bench) besideKafka() error {
 	}
 	fmt.Printf("%-6s %-6s %-12s %-18s %32s %14s %10s\n", "nodes", "bytes", "compression", "server", "records/s (least to most)", "CPU s/million", "Millrace")
 	for _, n := range []int{1, 3} {
+		if !b.like(fmt.Sprintf("nodes=%d", n)) {
+			continue
+		}
 		for i, flush := range kafkaFlushes {
 			cases := besideCases
 			if i > 0 {
@@ -57,6 +61,9 @@ func (b *bench) appendsBeside(t *kafkaTools, n int, flush, property string, case
 	}
 	defer kafka.stop()
 	for _, c := range cases {
+		if !b.like(strconv.Itoa(c.size), compressionName(c.ours)) {
+			continue
+		}
 		var rates, cpu [2]runs // ours, Kafka's
 		for run := range besideRuns {
 			own, err := b.appendWarm(ours, c)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"testing"
+	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
@@ -27,6 +29,25 @@ var tables = map[string]connect.Description{
 	"notes":     {Columns: record.Schema{{Name: "text", Type: record.Text}}, Notice: "notes are read at least once"},
 	"mail":      {},
 	"ledger":    {Columns: record.Schema{{Name: "id", Type: record.BigInt}}},
+}
+
+// await waits until sinks have written these rows.
+func (s *shelf) await(t *testing.T, want string) {
+	t.Helper()
+	last := ""
+	for end := time.Now().Add(patience); time.Now().Before(end); {
+		s.mu.Lock()
+		last = fmt.Sprint(s.wrote)
+		s.mu.Unlock()
+		if last == want {
+			return
+		}
+		select {
+		case <-t.Context().Done():
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	t.Fatalf("the target has got %s, not %s", last, want)
 }
 
 func (s *shelf) connector() *connect.Connector {

@@ -2,12 +2,10 @@ package connectors
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/restore"
@@ -20,20 +18,7 @@ func TestRestored(t *testing.T) {
 	t.Setenv("SHELF_PASSWORD", password)
 	wrote := func(want string) {
 		t.Helper()
-		last := ""
-		for end := time.Now().Add(patience); time.Now().Before(end); {
-			s.mu.Lock()
-			last = fmt.Sprint(s.wrote)
-			s.mu.Unlock()
-			if last == want {
-				return
-			}
-			select {
-			case <-t.Context().Done():
-			case <-time.After(20 * time.Millisecond):
-			}
-		}
-		t.Fatalf("the target has got %s, not %s", last, want)
+		s.await(t, want)
 	}
 	archive, err := backup.Open(filepath.Join(dir, "archive"))
 	if err != nil {

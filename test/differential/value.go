@@ -14,7 +14,7 @@ var (
 // columnTypes are the types of columns.
 var columnTypes = []record.Type{
 	record.BigInt, record.Text, record.Double, record.Numeric, record.Boolean, record.TimestampTZ, record.IntervalT, record.JSONB,
-	record.Date, record.Time, record.Timestamp, record.UUID, record.Bytea, bigints, texts,
+	record.Date, record.Time, record.Timestamp, record.UUID, record.Inet, record.Bytea, bigints, texts,
 	record.ArrayOf(record.Numeric), record.ArrayOf(record.Double), record.ArrayOf(record.TimestampTZ), record.ArrayOf(record.Boolean), record.ArrayOf(record.JSONB),
 }
 
@@ -35,6 +35,7 @@ var pools = map[record.Type][]string{
 	record.Time:        {"00:00:00", "12:30:00", "23:59:59.5", "06:07:08"},
 	record.Timestamp:   {"2024-01-01 00:00:00", "2024-02-29 12:34:56.5", "2023-12-31 23:59:59"},
 	record.UUID:        {"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000000", "ffffffff-ffff-ffff-ffff-ffffffffffff"},
+	record.Inet:        {"10.0.0.2", "10.0.0.10", "10.0.0.0/8", "192.168.1.5/24", "::1", "2001:db8::/32"},
 
 	bigints:                            {"{}", "{1}", "{1,2,3}", "{1,NULL,3}", "{3,3,7}"},
 	texts:                              {"{}", "{a}", "{a,b}", "{NULL,a,a}", `{"a b",""}`},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -100,10 +101,10 @@ func (o *Options) later(l *deltaLog, r storage.Reader, tick ids.Tick) ([]TickDel
 	return deltas, err
 }
 
-// Scan begins to read the rows whose stored keys begin with prefix. The scan must be closed.
-func (a *AsOf) Scan(prefix []byte) (*Scan, error) {
+// Scan begins to read the rows with some keys; there may be others among them. The scan must be closed.
+func (a *AsOf) Scan(keys Keys) (*Scan, error) {
 	c := a.o.Codec
-	s := &Scan{codec: c, readBytes: a.o.ReadBytes, restBytes: a.o.RestBytes, out: c.newRows(), prefix: prefix, release: a.done}
+	s := &Scan{codec: c, readBytes: a.o.ReadBytes, restBytes: a.o.RestBytes, out: c.newRows(), keys: keys, release: a.done}
 	open := s.openRows
 	if a.index != nil {
 		open = s.openIndex
@@ -123,22 +124,26 @@ func (a *AsOf) Scan(prefix []byte) (*Scan, error) {
 
 // openRows begins with the rows themselves.
 func (s *Scan) openRows(a *AsOf) error {
-	lo, entries := a.o.rowsPrefix(), s.prefix
-	s.skip = len(lo)
-	if s.inState != nil {
+	rows, from, to := a.o.rowsPrefix(), s.keys.from, s.keys.to
+	s.skip = len(rows)
+	if s.codec.ranked != nil {
 		var err error
-		if entries, err = s.inState.group(s.prefix); err != nil {
+		if from, err = s.inState.group(s.keys.Prefix); err != nil {
 			return err
 		}
+		to = from
 	}
-	lo = append(lo, entries...)
-	_, hi := storage.PrefixRange(lo)
+	lo := slices.Concat(rows, from)
+	_, hi := storage.PrefixRange(slices.Concat(rows, to))
 	if s.codec.layout == appended {
 		hi = binary.BigEndian.AppendUint64(a.o.Prefix(storage.SpaceRows), uint64(min(a.tick, math.MaxUint64-1))+1)
 	}
 	var err error
-	if s.undo, err = s.codec.undo(a.later, func(k []byte, _ *record.Delta, _ int) bool { return bytes.HasPrefix(k, s.prefix) }); err != nil {
+	if s.undo, err = s.codec.undo(a.later, func(k []byte, _ *record.Delta, _ int) bool { return bytes.HasPrefix(k, s.keys.Prefix) }); err != nil {
 		return err
+	}
+	if s.codec.Order() != nil && s.undo.old.N > 0 {
+		s.undo.inOrder(s.keys.Backwards)
 	}
 	return s.begin(a.from, lo, hi)
 }

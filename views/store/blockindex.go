@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -67,6 +68,23 @@ type blockRows struct {
 	tick  ids.Tick // rows of later ones aren't there yet
 	key   []byte
 	block *record.Delta
+	value *blockBuffer // that it uses
+}
+
+// blockBuffer is an encoded block. Whoever looks single rows up has one for each: new memory would cost as much as all the rest.
+type blockBuffer struct{ b []byte }
+
+var blockBuffers = sync.Pool{New: func() any { return new(blockBuffer) }}
+
+// maxBlockKept is the largest buffer that is kept.
+const maxBlockKept = 2 * maxBlockBytes
+
+// close gives the memory back.
+func (b *blockRows) close() {
+	if b.value != nil && cap(b.value.b) <= maxBlockKept {
+		blockBuffers.Put(b.value)
+	}
+	b.value, b.block = nil, nil
 }
 
 // take appends the row of an entry to d.
@@ -91,14 +109,16 @@ func (b *blockRows) take(row []byte, d *record.Delta) error {
 }
 
 func (b *blockRows) load(key []byte) error {
-	stored, closer, err := b.from.Get(slices.Concat(b.rows, key))
+	if b.value == nil {
+		b.value = blockBuffers.Get().(*blockBuffer)
+	}
+	b.block = nil
+	value, err := b.from.Load(b.value.b, slices.Concat(b.rows, key))
 	if err != nil {
 		return err
 	}
-	_, b.block, err = b.codec.decodeBlock(key, slices.Clone(stored))
+	b.value.b = value
+	_, b.block, err = b.codec.decodeBlock(key, value)
 	b.key = append(b.key[:0], key...)
-	if e := closer.Close(); err == nil {
-		err = e
-	}
 	return err
 }

@@ -91,6 +91,17 @@ func (c *Codec) inState() (prefix []byte, ok bool) {
 	return nil, false
 }
 
+// Named returns the columns of the plan's key, by which rows are asked for.
+func (c *Codec) Named() []int { return c.named }
+
+// Order returns the columns by whose values, NULL last, all rows come when they are read; no two are equal in these. nil: they come in no order.
+func (c *Codec) Order() []int {
+	if c.layout != keyed || c.ranked != nil {
+		return nil
+	}
+	return c.key
+}
+
 // newRows returns an empty delta of rows as they are read.
 func (c *Codec) newRows() *record.Delta {
 	d := record.NewDelta(c.schema, 0)
@@ -150,6 +161,32 @@ func (c *Codec) Key(values []record.Value) ([]byte, error) {
 		out = record.AppendOrderedValue(out, values[i])
 	}
 	return out, nil
+}
+
+// Keys are the stored keys of the rows that are wanted: all that begin with Prefix, or a part of these.
+type Keys struct {
+	Prefix    []byte
+	from, to  []byte // the first one, and what the last ones begin with
+	Backwards bool   // the highest come first, where they come in order
+}
+
+// Keys returns the keys of the rows whose first key columns have these values, and of which the next one is within bounds, if any.
+func (c *Codec) Keys(first []record.Value, low, high *record.Value) (Keys, error) {
+	prefix, err := c.Key(first)
+	k := Keys{Prefix: prefix, from: prefix, to: prefix}
+	n := len(first) + 1
+	if err != nil || len(c.Order()) < n || !slices.Equal(c.key[:n], c.named[:n]) {
+		return k, err
+	}
+	for _, bound := range []struct {
+		value *record.Value
+		key   *[]byte
+	}{{low, &k.from}, {high, &k.to}} {
+		if bound.value != nil && bound.value.Type == c.schema[c.key[n-1]].Type {
+			*bound.key = record.AppendOrderedValue(slices.Clone(prefix), *bound.value)
+		}
+	}
+	return k, nil
 }
 
 // decode appends the row of a stored entry, or the rows of a block, to d, which has Weights unless the layout is keyed. key

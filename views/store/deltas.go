@@ -19,6 +19,47 @@ type TickDelta struct {
 	raw  []byte        // nil: see rows
 	more [][]byte      // what comes behind raw, where the rows are encoded in pieces
 	rows *record.Delta // nil: see raw
+
+	placed []*storage.Placed // of raw and more, those that lie in the store until the rows are stored, and nil: see read
+}
+
+// lies tells whether some of the delta isn't in memory.
+func (d *TickDelta) lies() bool {
+	return slices.ContainsFunc(d.placed, func(p *storage.Placed) bool { return p != nil })
+}
+
+// placedOverhead is about what a placed piece takes in memory.
+const placedOverhead = 160
+
+// addPiece adds the next block of the delta's rows, encoded, or where that lies.
+func (d *TickDelta) addPiece(raw []byte, placed *storage.Placed) {
+	if d.raw == nil && d.placed == nil {
+		d.raw = raw
+	} else {
+		d.more = append(d.more, raw)
+	}
+	d.placed = append(d.placed, placed)
+}
+
+// read returns the delta with its pieces in memory.
+func (d TickDelta) read() (TickDelta, error) {
+	out := TickDelta{Tick: d.Tick, raw: d.raw, more: d.more, rows: d.rows}
+	out.more = slices.Clone(d.more)
+	for i, p := range d.placed {
+		if p == nil {
+			continue
+		}
+		raw, err := p.Value()
+		if err != nil {
+			return out, err
+		}
+		if i == 0 {
+			out.raw = raw
+		} else {
+			out.more[i-1] = raw
+		}
+	}
+	return out, nil
 }
 
 // Decoded returns the rows.
@@ -73,12 +114,13 @@ func (d *TickDelta) encodedBytes() int {
 	return len(d.raw)
 }
 
-// encode writes the delta to the beginning of dst, which has room for it, and returns how many bytes it is.
-func (d *TickDelta) encode(dst []byte) int {
+// encode adds the delta to a block; it takes n bytes there.
+func (d *TickDelta) encode(block *storage.LongValue, n int) {
 	if d.rows != nil {
-		return len(record.MarshalDelta(dst[:0], d.rows))
+		record.MarshalDelta(block.Room(n)[:0], d.rows)
+	} else {
+		block.Add(d.raw)
 	}
-	return copy(dst, d.raw)
 }
 
 // size is about what the delta takes in memory, in bytes.
@@ -86,7 +128,7 @@ func (d *TickDelta) size() int {
 	if d.rows != nil {
 		return int(d.rows.Bytes()) + recentOverhead
 	}
-	n := len(d.raw) + recentOverhead
+	n := len(d.raw) + recentOverhead + len(d.placed)*placedOverhead
 	for _, raw := range d.more {
 		n += len(raw) + recentOverhead
 	}
@@ -230,15 +272,14 @@ func (l *deltaLog) writeBlock(b *storage.Batch, fresh []TickDelta) {
 		size += n
 	}
 	l.added = deltaBlock{fresh[len(fresh)-1].Tick, int64(len(heads) + size)}
-	name := l.key(fresh[0].Tick, l.added.last)
-	key, block := b.SetDeferred(len(name), len(heads)+size)
-	copy(key, name)
+	block := b.SetLong(l.key(fresh[0].Tick, l.added.last), len(heads)+size)
 	for i := range fresh {
-		_, n := binary.Uvarint(heads[8:])
-		block = block[copy(block, heads[:8+n]):]
+		length, n := binary.Uvarint(heads[8:])
+		block.Add(heads[:8+n])
 		heads = heads[8+n:]
-		block = block[fresh[i].encode(block):]
+		fresh[i].encode(&block, int(length))
 	}
+	block.End()
 }
 
 // wanted returns the deltas above low that aren't stored yet.
@@ -283,6 +324,11 @@ func (l *deltaLog) written() {
 	n := 0
 	for n < l.stored && l.recent[n].Tick <= l.floor {
 		n++
+	}
+	for i := n; i < l.stored; i++ {
+		if l.recent[i].lies() { // the rows are read by their keys, and so are those before
+			n = i + 1
+		}
 	}
 	l.drop(n)
 	l.added, l.dropped, l.left = deltaBlock{}, 0, 0
@@ -389,6 +435,11 @@ func (l *deltaLog) between(r storage.Reader, after, upto ids.Tick, maxBytes int)
 	}
 	i := sort.Search(len(l.recent), func(i int) bool { return l.recent[i].Tick > after })
 	for _, d := range l.recent[i:] {
+		if d.lies() && d.Tick <= upto {
+			if d, err = d.read(); err != nil {
+				return nil, false, err
+			}
+		}
 		if !take(d) {
 			break
 		}

@@ -23,6 +23,7 @@ const ReasonNotRetained = "TICK_NOT_RETAINED"
 type Store interface {
 	storage.Reader
 	Snapshot() *storage.Snapshot
+	Place(key []byte, size int, encode func(dst []byte)) *storage.Placed
 }
 
 // Options are what a Partition is made with.
@@ -69,7 +70,7 @@ func New(o Options) *Partition {
 func (p *Partition) clear() {
 	p.state = newStateTable(p.o.Store, p.o.Prefix(storage.SpaceState))
 	p.rows = newRowStore(p.state, p.o.Prefix(storage.SpaceRows), p.o.Codec)
-	p.rows.watch, p.rows.texts = p.o.Watch, &p.texts
+	p.rows.watch, p.rows.texts, p.rows.placer = p.o.Watch, &p.texts, p.o.Store.Place
 	p.deltas = deltaLog{prefix: p.o.Prefix(storage.SpaceDeltas), p: p.o.Partition, texts: &p.texts}
 	if p.o.Codec.layout == appended {
 		p.deltas.rows = p.rows
@@ -85,8 +86,12 @@ func (p *Partition) Empty() {
 // Discard gives up all that is in memory after an error in the middle of a tick.
 func (p *Partition) Discard() {
 	_ = p.Release() // else the store can't be closed
+	p.GiveUp()
 	p.clear()
 }
+
+// GiveUp lets go of the rows that lie in the store already, but aren't stored yet: they never will be.
+func (p *Partition) GiveUp() { p.rows.dropPlaced() }
 
 // State is what the stage's operators keep their state in.
 func (p *Partition) State() dataflow.State { return p.state }
@@ -139,7 +144,13 @@ const (
 
 // Keeps tells whether the last stage's output of a tick is kept as it is.
 func (p *Partition) Keeps(out *record.Delta) bool {
-	return p.o.Last && out.N >= keptRows && (p.o.Codec.layout == appended || out.Bytes() >= keptBytes) && !p.texts.repeat(out)
+	least := int64(keptBytes)
+	if p.o.Codec.layout == appended {
+		if least = 0; rowBytes(out) >= storage.LargeBytes { // its blocks go to the store at once, where they are read
+			return false
+		}
+	}
+	return p.o.Last && out.N >= keptRows && out.Bytes() >= least && !p.texts.repeat(out)
 }
 
 // SharesTexts tells whether what is stored may have deltas with shared texts, which versions before SharedTextsVersion can't read.
@@ -247,8 +258,11 @@ func (p *Partition) BatchBytes(low ids.Tick) int {
 	if p.o.Last {
 		low = 0
 	}
-	return p.DirtyBytes() + p.deltas.unstored(low)
+	return p.DirtyBytes() - p.rows.largeBytes + min(p.deltas.unstored(low), storage.LargeBytes) // what is more doesn't go through the batch
 }
+
+// PlacedBytes is what lies in the store of rows that aren't stored yet.
+func (p *Partition) PlacedBytes() int { return p.rows.placedBytes }
 
 // Write adds to a batch what isn't stored of state, rows and indexes. Trim and, once it is committed, Written have to follow.
 func (p *Partition) Write(b *storage.Batch) {

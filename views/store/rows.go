@@ -24,6 +24,8 @@ type rowStore struct {
 	// layout appended: blocks not yet written
 	pending      []rowBlock
 	pendingBytes int
+	largeBytes   int           // of pendingBytes, what doesn't go through a batch
+	placedBytes  int           // of blocks that lie in the store
 	next         uint64        // rows of the view's history
 	open         *record.Delta // those of them that aren't in a full block yet; nil: none
 	openTick     ids.Tick
@@ -42,6 +44,8 @@ type rowStore struct {
 	stored  uint64 // changed as of what is stored
 	// watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.
 	watch func(more int64) error
+	// placer is Store.Place.
+	placer func(key []byte, size int, encode func(dst []byte)) *storage.Placed
 }
 
 // watchEvery is after how many rows watch is called.
@@ -60,13 +64,15 @@ type rowBlock struct {
 	raw  []byte              // nil: see rows
 	rows *record.Delta
 	size int // bytes, encoded
+
+	placed *storage.Placed // has what is encoded; nil: see raw
 }
 
 // What a block of layout appended is and holds at most, about. Whoever computes a view's rows again must make the same
 // keys, so that it replaces all that another primary has stored before it: how a tick is cut into blocks is a function of its
 // rows; and rows of the history, which comes in pieces of any size, fill one block after the other.
 const (
-	blockKeyBytes    = 16
+	blockKeyBytes    = storage.RowBlockKeyLen
 	maxBlockRows     = 4096
 	maxBlockBytes    = 1 << 20
 	historyBlockRows = 256
@@ -202,20 +208,14 @@ func (r *rowStore) append(tick ids.Tick, d *record.Delta, own bool) (TickDelta, 
 	if own {
 		kept.rows = d
 	}
-	number := uint64(0)
 	for lo := 0; lo < d.N; lo += per {
 		piece := d
 		if per < d.N {
 			piece = rowsFrom(d, lo, min(lo+per, d.N))
 		}
-		switch raw := r.addRows(tick, number, piece, own); {
-		case own:
-		case kept.raw == nil:
-			kept.raw = raw
-		default:
-			kept.more = append(kept.more, raw)
+		if b := r.addRows(tick, uint64(lo/per), piece, own); !own {
+			kept.addPiece(b.raw, b.placed)
 		}
-		number++
 	}
 	return kept, nil
 }
@@ -336,20 +336,61 @@ func rowsBetween(lo, hi int) []int32 {
 	return out
 }
 
-// addRows adds a block. Unless the rows are its own it encodes them now, and returns that.
-func (r *rowStore) addRows(tick ids.Tick, number uint64, d *record.Delta, own bool) (raw []byte) {
+// addRows adds a block, which it returns. Unless the rows are its own it encodes them now: a large block to the store.
+func (r *rowStore) addRows(tick ids.Tick, number uint64, d *record.Delta, own bool) rowBlock {
 	b := rowBlock{}
+	b.number(tick, number)
 	if own {
 		b.rows, b.size = d, record.EncodedBytes(d)
 	} else {
-		b.raw = r.texts.marshal(d)
-		b.size = len(b.raw)
+		r.encode(&b, d)
 	}
-	b.number(tick, number)
 	r.pending = append(r.pending, b)
 	r.bytes += int64(blockKeyBytes + b.size)
+	if b.placed != nil {
+		r.placedBytes += b.size
+		r.pendingBytes += placedOverhead
+		return b
+	}
 	r.pendingBytes += blockKeyBytes + b.size
-	return b.raw
+	if b.size >= storage.LargeBytes {
+		r.largeBytes += b.size
+	}
+	return b
+}
+
+// encode encodes a block's rows, into the store if it takes them.
+func (r *rowStore) encode(b *rowBlock, d *record.Delta) {
+	if r.texts.repeat(d) {
+		b.raw = r.texts.marshal(d)
+		b.size = len(b.raw)
+		if b.placed = r.place(b, func(dst []byte) { copy(dst, b.raw) }); b.placed != nil {
+			b.raw = nil
+		}
+		return
+	}
+	b.size = record.EncodedBytes(d)
+	if b.placed = r.place(b, func(dst []byte) { record.MarshalDelta(dst[:0], d) }); b.placed == nil {
+		b.raw = record.MarshalDelta(nil, d)
+	}
+}
+
+// place has a block encoded into the store. It returns nil if that doesn't take it.
+func (r *rowStore) place(b *rowBlock, encode func(dst []byte)) *storage.Placed {
+	if b.size < storage.LargeBytes {
+		return nil
+	}
+	return r.placer(slices.Concat(r.table.prefix, b.key[:]), b.size, encode)
+}
+
+// dropPlaced leaves the blocks that lie in the store to what is stored.
+func (r *rowStore) dropPlaced() {
+	for i := range r.pending {
+		if p := r.pending[i].placed; p != nil {
+			p.Drop()
+		}
+	}
+	r.pending, r.pendingBytes, r.largeBytes, r.placedBytes = nil, 0, 0, 0
 }
 
 func (b *rowBlock) number(tick ids.Tick, number uint64) {
@@ -422,18 +463,33 @@ func (r *rowStore) write(b *storage.Batch) {
 		block := rowBlock{rows: r.open, size: record.EncodedBytes(r.open)}
 		block.number(r.openTick, r.next/historyBlockRows)
 		r.writeBlock(b, &block)
+		if block.placed != nil {
+			block.placed.Drop() // the batch has it
+		}
 	}
 }
 
 func (r *rowStore) writeBlock(b *storage.Batch, block *rowBlock) {
-	key, value := b.SetDeferred(len(r.table.prefix)+blockKeyBytes, block.size)
-	copy(key[copy(key, r.table.prefix):], block.key[:])
-	if block.rows == nil {
-		copy(value, block.raw)
+	if block.placed == nil {
+		block.placed = r.place(block, block.copyTo)
+	}
+	if block.placed != nil {
+		b.SetPlaced(slices.Concat(r.table.prefix, block.key[:]), block.placed)
 		return
 	}
-	if n := len(record.MarshalDelta(value[:0:len(value)], block.rows)); n != len(value) {
-		invariants.Failed("a block of %d bytes has %d encoded", len(value), n)
+	key, value := b.SetDeferred(len(r.table.prefix)+blockKeyBytes, block.size)
+	copy(key[copy(key, r.table.prefix):], block.key[:])
+	block.copyTo(value)
+}
+
+// copyTo puts the encoded block into dst, which is as large.
+func (b *rowBlock) copyTo(dst []byte) {
+	if b.rows == nil {
+		copy(dst, b.raw)
+		return
+	}
+	if n := len(record.MarshalDelta(dst[:0:len(dst)], b.rows)); n != len(dst) {
+		invariants.Failed("a block of %d bytes has %d encoded", len(dst), n)
 	}
 }
 
@@ -445,7 +501,8 @@ func (r *rowStore) written(tight bool) {
 		x.written()
 	}
 	r.dropped = r.dropped[:0]
-	r.pending, r.pendingBytes, r.openDirty = nil, 0, false
+	r.dropPlaced()
+	r.openDirty = false
 }
 
 // lastAppended returns the tick of the newest stored block, 0 if there is none.

@@ -14,7 +14,7 @@ type Scan struct {
 	release              func()         // releases the snapshot; nil: somebody else does
 	skip                 int            // bytes of a key before the row's, or the entry's
 	inState              stateRows      // nil: the rows are stored by themselves
-	prefix               []byte         // of the keys of the rows that are wanted
+	keys                 Keys           // of the rows that are wanted
 	by                   *entries       // nil: it reads the rows themselves, else an index
 	it                   *storage.Iter  // nil: it rests
 	from                 storage.Reader // what it iterates over
@@ -47,10 +47,24 @@ func (s *Scan) wake() error {
 		return err
 	}
 	s.it, s.read = it, 0
-	if s.stored = it.First(); !s.stored {
+	if s.stored = s.first(); !s.stored {
 		return it.Error()
 	}
 	return nil
+}
+
+func (s *Scan) first() bool {
+	if s.keys.Backwards {
+		return s.it.Last()
+	}
+	return s.it.First()
+}
+
+func (s *Scan) next() bool {
+	if s.keys.Backwards {
+		return s.it.Prev()
+	}
+	return s.it.Next()
 }
 
 // rest closes the iterator before rows are handed over, when it has read much or won't be needed for a while. Tables
@@ -60,7 +74,10 @@ func (s *Scan) rest() error {
 	if s.it == nil || s.handed || !s.Slow && s.read < s.restBytes {
 		return nil
 	}
-	if s.stored {
+	switch {
+	case s.stored && s.keys.Backwards:
+		s.hi = append(append([]byte(nil), s.it.Key()...), 0) // the first key behind it
+	case s.stored:
 		s.at = append(s.at[:0], s.it.Key()...)
 	}
 	err := s.it.Close()
@@ -71,7 +88,7 @@ func (s *Scan) rest() error {
 // Next returns about n rows, nil at the end. They are valid until the next call.
 func (s *Scan) Next(n int) (*record.Delta, error) {
 	if s.handed {
-		s.handed, s.stored = false, s.it.Next()
+		s.handed, s.stored = false, s.next()
 		if err := s.rest(); err != nil {
 			return nil, err
 		}
@@ -91,6 +108,10 @@ func (s *Scan) take(n int) (*record.Delta, error) {
 		s.out.Reset()
 		s.size = 0
 		for s.stored && s.out.N < n && s.size < s.readBytes {
+			if s.due(s.it.Key()[s.skip:]) {
+				s.takeUndone()
+				continue
+			}
 			if s.codec.layout == appended && s.by == nil {
 				if d, err := s.takeBlock(n); d != nil || err != nil {
 					return d, err
@@ -145,7 +166,7 @@ func (s *Scan) takeBlock(n int) (*record.Delta, error) {
 		s.out.AppendRow(d, i, d.Weight(i))
 	}
 	s.size += record.FullBytes(value)
-	s.stored = s.it.Next()
+	s.stored = s.next()
 	return nil, nil
 }
 
@@ -159,7 +180,7 @@ func (s *Scan) takeStored() error {
 		if key, err = s.by.key(key, value); err == nil {
 			err = s.by.blocks.take(key, s.out)
 		}
-		s.stored = err == nil && s.it.Next()
+		s.stored = err == nil && s.next()
 		return err
 	case s.by != nil:
 		if key, value, err = s.by.row(key, value); err != nil {
@@ -167,7 +188,7 @@ func (s *Scan) takeStored() error {
 		}
 	case s.inState != nil:
 		err = s.takeGroup(key, value)
-		s.stored = err == nil && s.it.Next()
+		s.stored = err == nil && s.next()
 		return err
 	}
 	s.read += len(key) + len(value)
@@ -189,7 +210,7 @@ func (s *Scan) takeStored() error {
 			s.out.Weights[s.out.N-1] -= since
 		}
 	}
-	s.stored = s.it.Next()
+	s.stored = s.next()
 	return nil
 }
 
@@ -198,14 +219,17 @@ func (s *Scan) takeGroups(r *groupedReader, n int) error {
 	r.groups.Reset()
 	for s.stored && s.out.N+r.groups.Rows().N < n && s.size < s.readBytes {
 		group, value := s.it.Key()[s.skip:], s.it.Value()
+		if s.due(group) {
+			break
+		}
 		s.read += len(group) + len(value)
 		s.size += len(group) + len(value)
-		if _, changed := s.undo.rows[string(group)]; !changed && bytes.HasPrefix(group, s.prefix) {
+		if _, changed := s.undo.rows[string(group)]; !changed && bytes.HasPrefix(group, s.keys.Prefix) {
 			if err := r.groups.Add(group, value); err != nil {
 				return err
 			}
 		}
-		s.stored = s.it.Next()
+		s.stored = s.next()
 	}
 	d := r.rows()
 	for c := range s.out.Cols {
@@ -220,17 +244,30 @@ func (s *Scan) takeGroup(group, value []byte) error {
 	s.read += len(group) + len(value)
 	s.size += len(group) + len(value)
 	return s.inState.each(group, value, func(key []byte, d *record.Delta, i int) error {
-		if _, changed := s.undo.rows[string(key)]; !changed && bytes.HasPrefix(key, s.prefix) {
+		if _, changed := s.undo.rows[string(key)]; !changed && bytes.HasPrefix(key, s.keys.Prefix) {
 			s.out.AppendRow(d, i, 1)
 		}
 		return nil
 	})
 }
 
+// due tells whether the next row that isn't stored any more, or differently, comes before what is stored behind key.
+func (s *Scan) due(key []byte) bool {
+	if s.undone >= len(s.undo.keys) {
+		return false
+	}
+	next := s.undo.keys[s.undone]
+	return next == string(key) || next < string(key) != s.keys.Backwards
+}
+
 // takeUndone takes the next row that isn't stored any more, or differently.
 func (s *Scan) takeUndone() {
 	i := s.undone
 	s.undone++
+	if s.undo.keys != nil {
+		s.out.AppendRow(s.undo.old, i, 1)
+		return
+	}
 	s.key = s.codec.appendKey(s.key[:0], s.undo.old, i)
 	switch {
 	case s.codec.layout == keyed:
@@ -247,6 +284,9 @@ func (s *Scan) Close() error {
 	var err error
 	if s.it != nil {
 		err = s.it.Close()
+	}
+	if s.by != nil && s.by.blocks != nil {
+		s.by.blocks.close()
 	}
 	if s.release != nil {
 		s.release()

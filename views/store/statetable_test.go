@@ -22,6 +22,7 @@ var _ dataflow.State = (*stateTable)(nil)
 func memStore(t testing.TB) *storage.Store {
 	o := storage.DefaultOptions()
 	o.FS, o.ReserveBytes, o.Logger = vfs.NewMem(), 0, slog.New(slog.DiscardHandler)
+	o.LargeValueBytes = 100 // some blocks of output deltas are larger
 	s, err := storage.OpenState("state", o)
 	if err != nil {
 		t.Fatal(err)

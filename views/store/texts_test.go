@@ -94,7 +94,7 @@ func TestSharedTexts(t *testing.T) {
 			}
 		}
 		for at, want := range past {
-			if rows := readAt(t, p, at); !maps.Equal(rows, want) {
+			if rows := readAt(t, p, at, at%2 == 0 && codec.Order() != nil); !maps.Equal(rows, want) {
 				t.Fatalf("layout %d: %d rows at tick %d, not %d", codec.layout, len(rows), at, len(want))
 			}
 		}
@@ -151,18 +151,18 @@ func rowsOf(d *record.Delta) map[string]int64 {
 	return out
 }
 
-// readAt reads all rows as of a tick.
-func readAt(t *testing.T, p *Partition, tick ids.Tick) map[string]int64 {
+// readAt reads all rows as of a tick, and sees that they come in their order.
+func readAt(t *testing.T, p *Partition, tick ids.Tick, backwards bool) map[string]int64 {
 	a, err := p.AsOf(tick, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := a.Scan(nil)
+	s, err := a.Scan(Keys{Backwards: backwards})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	out := map[string]int64{}
+	out, last := map[string]int64{}, ""
 	for {
 		d, err := s.Next(100)
 		if err != nil {
@@ -170,6 +170,16 @@ func readAt(t *testing.T, p *Partition, tick ids.Tick) map[string]int64 {
 		}
 		if d == nil {
 			return out
+		}
+		for i := range d.N {
+			if p.o.Codec.Order() == nil {
+				break
+			}
+			key := string(p.o.Codec.appendKey(nil, d, i))
+			if last != "" && key > last == backwards || key == last {
+				t.Fatalf("tick %d: a row comes out of order, backwards: %v", tick, backwards)
+			}
+			last = key
 		}
 		maps.Copy(out, rowsOf(d))
 	}

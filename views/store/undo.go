@@ -1,6 +1,8 @@
 package store
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/record"
 )
 
@@ -10,6 +12,25 @@ type undo struct {
 	// that has come since.
 	rows map[string]int64
 	old  *record.Delta // rows that were there before, and aren't any more or are different
+	keys []string      // of layout keyed, after inOrder: the stored keys of old
+}
+
+// inOrder puts the rows of old in the order of their stored keys, so that they can be handed over among those that are stored.
+func (u *undo) inOrder(backwards bool) {
+	for key, at := range u.rows {
+		if at >= 0 {
+			u.keys = append(u.keys, key)
+		}
+	}
+	slices.Sort(u.keys)
+	if backwards {
+		slices.Reverse(u.keys)
+	}
+	rows := make([]int32, len(u.keys))
+	for i, key := range u.keys {
+		rows[i] = int32(u.rows[key])
+	}
+	u.old = u.old.Gathered(rows)
 }
 
 // undo reads the deltas after a tick, for the rows that match, by their stored keys or themselves.

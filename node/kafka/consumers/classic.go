@@ -20,7 +20,7 @@ type Member struct {
 
 // Upgrade returns the group that members of a classic generation are from now on. They go on with what they have.
 func Upgrade(cfg Config, save Save, generation int32, members []Member, now time.Time) *Group {
-	g := New(cfg, save, generation, now)
+	g := New(cfg, save, generation, cfg.Time())
 	for _, o := range members {
 		m := &member{id: o.Heartbeat.Member, instance: o.Heartbeat.Instance, epoch: generation, known: generation, held: map[Partition]int32{}, target: map[Partition]bool{}}
 		g.add(m)
@@ -119,7 +119,7 @@ func (g *Group) Leave(now time.Time, id, instance string) *kerr.Error {
 	if m == nil {
 		return kerr.UnknownMemberID
 	}
-	g.remove(now, m)
+	g.remove(m)
 	g.assign()
 	g.write()
 	return nil

@@ -30,13 +30,15 @@ type Config struct {
 	MaxMembers int // of a group; its record is written whole with each change
 	MaxNames   int // bytes of the topics' names that a member may subscribe to
 	MaxPattern int // bytes of a regular expression
+
+	Time func() time.Time // dates what other nodes will compare with theirs: since when a group is empty
 }
 
 // DefaultConfig returns Kafka's defaults of times.
 func DefaultConfig() Config {
 	return Config{
 		Session: 45 * time.Second, Interval: 5 * time.Second, Soon: 500 * time.Millisecond,
-		MaxMembers: 1000, MaxNames: 1 << 20, MaxPattern: 4096,
+		MaxMembers: 1000, MaxNames: 1 << 20, MaxPattern: 4096, Time: time.Now,
 	}
 }
 
@@ -109,10 +111,10 @@ type member struct {
 	revokeBy time.Time // while it has something to give up
 }
 
-// New returns an empty group, whose epochs begin after one.
-func New(cfg Config, save Save, after int32, now time.Time) *Group {
+// New returns a group that is empty since a time of Config.Time. Its epochs begin after one.
+func New(cfg Config, save Save, after int32, since time.Time) *Group {
 	return &Group{
-		cfg: cfg, save: save, epoch: after, emptySince: now,
+		cfg: cfg, save: save, epoch: after, emptySince: since,
 		members: map[string]*member{}, static: map[string]*member{}, taken: map[Partition]bool{}, matches: map[string][]string{},
 	}
 }
@@ -136,7 +138,7 @@ func (g *Group) add(m *member) {
 }
 
 // remove takes a member out: its partitions are free at once. The target still has to be made anew.
-func (g *Group) remove(now time.Time, m *member) {
+func (g *Group) remove(m *member) {
 	delete(g.members, m.id)
 	if g.static[m.instance] == m {
 		delete(g.static, m.instance)
@@ -148,7 +150,7 @@ func (g *Group) remove(now time.Time, m *member) {
 		delete(g.taken, p)
 	}
 	if len(g.members) == 0 {
-		g.emptySince = now
+		g.emptySince = g.cfg.Time()
 	}
 	g.version++
 }
@@ -220,7 +222,7 @@ func (g *Group) Tick(now time.Time) {
 	before := len(g.members)
 	for _, m := range g.ordered() {
 		if due(m.expires) || due(m.revokeBy) {
-			g.remove(now, m)
+			g.remove(m)
 		}
 	}
 	if len(g.members) < before {

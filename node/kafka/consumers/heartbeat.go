@@ -306,7 +306,7 @@ func (g *Group) depart(now time.Time, h Heartbeat, reply func(Reply)) {
 		m.expires = now.Add(g.cfg.Session)
 		g.version++
 	} else {
-		g.remove(now, m)
+		g.remove(m)
 		g.assign()
 	}
 	g.settle(func(err *Refusal) { reply(Reply{Err: err, Member: h.Member, Epoch: h.Epoch}) })

@@ -33,13 +33,15 @@ type Config struct {
 	// don't cause a rebalance each. Kafka waits 3 s in any case; a group of one shouldn't have to.
 	Quiet, QuietMost time.Duration
 	MaxMembers       int // of a group
+	// Time dates what other nodes will compare with theirs: since when a group is empty.
+	Time func() time.Time
 }
 
 // DefaultConfig returns Kafka's defaults, but for the first rebalance.
 func DefaultConfig() Config {
 	return Config{
 		MinSession: 6 * time.Second, MaxSession: 30 * time.Minute,
-		Quiet: 300 * time.Millisecond, QuietMost: 3 * time.Second, MaxMembers: 10_000,
+		Quiet: 300 * time.Millisecond, QuietMost: 3 * time.Second, MaxMembers: 10_000, Time: time.Now,
 	}
 }
 
@@ -95,13 +97,13 @@ type Protocol struct {
 }
 
 // New returns an empty group.
-func New(cfg Config, save Save, now time.Time) *Group {
-	return &Group{cfg: cfg, save: save, members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{}, emptySince: now}
+func New(cfg Config, save Save) *Group {
+	return &Group{cfg: cfg, save: save, members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{}, emptySince: cfg.Time()}
 }
 
 // Restore makes the group what a record says. The members' sessions begin anew.
 func (g *Group) Restore(rec *internalv1.GroupRecord, now time.Time) {
-	*g = *New(g.cfg, g.save, now)
+	*g = *New(g.cfg, g.save)
 	g.generation, g.typ, g.protocol, g.leader = rec.Generation, rec.ProtocolType, rec.Protocol, rec.Leader
 	for _, m := range rec.Members {
 		n := &member{

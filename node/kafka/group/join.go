@@ -245,7 +245,7 @@ func (g *Group) complete(now time.Time, late bool) {
 	g.generation++
 	g.first = false
 	if len(g.members) == 0 {
-		g.state, g.protocol, g.emptySince = Empty, "", now
+		g.state, g.protocol, g.emptySince = Empty, "", g.cfg.Time()
 		g.save(g.record(nil, false), func(time.Time, *kerr.Error) {})
 		return
 	}

@@ -151,7 +151,9 @@ func (s *sim) advance(d time.Duration) {
 func (s *sim) takeOver() {
 	s.term++
 	term := s.term
-	s.g = New(DefaultConfig(), func(rec *internalv1.GroupRecord, done func(time.Time, *kerr.Error)) {
+	cfg := DefaultConfig()
+	cfg.Time = func() time.Time { return s.now }
+	s.g = New(cfg, func(rec *internalv1.GroupRecord, done func(time.Time, *kerr.Error)) {
 		rec = proto.CloneOf(rec)
 		if s.saved = s.saved.Add(s.upTo(20 * time.Millisecond)); s.saved.Before(s.now) { // a journal keeps its order
 			s.saved = s.now.Add(s.upTo(20 * time.Millisecond))
@@ -173,7 +175,7 @@ func (s *sim) takeOver() {
 			s.durable = rec
 			done(s.now, nil)
 		})
-	}, s.now)
+	})
 	if s.durable != nil {
 		s.g.Restore(s.durable, s.now)
 	}

@@ -1,0 +1,62 @@
+package commits
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+)
+
+// hungPeer is a node that takes calls and answers none.
+type hungPeer struct {
+	grpc.ClientConnInterface
+}
+
+func (p hungPeer) Conn(ids.NodeID) (grpc.ClientConnInterface, error) { return p, nil }
+
+func (hungPeer) Invoke(ctx context.Context, _ string, _, _ any, _ ...grpc.CallOption) error {
+	<-ctx.Done()
+	return status.FromContextError(ctx.Err()).Err()
+}
+
+// TestHungNode: a transaction is tried again when a partition's node hangs, at once where another has taken its place, and doesn't end with a deadline that isn't
+// the statement's.
+func TestHungNode(t *testing.T) {
+	for _, moves := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			var mu sync.Mutex
+			state, changed := &internalv1.ClusterState{Partitions: []*internalv1.PartitionConfig{{Primary: "hung"}}}, make(chan struct{})
+			s := New(Deps{
+				Self: "me", Peers: hungPeer{},
+				State:   func() *internalv1.ClusterState { mu.Lock(); defer mu.Unlock(); return state },
+				Changed: func() <-chan struct{} { mu.Lock(); defer mu.Unlock(); return changed },
+			})
+			begun, want := time.Now(), prepareTime
+			if moves {
+				want = time.Second
+				time.AfterFunc(want, func() {
+					mu.Lock()
+					defer mu.Unlock()
+					state = &internalv1.ClusterState{Partitions: []*internalv1.PartitionConfig{{Primary: "next"}}}
+					close(changed)
+					changed = make(chan struct{})
+				})
+			}
+			try := &attempt{srv: s, partitions: map[ids.PartitionID]ids.Epoch{}}
+			err := try.prepare(t.Context(), []Write{{Log: 1, Batches: []Batch{{Batch: &millracev1.Batch{}}}}})
+			if took := time.Since(begun); !fault.Retryable(err) || errors.Is(err, errMoved) != moves || took != want {
+				t.Errorf("moves %v: %v after %v", moves, err, took)
+			}
+		})
+	}
+}

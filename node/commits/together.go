@@ -1,0 +1,55 @@
+package commits
+
+import (
+	"context"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition"
+)
+
+// togetherBytes is how much is written as one at most: it holds up all partitions of the node.
+const togetherBytes = 1 << 20
+
+// together commits writes at once, where no other node has a part in their partitions. Not ok: some has, or it has to be tried as elsewhere.
+func (s *Server) together(ctx context.Context, seen ids.Tick, writes []Write) (res Result, ok bool, err error) {
+	all, size := s.State().GetPartitions(), 0
+	var reqs []partition.AppendRequest
+	for _, w := range writes {
+		if int(w.Partition) >= len(all) || ids.NodeID(all[w.Partition].GetPrimary()) != s.Self || len(all[w.Partition].GetReplicas()) != 1 {
+			return res, false, nil
+		}
+		for _, b := range w.Batches {
+			if size += len(b.Payload); b.Claims != nil || size > togetherBytes {
+				return res, false, nil
+			}
+			reqs = append(reqs, partition.AppendRequest{Partition: w.Partition, Stream: w.Log, Batch: b.Batch, SeenTick: seen, UnchangedSince: w.Since, Keys: b.Keys, Checked: true})
+		}
+	}
+	type answer struct {
+		results []partition.AppendResult
+		err     error
+	}
+	got := make(chan answer, 1)
+	if !s.Logs.AppendTogether(reqs, func(results []partition.AppendResult, err error) { got <- answer{results, err} }) {
+		return res, false, nil
+	}
+	select {
+	case a := <-got:
+		if a.err != nil {
+			return res, true, a.err
+		}
+		at := 0
+		for _, w := range writes {
+			bases := make([]ids.Offset, len(w.Batches))
+			for i := range bases {
+				bases[i], res.Tick = a.results[at].BaseOffset, max(res.Tick, a.results[at].Tick)
+				at++
+			}
+			res.Bases = append(res.Bases, bases)
+		}
+		return res, true, nil
+	case <-ctx.Done():
+		return res, true, fault.Wrap(fault.Unavailable, ctx.Err(), "whether the transaction was committed isn't known").WithReason("OUTCOME_UNKNOWN")
+	}
+}

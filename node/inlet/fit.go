@@ -1,0 +1,80 @@
+package inlet
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/millrace/millrace/internal/fault"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+)
+
+// What agents do for records that are JSON already, so that it makes no difference whether they or a request to /ingest brought them.
+
+// CreateFor returns the statement that makes a stream for records of which it is shown some. Those that aren't JSON are passed over.
+func CreateFor(name string, records [][]byte) (string, error) {
+	rows := make([]row, 0, len(records))
+	for _, r := range records {
+		if one, ok := rowOf(r); ok {
+			rows = append(rows, one)
+		}
+	}
+	if len(rows) == 0 {
+		return "", fault.New(fault.NotFound, "no stream %q, and its first records don't tell what it is like; use CREATE STREAM", name)
+	}
+	return createStream(name, anyShape, rows), nil
+}
+
+// Fit returns records as a stream of this definition takes them: what has no column, or doesn't fit into its own, is in the column extra. Each stays one record, and
+// what isn't JSON stays as it is. widen is the statement that gives the stream columns for what the records bring; empty: it needs none, or has enough of them.
+// A stream without that column takes records as they come: then Fit returns the same ones.
+func Fit(def *millracev1.Stream, records [][]byte) (fitted [][]byte, widen string) {
+	t := newTarget(def)
+	if t.extra < 0 {
+		return records, ""
+	}
+	rows := make([]row, 0, len(records))
+	fitted = make([][]byte, len(records))
+	for i, r := range records {
+		one, ok := rowOf(r)
+		if !ok {
+			fitted[i] = r
+			continue
+		}
+		fitted[i] = t.appendRecord(make([]byte, 0, len(r)+len(r)/8), &one)
+		rows = append(rows, one)
+	}
+	if added := missing(t, rows); len(added) > 0 {
+		widen = addColumns(t, added)
+	}
+	return fitted, widen
+}
+
+// rowOf makes a row of a record that is one object of JSON.
+func rowOf(value []byte) (row, bool) {
+	if begin := bytes.TrimLeft(value, " \t\r\n"); len(begin) == 0 || begin[0] != '{' {
+		return row{}, false // an array isn't one record
+	}
+	rows, err := jsonRows(value, true)
+	if err != nil || len(rows) != 1 {
+		return row{}, false
+	}
+	return rows[0], true
+}
+
+// TimeOf returns the time that a value of JSON means: a text with its zone, or a number since 1970.
+func TimeOf(value []byte) (time.Time, bool) {
+	if len(value) > 1 && value[0] == '"' {
+		text := string(value[1 : len(value)-1])
+		if len(text) <= len("2006-01-02") {
+			return time.Time{}, false
+		}
+		for _, layout := range zoned[text[len("2006-01-02")]] {
+			if at, err := time.Parse(layout, text); err == nil {
+				return at, true
+			}
+		}
+		return time.Time{}, false
+	}
+	micros, ok := epoch(string(value))
+	return time.UnixMicro(micros), ok
+}

@@ -1,0 +1,184 @@
+package partition
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/invariants"
+)
+
+// Where no other node has replicas of some partitions, batches in all of them are one write of this node's store: they are there together or not at all, whatever dies. With one
+// tick for all they are a transaction that needs no preparing, no decision and no markers.
+//
+// That ends as soon as a learner copies one of the partitions. It isn't proposed for the in-sync set before it has all such batches (maybeJoin): else it could lead the partition
+// without one whose fellows are on the disk here.
+
+// AppendTogether appends batches to logs of several partitions whose primary is here, all at one tick or none, and calls done once, from any goroutine: with what Append gives for each.
+// They have no producer, and belong to no transaction. False: that isn't possible here and now, nothing was done, and done isn't called.
+//
+// Errors: Conflict with ReasonChanged, when keys have changed since AppendRequest.UnchangedSince; Unavailable with OUTCOME_UNKNOWN.
+func (h *Host) AppendTogether(reqs []AppendRequest, done func([]AppendResult, error)) bool {
+	t := &together{h: h, reqs: reqs, results: make([]AppendResult, len(reqs)), left: len(reqs), done: done}
+	if h.writeError() != nil || h.store.Room() != nil || !t.find() {
+		return false
+	}
+	for i, hd := range t.hosts {
+		if h.flight.acquire(h.stopCtx, hd, t.sizes[i], patience{}) != nil {
+			for k := range i {
+				h.flight.release(t.hosts[k], t.sizes[k])
+			}
+			return false
+		}
+	}
+	for _, hd := range t.hosts { // in the partitions' order: others that lock several do the same
+		hd.mu.Lock()
+	}
+	changed, ok := t.possible()
+	if !ok || changed != nil {
+		for i, hd := range t.hosts {
+			hd.mu.Unlock()
+			h.flight.release(hd, t.sizes[i])
+		}
+		if changed != nil {
+			h.counts.refusals.Add(changed)
+			done(nil, changed)
+		}
+		return changed != nil
+	}
+	t.append()
+	return true
+}
+
+// together is one call of AppendTogether.
+type together struct {
+	h     *Host
+	reqs  []AppendRequest
+	hosts []*hosted // by partition
+	sizes []int64   // of the payloads in each
+	queue []*appendReq
+	of    []*hosted // of queue
+
+	mu      sync.Mutex
+	results []AppendResult
+	err     error
+	left    int
+	done    func([]AppendResult, error)
+}
+
+// find looks the partitions up, and makes what their replicas take.
+func (t *together) find() bool {
+	parts := make([]ids.PartitionID, 0, len(t.reqs))
+	for _, req := range t.reqs {
+		if !slices.Contains(parts, req.Partition) {
+			parts = append(parts, req.Partition)
+		}
+	}
+	slices.Sort(parts)
+	for _, p := range parts {
+		hd := t.h.slot(p)
+		if hd == nil {
+			return false
+		}
+		t.hosts = append(t.hosts, hd)
+	}
+	t.sizes = make([]int64, len(parts))
+	wall := t.h.clock.stamp(t.h.cfg.Now().UnixMicro())
+	for i := range t.reqs {
+		req := &t.reqs[i]
+		b := req.Batch
+		if checkBatch(req, t.h.cfg.MaxBatchBytes) != nil || b.ProducerId != 0 || req.Claims != nil || req.Transaction != 0 {
+			return false
+		}
+		at, _ := slices.BinarySearch(parts, req.Partition)
+		t.sizes[at] += int64(len(b.Payload))
+		t.of = append(t.of, t.hosts[at])
+		t.queue = append(t.queue, &appendReq{
+			header: header{
+				stream: req.Stream, count: b.Count, compression: b.Compression,
+				uncompressed: b.UncompressedBytes, payloadLen: uint32(len(b.Payload)), payloadCRC: b.Crc32C,
+			},
+			payload: b.Payload, schema: b.Schema, seen: req.SeenTick, since: req.UnchangedSince, keys: req.Keys, wall: wall,
+			done: t.h.counts.counted(req.Stream, len(b.Payload), func(res AppendResult, err error) { t.answered(i, res, err) }),
+		})
+	}
+	return true
+}
+
+// possible tells whether all replicas take all batches now, at one tick. changed is the error when keys have changed.
+func (t *together) possible() (changed error, ok bool) {
+	tick := t.hosts[0].r.primary.open
+	for _, hd := range t.hosts {
+		if hd.gone || t.h.stopped.Load() || !hd.r.alone() || hd.r.primary.open != tick || hd.r.primary.newest != tick {
+			return nil, false
+		}
+	}
+	for i, q := range t.queue {
+		r := t.of[i].r
+		if r.mustWait(q) || !r.openFor(q) || !r.hasRoomFor(q) {
+			return nil, false
+		}
+		if r.changed(q) {
+			return fault.New(fault.Conflict, "partition %d: stream %d has records above tick %d", r.id, q.stream, q.since).WithReason(ReasonChanged), true
+		}
+	}
+	return nil, true
+}
+
+// alone tells whether this node has the partition's only replica, and takes appends.
+func (r *replica) alone() bool {
+	ps := &r.primary
+	return r.refusal() == nil && ps.established && len(ps.peers) == 0 && len(r.hard.joining) == 0 && ps.open != 0 && len(ps.held)+len(ps.blocked) == 0
+}
+
+// hasRoomFor tells whether nothing but a change of its keys keeps a batch from the log.
+func (r *replica) hasRoomFor(q *appendReq) bool {
+	def, st := r.cat.streams[q.stream], r.streams[q.stream]
+	return def != nil && (q.schema == nil || *q.schema <= def.Stream.GetSchema()) && (st == nil || st.next+ids.Offset(q.count) > st.next)
+}
+
+// append gives the batches their places. The replicas are locked; it unlocks them.
+func (t *together) append() {
+	h, now := t.h, t.h.now()
+	h.counts.pending.Add(int64(len(t.queue)))
+	for i, q := range t.queue {
+		r := t.of[i].r
+		before := r.end
+		q.since = 0 // possible has looked, and keys of the same transaction don't count
+		r.admit(now, q)
+		if invariants.Enabled && r.end != before+1 {
+			invariants.Failed("partition %d has refused a batch that it was to take together with others", r.id)
+		}
+		r.primary.together = r.end
+		h.counts.appends.Add(1)
+		h.counts.appendBytes.Add(int64(len(q.payload)))
+	}
+	h.writer.enqueueTogether(t.hosts)
+	var out outcome
+	for _, hd := range t.hosts {
+		h.settle(hd, &out)
+		hd.mu.Unlock()
+	}
+	h.finish(&out)
+}
+
+// answered takes what has become of a batch.
+func (t *together) answered(i int, res AppendResult, err error) {
+	t.mu.Lock()
+	t.results[i] = res
+	if err != nil && t.err == nil {
+		t.err = fault.Wrap(fault.Unavailable, err, "whether the batches were appended isn't known").WithReason("OUTCOME_UNKNOWN")
+	}
+	t.left--
+	last := t.left == 0
+	t.mu.Unlock()
+	if !last {
+		return
+	}
+	if t.err != nil {
+		t.done(nil, t.err)
+		return
+	}
+	t.done(t.results, nil)
+}

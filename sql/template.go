@@ -1,0 +1,348 @@
+package sql
+
+import (
+	"bytes"
+	"math"
+	"reflect"
+	"slices"
+
+	"github.com/millrace/millrace/internal/invariants"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// A statement with parameters is planned with their values, as only then it is known which row it looks for. But of most statements of programs the plans differ in these
+// values alone. So a plan is made twice with values that nobody writes, of the same kind as those that came; where the two differ in nothing but the values, they
+// are a template, which has places for others.
+
+// template is a plan with places for values.
+type template struct {
+	change *Change // of INSERT, UPDATE and DELETE: the plan's; else nil
+	plan   *plan.Plan
+	consts []placeOf // constants of expressions
+	keys   []keyPlace
+}
+
+// placeOf is a constant of the template, and which value takes its place.
+type placeOf struct {
+	at    *record.Value
+	value int
+}
+
+// keyPlace is a column of the key that a scan looks for.
+type keyPlace struct{ stage, op, column, value int }
+
+// valueKind is what a plan may depend on besides the value itself: its type, and how large it is, as a column may be too small for it.
+type valueKind struct {
+	t    record.Type
+	size int // of an integer bits, below 0 with a sign; of a text up to how many bytes it has
+}
+
+// kindsOf returns the kinds of values; not ok: one is of a type whose values a plan has in other forms too.
+func kindsOf(values []record.Value) (out []valueKind, ok bool) {
+	for _, v := range values {
+		k := valueKind{t: v.Type}
+		switch {
+		case v.Null:
+			return nil, false
+		case v.Type == record.BigInt:
+			k.size = 64
+			for _, bits := range []int{16, 32} {
+				if limit := int64(1) << (bits - 1); v.Int >= -limit && v.Int < limit {
+					k.size = bits
+					break
+				}
+			}
+			if v.Int < 0 {
+				k.size = -k.size
+			}
+		case v.Type == record.Text || v.Type == record.Unknown:
+			for k.size = 16; k.size < len(v.Bytes); k.size *= 4 {
+			}
+		default:
+			return nil, false
+		}
+		out = append(out, k)
+	}
+	return out, len(out) > 0
+}
+
+// sample returns the i-th value of some kinds that nobody writes; seed makes others of them.
+func sample(kinds []valueKind, i, seed int) record.Value {
+	k, n := kinds[i], int64(1000*seed+i)
+	switch k.size {
+	case 16, 32, 64:
+		if k.t == record.BigInt {
+			return record.Value{Type: k.t, Int: math.MaxInt64>>(64-k.size) - n}
+		}
+	case -16, -32, -64:
+		return record.Value{Type: k.t, Int: math.MinInt64>>(64+k.size) + n}
+	}
+	text := bytes.Repeat([]byte{'~'}, k.size)
+	for at := 0; n > 0; at, n = at+1, n/10 {
+		text[at] = byte('a' + n%10)
+	}
+	return record.Value{Type: k.t, Bytes: text}
+}
+
+func samples(kinds []valueKind, seed int) []record.Value {
+	out := make([]record.Value, len(kinds))
+	for i := range kinds {
+		out[i] = sample(kinds, i, seed)
+	}
+	return out
+}
+
+// planned is what a statement with parameters is planned to.
+type planned struct {
+	change *Change
+	plan   *plan.Plan
+}
+
+// newTemplate returns the template of a statement, or nil, if its plan depends on its values in other ways.
+func newTemplate(kinds []valueKind, makes func([]record.Value) (planned, error)) *template {
+	first := samples(kinds, 1)
+	p, err := makes(first)
+	if err != nil {
+		return nil
+	}
+	t := &template{change: p.change, plan: p.plan}
+	found := make([]bool, len(kinds))
+	t.look(first, found)
+	if slices.Contains(found, false) {
+		return nil // it went into something else
+	}
+	second := samples(kinds, 2)
+	if p, err = makes(second); err != nil || !reflect.DeepEqual(p, t.with(second)) {
+		return nil
+	}
+	return t
+}
+
+// look finds the places of values.
+func (t *template) look(values []record.Value, found []bool) {
+	is := func(v *record.Value) int {
+		i := slices.IndexFunc(values, func(x record.Value) bool {
+			return !v.Null && x.Int == v.Int && bytes.Equal(x.Bytes, v.Bytes) && (x.Type == v.Type || x.Type == record.Unknown && v.Type == record.Text)
+		})
+		if i >= 0 {
+			found[i] = true
+		}
+		return i
+	}
+	var in func(e *plan.Expr)
+	in = func(e *plan.Expr) {
+		if e.Const != nil {
+			if i := is(e.Const); i >= 0 {
+				t.consts = append(t.consts, placeOf{e.Const, i})
+			}
+		}
+		for i := range e.Args {
+			in(&e.Args[i])
+		}
+	}
+	for i := range t.plan.Stages {
+		for j := range t.plan.Stages[i].Ops {
+			switch op := &t.plan.Stages[i].Ops[j]; op.Kind {
+			case plan.OpScan:
+				for k := range op.Scan.KeyPrefix {
+					if at := is(&op.Scan.KeyPrefix[k]); at >= 0 {
+						t.keys = append(t.keys, keyPlace{i, j, k, at})
+					}
+				}
+			case plan.OpFilter:
+				in(&op.Filter.Pred)
+			case plan.OpProject:
+				for k := range op.Project.Exprs {
+					in(&op.Project.Exprs[k])
+				}
+			case plan.OpValues:
+				for _, row := range op.Values.Rows {
+					for k := range row {
+						in(&row[k])
+					}
+				}
+			}
+		}
+	}
+}
+
+// with returns the plan with values in their places. It shares with the template what has none.
+func (t *template) with(values []record.Value) planned {
+	p := *t.plan
+	p.Stages = slices.Clone(p.Stages)
+	for i := range p.Stages {
+		p.Stages[i].Ops = slices.Clone(p.Stages[i].Ops)
+		for j := range p.Stages[i].Ops {
+			switch op := &p.Stages[i].Ops[j]; op.Kind {
+			case plan.OpFilter:
+				if pred, other := t.expr(&op.Filter.Pred, values); other {
+					op.Filter = &plan.Filter{Pred: pred}
+				}
+			case plan.OpProject:
+				if exprs, other := t.exprs(op.Project.Exprs, values); other {
+					op.Project = &plan.Project{Exprs: exprs}
+				}
+			case plan.OpValues:
+				rows := make([][]plan.Expr, len(op.Values.Rows))
+				for k, row := range op.Values.Rows {
+					rows[k], _ = t.exprs(row, values)
+				}
+				op.Values = &plan.Values{Rows: rows}
+			}
+		}
+	}
+	for _, k := range t.keys {
+		op := &p.Stages[k.stage].Ops[k.op]
+		if op.Scan == t.plan.Stages[k.stage].Ops[k.op].Scan {
+			scan := *op.Scan
+			scan.KeyPrefix = slices.Clone(scan.KeyPrefix)
+			op.Scan = &scan
+		}
+		op.Scan.KeyPrefix[k.column] = valueFor(op.Scan.KeyPrefix[k.column], values[k.value])
+	}
+	if t.change == nil {
+		return planned{plan: &p}
+	}
+	ch := *t.change
+	ch.Plan = &p
+	return planned{change: &ch, plan: &p}
+}
+
+// valueFor is a value of the type that its place has.
+func valueFor(place, v record.Value) record.Value {
+	v.Type = place.Type
+	return v
+}
+
+func (t *template) exprs(all []plan.Expr, values []record.Value) (out []plan.Expr, other bool) {
+	out = all
+	for i := range all {
+		e, changed := t.expr(&all[i], values)
+		if !changed {
+			continue
+		}
+		if !other {
+			out, other = slices.Clone(all), true
+		}
+		out[i] = e
+	}
+	return out, other
+}
+
+// expr returns an expression with values in their places; not other: it has none.
+func (t *template) expr(e *plan.Expr, values []record.Value) (out plan.Expr, other bool) {
+	out = *e
+	if e.Const != nil {
+		for _, p := range t.consts {
+			if p.at == e.Const {
+				v := valueFor(*e.Const, values[p.value])
+				out.Const = &v
+				return out, true
+			}
+		}
+	}
+	if len(e.Args) > 0 {
+		out.Args, other = t.exprs(e.Args, values)
+	}
+	return out, other
+}
+
+// PlanChange is the function of that name. Nobody may change the change.
+func (k *Kept) PlanChange(s syntax.Statement, c Catalog) (*Change, error) {
+	p, err := k.planBound(s, c, func(s syntax.Statement, c Catalog) (planned, error) {
+		ch, err := PlanChange(s, c)
+		if err != nil {
+			return planned{}, err
+		}
+		return planned{ch, ch.Plan}, nil
+	})
+	return p.change, err
+}
+
+// planBound plans a statement by its template, if it has one.
+func (k *Kept) planBound(s syntax.Statement, c Catalog, makes func(syntax.Statement, Catalog) (planned, error)) (planned, error) {
+	if p, ok := k.fromTemplate(s, c, makes); ok {
+		return p, nil
+	}
+	p, err := makes(s, c)
+	if bound := syntax.BoundOf(s); err != nil && bound != nil && bound.Written != nil {
+		written, perr := bound.Written()
+		if perr != nil {
+			return p, perr
+		}
+		return makes(written, c) // so that the error tells the place in the client's text
+	}
+	return p, err
+}
+
+// madeTemplate is what was made for whoever gets the same answers, and has values of the same kinds.
+type madeTemplate struct {
+	of    *answers
+	kinds []valueKind
+	it    *template // nil: there is none
+}
+
+// bindWritten is Bind for a statement whose client has written the values into its text.
+func bindWritten(s syntax.Statement, values []record.Value, written func() (syntax.Statement, error)) syntax.Statement {
+	s = Bind(s, values)
+	syntax.BoundOf(s).Written = written
+	return s
+}
+
+// maxTemplates bounds those of one statement: for other kinds of values, and for who gets other answers.
+const maxTemplates = 8
+
+// fromTemplate plans a statement that Bind has given values. Not ok: it has to be planned as any other.
+func (k *Kept) fromTemplate(s syntax.Statement, c Catalog, makes func(syntax.Statement, Catalog) (planned, error)) (planned, bool) {
+	bound := syntax.BoundOf(s)
+	asked, whole := c.(sessionCatalog)
+	if bound == nil || !whole {
+		return planned{}, false
+	}
+	of, values := bound.Of, syntax.ValuesOf(s)
+	kinds, ok := kindsOf(values)
+	if !ok {
+		return planned{}, false
+	}
+	k.mu.Lock()
+	tree := k.trees[of]
+	var there []madeTemplate
+	if tree != nil {
+		there = tree.templates
+	}
+	k.mu.Unlock()
+	if tree == nil {
+		return planned{}, false
+	}
+	for _, m := range there {
+		if slices.Equal(m.kinds, kinds) && m.of.hold(asked) {
+			if m.it == nil {
+				return planned{}, false
+			}
+			out := m.it.with(values)
+			if invariants.Enabled {
+				if now, err := makes(s, c); err == nil && !reflect.DeepEqual(now, out) && m.of.hold(asked) {
+					invariants.Failed("the template of a statement gives another plan than it has: %+v, %+v", now, out)
+				}
+			}
+			return out, true
+		}
+	}
+	var said *answers
+	t := newTemplate(kinds, func(values []record.Value) (planned, error) {
+		said = &answers{locale: asked.Locale()}
+		return makes(Bind(of, values), asking{asked, said})
+	})
+	if said.others {
+		t = nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(tree.templates) == maxTemplates {
+		tree.templates = tree.templates[1:]
+	}
+	tree.templates = append(slices.Clip(tree.templates), madeTemplate{said, kinds, t}) // others read the slice
+	return planned{}, false
+}
