@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	logged "github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/millrace/millrace/connect"
@@ -140,20 +141,31 @@ func (c *conn) query(ctx context.Context, query string, args ...any) (out [][]st
 
 // explain makes an error of the server's, or of the way to it, one that says whether it passes by itself.
 func explain(err error, format string, args ...any) error {
-	var server *mysql.MySQLError
 	var known *fault.Error
 	var option *connect.OptionError
+	code := codeOf(err)
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &known), errors.As(err, &option), errors.Is(err, context.Canceled), errors.Is(err, connect.ErrCantReplace):
 		return err
-	case !errors.As(err, &server):
-		return connect.Outage(err, format, args...)
-	case passes(server.Number):
+	case code == 0, passes(code):
 		return connect.Outage(err, format, args...)
 	}
 	return fault.Wrap(fault.Invalid, err, format, args...)
+}
+
+// codeOf returns the number of a server's error, from either of the libraries; 0: it is none.
+func codeOf(err error) uint16 {
+	var asked *mysql.MySQLError
+	var followed *logged.MyError
+	switch {
+	case errors.As(err, &asked):
+		return asked.Number
+	case errors.As(err, &followed):
+		return followed.Code
+	}
+	return 0
 }
 
 // passes tells which of the server's errors go away without anybody changing a statement or a right.

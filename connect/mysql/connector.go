@@ -10,7 +10,7 @@ import (
 func Connector() *connect.Connector {
 	return &connect.Connector{
 		Type:    "mysql",
-		Aliases: []string{"mariadb"},
+		Aliases: []string{"mariadb", "mysql-cdc"},
 		Example: "url = 'mysql://app@db:3306/shop', password = SECRET name",
 		Connection: []connect.Option{
 			{Name: "url", Aliases: []string{"jdbc.url", "uri"}, Help: "where it is: url = 'mysql://user@host:3306/database'"},
@@ -23,7 +23,7 @@ func Connector() *connect.Connector {
 			{Name: "ca", Aliases: []string{"ssl.root.cert"}, Secret: true, Help: "certificates, as PEM, of those who vouch for the server's"},
 		},
 		Sink: []connect.Option{
-			{Name: "table", Aliases: []string{"table.name", "table-name"}, Required: true, Help: "its name, with its database unless that is the connection's: 'shop.orders'"},
+			tableOption,
 			{Name: "create", Kind: connect.Bool, Default: "false", Help: "whether the table is created if it isn't there"},
 		},
 		Check: func(ctx context.Context, o connect.Options) error {
@@ -33,6 +33,10 @@ func Connector() *connect.Connector {
 			}
 			return c.close()
 		},
-		OpenSink: func(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) { return openSink(spec) },
+		Source:     sourceOptions,
+		OpenSource: func(_ context.Context, spec connect.SourceSpec) (connect.Source, error) { return openSource(spec) },
+		OpenSink:   func(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) { return openSink(spec) },
 	}
 }
+
+var tableOption = connect.Option{Name: "table", Aliases: []string{"table.name", "table-name"}, Required: true, Help: "its name, with its database unless that is the connection's: 'shop.orders'"}

@@ -21,8 +21,8 @@ import (
 	"github.com/millrace/millrace/test/sinkcheck"
 )
 
-// server returns the options of a connection to the server that the tests use, and a session there.
-func server(t *testing.T) (map[string]string, *conn) {
+// connected returns the options of a connection to the server that the tests use, and a session there.
+func connected(t *testing.T) (map[string]string, *conn) {
 	address := os.Getenv("MILLRACE_TEST_MYSQL")
 	if address == "" {
 		t.Skip("MILLRACE_TEST_MYSQL names no MySQL, as mysql://root:root@127.0.0.1:3306/test would")
@@ -137,8 +137,8 @@ func expect(t *testing.T, got, want string) {
 }
 
 func TestSinkWithKilledWriters(t *testing.T) {
-	given, c := server(t)
-	ask(t, c, "DROP TABLE IF EXISTS checked")
+	given, c := connected(t)
+	ask(t, c, "DROP TABLE IF EXISTS checked, "+progressTable) // whose epochs are those of an earlier run
 	given["table"], given["create"] = "checked", "true"
 	var one sync.Mutex
 	sinkcheck.Run(t, sinkcheck.Target{Connector: Connector(), Options: given, Rule: sinkcheck.Atomic, Rows: func(ctx context.Context) ([]sinkcheck.Row, error) {
@@ -157,7 +157,7 @@ func TestSinkWithKilledWriters(t *testing.T) {
 }
 
 func TestSinkTypes(t *testing.T) {
-	given, c := server(t)
+	given, c := connected(t)
 	ask(t, c, "DROP TABLE IF EXISTS types")
 	given["create"] = "true"
 	x := newTarget(t, given, c, "types", "id text, b boolean, n numeric, d double precision, at timestamptz, da date, ti time, iv interval, y bytea, u uuid, j jsonb, a text[]", 0)
@@ -176,7 +176,7 @@ func TestSinkTypes(t *testing.T) {
 
 // An upsert of MySQL changes the row that has the same value in any unique index; here only the key's counts.
 func TestSinkOtherUniqueIndex(t *testing.T) {
-	given, c := server(t)
+	given, c := connected(t)
 	ask(t, c, "DROP TABLE IF EXISTS seats")
 	ask(t, c, "CREATE TABLE seats (id INT, part INT, seat INT UNIQUE, note TEXT DEFAULT ('mine'), UNIQUE (part, id))")
 	x := newTarget(t, given, c, "seats", "id bigint, part bigint, seat bigint", 0, 1)
@@ -190,7 +190,7 @@ func TestSinkOtherUniqueIndex(t *testing.T) {
 }
 
 func TestSinkCheck(t *testing.T) {
-	given, c := server(t)
+	given, c := connected(t)
 	for _, sql := range []string{"DROP TABLE IF EXISTS plain, old, must, made", "CREATE TABLE plain (id INT, at DATETIME)", "CREATE TABLE old (id INT PRIMARY KEY) ENGINE = MyISAM",
 		"CREATE TABLE must (id INT PRIMARY KEY, v INT NOT NULL)", "CREATE TABLE made (id INT PRIMARY KEY, v INT AS (id + 1) STORED)", "CREATE OR REPLACE VIEW seen AS SELECT 1 AS id"} {
 		ask(t, c, sql)

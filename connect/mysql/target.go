@@ -19,6 +19,8 @@ type column struct {
 
 type table struct {
 	schema, name string
+	engine       string
+	transactions bool // the engine has them
 	columns      []column
 	others       bool // there is a unique index besides that of the sink's key
 }
@@ -67,19 +69,28 @@ func parseTable(text string) (schema, name string, err error) {
 	return schema, parts[len(parts)-1], nil
 }
 
-// findTable returns a table; nil: there is none. The schema is that of the connection where none is given.
-func (c *conn) findTable(ctx context.Context, schema, name string) (*table, error) {
+// lookUp finds a table without its columns; nil: there is none that the user may use. A view is refused.
+func (c *conn) lookUp(ctx context.Context, schema, name string) (*table, error) {
 	found, err := c.query(ctx, `SELECT t.TABLE_SCHEMA, t.TABLE_NAME, t.TABLE_TYPE, COALESCE(e.TRANSACTIONS, ''), COALESCE(t.ENGINE, '') FROM information_schema.TABLES t
 LEFT JOIN information_schema.ENGINES e ON e.ENGINE = t.ENGINE WHERE t.TABLE_SCHEMA = COALESCE(NULLIF(?, ''), DATABASE()) AND t.TABLE_NAME = ?`, schema, name)
 	if err != nil || len(found) == 0 {
 		return nil, explain(err, "the table %s can't be looked up", quote(name))
 	}
-	t := &table{schema: found[0][0], name: found[0][1]}
-	if found[0][2] != "BASE TABLE" {
+	t := &table{schema: found[0][0], name: found[0][1], transactions: found[0][3] == "YES", engine: found[0][4]}
+	if strings.Contains(found[0][2], "VIEW") {
 		return nil, wrong("name a table", "%s is a view", t.sql())
 	}
-	if found[0][3] != "YES" {
-		return nil, wrong("ALTER TABLE "+t.sql()+" ENGINE = InnoDB", "table %s has the engine %s, which has no transactions", t.sql(), found[0][4])
+	return t, nil
+}
+
+// findTable returns a table; nil: there is none. The schema is that of the connection where none is given.
+func (c *conn) findTable(ctx context.Context, schema, name string) (*table, error) {
+	t, err := c.lookUp(ctx, schema, name)
+	if t == nil || err != nil {
+		return nil, err
+	}
+	if !t.transactions {
+		return nil, wrong("ALTER TABLE "+t.sql()+" ENGINE = InnoDB", "table %s has the engine %s, which has no transactions", t.sql(), t.engine)
 	}
 	rows, err := c.query(ctx, `SELECT COLUMN_NAME, DATA_TYPE, IS_NULLABLE = 'NO' AND COLUMN_DEFAULT IS NULL AND EXTRA NOT LIKE '%auto_increment%', EXTRA LIKE '%GENERATED%' AND EXTRA NOT LIKE '%DEFAULT_GENERATED%'
 FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.schema, t.name)
@@ -111,13 +122,13 @@ func (t *table) fits(columns record.Schema) error {
 
 // The kinds of columns, by their types.
 var (
-	numbers = []string{"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "bit"}
-	times   = []string{"datetime", "timestamp", "date"}
-	bytes   = []string{"binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob"}
+	numbers  = []string{"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "bit"}
+	times    = []string{"datetime", "timestamp", "date"}
+	binaries = []string{"binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob"}
 )
 
 func (c *column) takes(t record.Type) bool {
-	number, instant, raw := slices.Contains(numbers, c.typ), slices.Contains(times, c.typ), slices.Contains(bytes, c.typ)
+	number, instant, raw := slices.Contains(numbers, c.typ), slices.Contains(times, c.typ), slices.Contains(binaries, c.typ)
 	switch t {
 	case record.Boolean, record.BigInt, record.Double, record.Numeric:
 		return !instant && c.typ != "time"

@@ -37,7 +37,7 @@ func newWriter(s *sink, replace bool) *writer {
 	var names, set, assign []string
 	for _, f := range s.spec.Columns {
 		names = append(names, f.Name)
-		w.raw = append(w.raw, slices.Contains(bytes, s.to.column(f.Name).typ))
+		w.raw = append(w.raw, slices.Contains(binaries, s.to.column(f.Name).typ))
 		if !slices.Contains(s.key, f.Name) {
 			set, assign = append(set, quote(f.Name)+" = VALUES("+quote(f.Name)+")"), append(assign, quote(f.Name)+" = ?")
 		}
