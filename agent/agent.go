@@ -119,8 +119,28 @@ func (a *Agent) inputs() ([]func(context.Context) error, error) {
 		in := &command{CommandInput: c, agent: &a.cfg, out: a.output(texts(c.Stream, c.Format), "command")}
 		out = append(out, in.run)
 	}
+	for _, j := range a.cfg.Journal {
+		in := &journald{JournaldInput: j, program: "journalctl", agent: &a.cfg, out: a.output(texts(j.Stream, j.Format), "journal")}
+		out = append(out, in.run)
+	}
 	for _, s := range a.cfg.Syslog {
-		in := &syslogServer{SyslogInput: s, out: a.output(texts(s.Stream, formatText), "syslog")}
+		in := &syslogServer{SyslogInput: s, agent: &a.cfg, out: a.output(texts(s.Stream, formatText), "syslog")}
+		out = append(out, in.run)
+	}
+	for _, f := range a.cfg.Fluentd {
+		in := &fluentdServer{FluentdInput: f, agent: &a.cfg, out: a.output(texts(f.Stream, f.Format), "fluentd")}
+		out = append(out, in.run)
+	}
+	for _, g := range a.cfg.GELF {
+		in := &gelfServer{GELFInput: g, agent: &a.cfg, out: a.output(texts(g.Stream, g.Format), "gelf")}
+		out = append(out, in.run)
+	}
+	for _, s := range a.cfg.Socket {
+		in := &socketServer{SocketInput: s, agent: &a.cfg, out: a.output(texts(s.Stream, s.Format), "socket")}
+		out = append(out, in.run)
+	}
+	for _, s := range a.cfg.StatsD {
+		in := newStatsD(s, a.cfg.Host, a.output(queueOf(s.Stream, inlet.CreateMetrics(s.Stream)), "statsd"))
 		out = append(out, in.run)
 	}
 	for _, m := range a.cfg.MQTT {
@@ -173,11 +193,14 @@ func (a *Agent) output(q *queue, input string) *output {
 
 // put adds records; stored, which may be nil, is called once they are on disk.
 func (o *output) put(ctx context.Context, records [][]byte, stored func()) {
-	err := o.q.put(ctx, records, nil, false, stored)
-	if err == nil || ctx.Err() != nil {
-		return
+	if err := o.q.put(ctx, records, nil, false, stored); err != nil && ctx.Err() == nil {
+		o.lose(len(records), err)
 	}
-	all := o.dropped.Add(int64(len(records)))
+}
+
+// lose counts records that are dropped, and tells of them now and then.
+func (o *output) lose(records int, err error) {
+	all := o.dropped.Add(int64(records))
 	now := time.Now().Unix()
 	if last := o.told.Load(); now-last >= int64(tellEvery/time.Second) && o.told.CompareAndSwap(last, now) {
 		o.log.Error("records are dropped", "error", err, "stream", o.q.stream, "dropped", all)

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -226,6 +228,15 @@ func (s *script) rename(from, to string) {
 	}
 }
 
+// date makes a file older: a test writes several within one tick of the kernel, by which it dates them.
+func (s *script) date(name string, ago time.Duration) {
+	s.t.Helper()
+	then := time.Now().Add(-ago)
+	if err := os.Chtimes(filepath.Join(s.dir, name), then, then); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
 // TestFiles: each line comes once, whatever rotation does, and whether somebody follows meanwhile or not.
 func TestFiles(t *testing.T) {
 	t.Run("rename", func(t *testing.T) {
@@ -233,6 +244,7 @@ func TestFiles(t *testing.T) {
 		s := newScript(t, FileInput{Paths: []string{"app.log"}, Multiline: "off"})
 		s.write("app.log", "1\n2\n")
 		s.write("app.log.1", "old\n")
+		s.date("app.log.1", time.Minute)
 		s.start()
 		s.await("1", "2")
 		s.write("app.log", "3\nends la")
@@ -246,6 +258,7 @@ func TestFiles(t *testing.T) {
 		s.end()
 		s.write("app.log", "6\n")
 		s.rename("app.log", "app.log.3")
+		s.date("app.log.3", time.Second)
 		s.write("app.log", "7\n")
 		s.rename("app.log", "app.log.4") // nobody has seen it under its name
 		s.write("app.log", "8\n")
@@ -388,10 +401,47 @@ func TestSyslogMessages(t *testing.T) {
 			`{"time":"2026-10-11T22:14:15.003000Z","severity":"crit","service":"su","host":"web","message":"'su root' failed","attributes":{"syslog.facility":"auth","syslog.procid":"7","syslog.msgid":"ID47","a@1.k":"v"}}`},
 		{`<13>2026-10-11T22:14:15Z web app[7]: hello`,
 			`{"time":"2026-10-11T22:14:15.000000Z","severity":"notice","service":"app","host":"web","message":"hello","attributes":{"syslog.facility":"user","syslog.procid":"7"}}`},
+		{"<13>Dec 20 10:00:00 web app: \x1b[31mred\x1b[0m\n\tat line 2",
+			`{"time":"2026-12-20T10:00:00.000000Z","severity":"notice","service":"app","host":"web","message":"\u001b[31mred\u001b[0m\n\tat line 2","attributes":{"syslog.facility":"user"}}`},
+		{`<13>Dec 20 10:00:00 web {"level":"info"}`,
+			`{"time":"2026-12-20T10:00:00.000000Z","severity":"notice","host":"web","message":"{\"level\":\"info\"}","attributes":{"syslog.facility":"user"}}`},
+		{`<13>1 2026-10-11T22:14:15Z web su - - [cut k="v"`,
+			`{"time":"2026-10-11T22:14:15.000000Z","severity":"notice","service":"su","host":"web","message":"1 2026-10-11T22:14:15Z web su - - [cut k=\"v\"","attributes":{"syslog.facility":"user"}}`},
+		{`<189>29: *Dec 20 10:00:00.123: %SYS-5-CONFIG_I: Configured`,
+			`{"time":"2026-12-20T12:00:00.000000Z","severity":"notice","host":"10.0.0.1","message":"29: *Dec 20 10:00:00.123: %SYS-5-CONFIG_I: Configured","attributes":{"syslog.facility":"local7"}}`},
 		{`no syslog at all`, `{"time":"2026-12-20T12:00:00.000000Z","host":"10.0.0.1","message":"no syslog at all"}`},
 	} {
 		if got := string(p.record([]byte(c.message), "10.0.0.1", now)); got != c.want {
 			t.Errorf("%s\ngot  %s\nwant %s", c.message, got, c.want)
+		}
+	}
+}
+
+// TestSyslogFrames: each way in which senders part their messages on a connection.
+func TestSyslogFrames(t *testing.T) {
+	for name, c := range map[string]struct{ sent, want string }{
+		"lines":             {"<13>a\n<13>b\r\n<13>c", "<13>a|<13>b|<13>c"},
+		"lengths":           {"8 <13>a\nb\n5 <13>c", "<13>a\nb|<13>c"},
+		"zero bytes":        {"<13>a\nat main\x00<13>b\x00", "<13>a\nat main|<13>b"},
+		"nothing":           {"", ""},
+		"a length too long": {"99999999 a", ""},
+	} {
+		r, end := bufio.NewReader(strings.NewReader(c.sent)), -1
+		var got []string
+		for {
+			if end < 0 {
+				end = endOfMessages(r)
+			}
+			m, err := frame(r, byte(end))
+			if m = bytes.TrimRight(m, "\r\n\x00"); len(m) > 0 {
+				got = append(got, string(m))
+			}
+			if err != nil {
+				break
+			}
+		}
+		if strings.Join(got, "|") != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
@@ -440,6 +490,12 @@ func TestValidate(t *testing.T) {
 		{"[[file]]\npaths = [\"a\"]\nmultiline = \"(\"", "multiline"},
 		{"[[file]]\npaths = [\"a\"]\npath = 1", `unknown key "file.path"`},
 		{"[[syslog]]\nlisten = \"127.0.0.1:1\"", "udp://"},
+		{"[[fluentd]]\nlisten = \"udp://127.0.0.1:1\"", "tcp://"},
+		{"[[gelf]]\nlisten = \"udp://127.0.0.1\"", "udp://HOST:PORT or tcp://HOST:PORT or tls://HOST:PORT"},
+		{"[[gelf]]\nlisten = \"tls://127.0.0.1:1\"", "certs: name the folder"},
+		{"[[gelf]]\nlisten = \"tcp://127.0.0.1:1\"\nclient_certs = true", "client_certs"},
+		{"[[journal]]\nfrom = \"now\"", "use start or end"},
+		{"[[statsd]]\nlisten = \"udp://127.0.0.1:1\"\nevery = \"1ms\"", "every"},
 		{"[[mqtt]]\nurl = \"mqtt://u:p@h:1\"\ntopics = [\"a\"]", "password_file"},
 		{"buffer = \"1kB\"\n[[metrics]]", "buffer"},
 		{"[[metrics]]\nevery = \"1ms\"", "every"},

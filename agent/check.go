@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -41,8 +42,25 @@ func Check(ctx context.Context, cfg Config, out io.Writer) error {
 		}
 		say("file", unreadable, "%s: %d files now, to stream %s", strings.Join(f.Paths, " "), len(found), f.Stream)
 	}
+	for _, j := range cfg.Journal {
+		_, err := exec.LookPath("journalctl")
+		say("journal", err, "%s, to stream %s", orElse(strings.Join(j.Units, " "), "all units"), j.Stream)
+	}
 	for _, s := range cfg.Syslog {
-		say("syslog", canListen(ctx, s), "%s, to stream %s", s.Listen, s.Stream)
+		say("syslog", s.canListen(ctx), "%s, to stream %s", s.Listen, s.Stream)
+	}
+	for _, f := range cfg.Fluentd {
+		_, err := readKey(f.SharedKeyFile)
+		say("fluentd", errors.Join(f.canListen(ctx), err), "%s, to stream %s", f.Listen, f.Stream)
+	}
+	for _, g := range cfg.GELF {
+		say("gelf", g.canListen(ctx), "%s, to stream %s", g.Listen, g.Stream)
+	}
+	for _, s := range cfg.Socket {
+		say("socket", s.canListen(ctx), "%s, to stream %s", s.Listen, s.Stream)
+	}
+	for _, s := range cfg.StatsD {
+		say("statsd", s.canListen(ctx), "%s, to stream %s", s.Listen, s.Stream)
 	}
 	for _, m := range cfg.MQTT {
 		say("mqtt", passwordThere(m.PasswordFile), "%s: %s, to stream %s", m.URL, strings.Join(m.Topics, " "), m.Stream)
@@ -85,7 +103,22 @@ func (c *Config) streams() []string {
 	for _, in := range c.File {
 		out = append(out, in.Stream)
 	}
+	for _, in := range c.Journal {
+		out = append(out, in.Stream)
+	}
 	for _, in := range c.Syslog {
+		out = append(out, in.Stream)
+	}
+	for _, in := range c.Fluentd {
+		out = append(out, in.Stream)
+	}
+	for _, in := range c.GELF {
+		out = append(out, in.Stream)
+	}
+	for _, in := range c.Socket {
+		out = append(out, in.Stream)
+	}
+	for _, in := range c.StatsD {
 		out = append(out, in.Stream)
 	}
 	for _, in := range c.MQTT {
@@ -113,17 +146,18 @@ func writable(dir string) error {
 	return errors.Join(f.Close(), os.Remove(filepath.Clean(f.Name())))
 }
 
-func canListen(ctx context.Context, s SyslogInput) error {
-	network, addr, err := s.address()
-	if err != nil {
+// canListen tells whether an agent could take the port, and has what TLS needs.
+func (p *Port) canListen(ctx context.Context) error {
+	if _, err := p.secrets(); err != nil {
 		return err
 	}
 	var l net.ListenConfig
 	var c io.Closer
-	if network == "udp" {
+	var err error
+	if network, addr := p.split(); network == udp {
 		c, err = l.ListenPacket(ctx, network, addr)
 	} else {
-		c, err = l.Listen(ctx, network, addr)
+		c, err = l.Listen(ctx, tcp, addr)
 	}
 	if err != nil {
 		return err

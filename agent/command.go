@@ -58,7 +58,7 @@ func (in *command) once(ctx context.Context) error {
 		err := c.Wait()
 		ended <- errors.Join(err, printed.Close())
 	}()
-	from := source{in.Format, in.agent.Host, []string{"process.command_line", in.Run}}
+	from := source{format: in.Format, host: in.agent.Host, attributes: []string{"process.command_line", in.Run}}
 	lines := bufio.NewReaderSize(out, 64<<10)
 	for {
 		line, err := readLine(lines)
@@ -72,16 +72,19 @@ func (in *command) once(ctx context.Context) error {
 }
 
 // readLine returns a line with its end, or as much of it as a record may have.
-func readLine(in *bufio.Reader) ([]byte, error) {
-	var line []byte
+func readLine(in *bufio.Reader) ([]byte, error) { return readUntil(in, '\n', maxRecord) }
+
+// readUntil returns what comes up to an end, with it, or about as much as most bytes.
+func readUntil(in *bufio.Reader, end byte, most int) ([]byte, error) {
+	var text []byte
 	for {
-		part, err := in.ReadSlice('\n')
-		line = append(line, part...)
-		if !errors.Is(err, bufio.ErrBufferFull) || len(line) > maxRecord-in.Size() {
+		part, err := in.ReadSlice(end)
+		text = append(text, part...)
+		if !errors.Is(err, bufio.ErrBufferFull) || len(text) > most-in.Size() {
 			if errors.Is(err, bufio.ErrBufferFull) {
 				err = nil
 			}
-			return line, err
+			return text, err
 		}
 	}
 }

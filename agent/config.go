@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -29,7 +28,7 @@ type Config struct {
 	Host   string   // the machine's name in records
 
 	// How the agent logs in: Client has the options for that, made by who reads the file.
-	Certs        string // folder
+	Certs        string // folder, also for the ports that take TLS
 	User         string
 	PasswordFile string          `toml:"password_file"`
 	TokenFile    string          `toml:"token_file"`
@@ -37,9 +36,14 @@ type Config struct {
 
 	File    []FileInput
 	Syslog  []SyslogInput
+	Fluentd []FluentdInput
+	GELF    []GELFInput
+	StatsD  []StatsDInput
 	MQTT    []MQTTInput
 	Metrics []MetricsInput
 	Command []CommandInput
+	Journal []JournaldInput
+	Socket  []SocketInput
 }
 
 // FileInput follows files.
@@ -47,7 +51,7 @@ type FileInput struct {
 	Paths     []string // patterns: /var/log/*.log
 	Exclude   []string // patterns of paths or names
 	Stream    string
-	Format    string // text or json
+	Format    string // text, json or container
 	From      string // where files begin that are there when the agent first runs: start or end
 	Encoding  string // empty: UTF-8, or UTF-16 where the file says so
 	Multiline string // auto keeps stack traces together, off nothing; else a regular expression of first lines
@@ -55,7 +59,29 @@ type FileInput struct {
 
 // SyslogInput listens for syslog, of RFC 3164 and 5424.
 type SyslogInput struct {
-	Listen string // udp://HOST:PORT or tcp://HOST:PORT
+	Port
+	Stream string
+}
+
+// FluentdInput takes what Fluentd, Fluent Bit, Docker and others forward by Fluentd's protocol.
+type FluentdInput struct {
+	Port                 // not udp
+	SharedKeyFile string `toml:"shared_key_file"` // with the key that senders have to have; empty: anybody may send
+	Stream        string
+	Format        string // text or json
+}
+
+// GELFInput takes messages in Graylog's format.
+type GELFInput struct {
+	Port
+	Stream string
+	Format string // text or json
+}
+
+// StatsDInput takes figures as clients of StatsD send them.
+type StatsDInput struct {
+	Port
+	Every  Duration
 	Stream string
 }
 
@@ -144,8 +170,8 @@ func (c *Config) Validate() error {
 	if c.Data == "" {
 		return errors.New("data: name a folder")
 	}
-	if len(c.File)+len(c.Syslog)+len(c.MQTT)+len(c.Metrics)+len(c.Command) == 0 {
-		return errors.New("nothing to collect: give --file, --syslog, --mqtt, --metrics or --command, or a file with --config")
+	if len(c.File)+len(c.Syslog)+len(c.Fluentd)+len(c.GELF)+len(c.StatsD)+len(c.MQTT)+len(c.Metrics)+len(c.Command)+len(c.Journal)+len(c.Socket) == 0 {
+		return errors.New("nothing to collect: give --file, --journal, --syslog, --fluentd, --gelf, --socket, --statsd, --mqtt, --metrics or --command, or a file with --config")
 	}
 	var problems []error
 	note := func(input string, i int, err error) {
@@ -157,7 +183,32 @@ func (c *Config) Validate() error {
 		note("file", i, c.File[i].validate())
 	}
 	for i := range c.Syslog {
-		note("syslog", i, c.Syslog[i].validate())
+		in := &c.Syslog[i]
+		in.Stream = orElse(in.Stream, "logs")
+		note("syslog", i, in.Port.validate(c.Certs, udp, tcp, tlsOverTCP))
+	}
+	for i := range c.Fluentd {
+		in := &c.Fluentd[i]
+		in.Stream = orElse(in.Stream, "logs")
+		note("fluentd", i, errors.Join(in.Port.validate(c.Certs, tcp, tlsOverTCP), checkFormat(&in.Format)))
+	}
+	for i := range c.GELF {
+		in := &c.GELF[i]
+		in.Stream = orElse(in.Stream, "logs")
+		note("gelf", i, errors.Join(in.Port.validate(c.Certs, udp, tcp, tlsOverTCP), checkFormat(&in.Format)))
+	}
+	for i := range c.StatsD {
+		in := &c.StatsD[i]
+		in.Stream = orElse(in.Stream, "metrics")
+		note("statsd", i, errors.Join(in.Port.validate(c.Certs, udp, tcp, tlsOverTCP), checkEvery(&in.Every)))
+	}
+	for i := range c.Socket {
+		in := &c.Socket[i]
+		in.Stream = orElse(in.Stream, "logs")
+		note("socket", i, errors.Join(in.Port.validate(c.Certs, udp, tcp, tlsOverTCP), checkFormat(&in.Format)))
+	}
+	for i := range c.Journal {
+		note("journal", i, c.Journal[i].validate())
 	}
 	for i := range c.MQTT {
 		note("mqtt", i, c.MQTT[i].validate(c.Host))
@@ -165,12 +216,7 @@ func (c *Config) Validate() error {
 	for i := range c.Metrics {
 		m := &c.Metrics[i]
 		m.Stream = orElse(m.Stream, "metrics")
-		if m.Every == 0 {
-			m.Every = Duration(10 * time.Second)
-		}
-		if time.Duration(m.Every) < time.Second {
-			note("metrics", i, errors.New("every: use 1s or more"))
-		}
+		note("metrics", i, checkEvery(&m.Every))
 	}
 	for i := range c.Command {
 		o := &c.Command[i]
@@ -190,6 +236,24 @@ func orElse(s, other string) string {
 	return s
 }
 
+// checkEvery fills in how often figures are sent.
+func checkEvery(every *Duration) error {
+	if *every == 0 {
+		*every = Duration(10 * time.Second)
+	}
+	if time.Duration(*every) < time.Second {
+		return errors.New("every: use 1s or more")
+	}
+	return nil
+}
+
+func checkFrom(from string) error {
+	if from != "start" && from != "end" {
+		return fmt.Errorf("from %q: use start or end", from)
+	}
+	return nil
+}
+
 func checkFormat(format *string) error {
 	if *format = orElse(*format, formatText); *format != formatText && *format != formatJSON {
 		return fmt.Errorf("format %q: use text or json", *format)
@@ -207,15 +271,18 @@ func (in *FileInput) validate() error {
 			return fmt.Errorf("%q isn't a pattern of paths", p)
 		}
 	}
-	if in.From != "start" && in.From != "end" {
-		return fmt.Errorf("from %q: use start or end", in.From)
+	if err := checkFrom(in.From); err != nil {
+		return err
 	}
 	if in.Format == formatJSON && in.Multiline == "auto" {
 		in.Multiline = "off"
 	}
 	_, err := in.begins()
 	_, encodingErr := in.encoding()
-	return errors.Join(checkFormat(&in.Format), err, encodingErr)
+	if in.Format != formatContainer {
+		err = errors.Join(checkFormat(&in.Format), err)
+	}
+	return errors.Join(err, encodingErr)
 }
 
 func (in *FileInput) begins() (*regexp.Regexp, error) {
@@ -238,21 +305,6 @@ func (in *FileInput) encoding() (encoding.Encoding, error) {
 		return nil, fmt.Errorf("encoding %q isn't known; use windows-1252, shift_jis, ... (UTF-16 is found by itself)", in.Encoding)
 	}
 	return e, nil
-}
-
-func (in *SyslogInput) validate() error {
-	in.Stream = orElse(in.Stream, "logs")
-	_, _, err := in.address()
-	return err
-}
-
-// address returns the network and the address to listen at.
-func (in *SyslogInput) address() (network, addr string, err error) {
-	network, addr, ok := strings.Cut(in.Listen, "://")
-	if _, port, perr := net.SplitHostPort(addr); !ok || network != "udp" && network != "tcp" || perr != nil || port == "" {
-		return "", "", fmt.Errorf("listen %q: use udp://HOST:PORT or tcp://HOST:PORT", in.Listen)
-	}
-	return network, addr, nil
 }
 
 func (in *MQTTInput) validate(host string) error {

@@ -1,4 +1,5 @@
-// Package agent collects what happens on a machine and sends it to a cluster: lines of files, syslog, MQTT, figures of the host, and what commands print.
+// Package agent collects what happens on a machine and sends it to a cluster: lines of files, the journal of systemd, syslog,
+// MQTT, what speaks the protocols of Fluentd, Graylog and StatsD, lines that come to a socket, figures of the host, and what commands print.
 //
 // An input makes records and gives them to the queue of their stream, together with the position up to which it has read. The queue writes both into one entry of
 // its journal. From there the sender takes entries in their order, as batches of an idempotent producer whose identity the queue keeps. So a record of an input that

@@ -67,6 +67,7 @@ type followed struct {
 	since  int64     // as in its position
 	gone   time.Time // since when its path has meant another file, or none; zero: it doesn't
 	done   bool
+	of     container // whose log it is
 }
 
 // open begins at an offset.
@@ -88,6 +89,9 @@ func (x *followed) open(offset int64) error {
 // cutFrom begins a text behind what was given on, in the encoding of a file with these first bytes.
 func (x *followed) cutFrom(head []byte) {
 	x.cut = newCutter(head, x.sent, x.in.encoding, x.in.Multiline, x.in.begins)
+	if x.in.Format == formatContainer {
+		x.cut.containers = &containerTexts{joining: x.cut.joining}
+	}
 }
 
 // read is how far the file was read.
@@ -158,10 +162,22 @@ func (x *followed) give(ctx context.Context, texts []text) error {
 }
 
 func (x *followed) records(texts []text) [][]byte {
-	from := source{x.in.Format, x.in.agent.Host, []string{"log.file.path", x.path}}
+	from := source{format: x.in.Format, host: x.in.agent.Host, attributes: []string{"log.file.path", x.path}}
+	if x.in.Format == formatContainer {
+		if x.of.path != x.path {
+			x.of = containerOf(x.path)
+		}
+		from.service, from.attributes = x.of.name, append(x.of.attributes, from.attributes...)
+	}
 	records, now := make([][]byte, len(texts)), time.Now()
 	for i, t := range texts {
-		records[i] = from.record(t.bytes, now)
+		if t.stream == "" {
+			records[i] = from.record(t.bytes, now)
+			continue
+		}
+		one := from
+		one.attributes = append([]string{"log.iostream", t.stream}, from.attributes...)
+		records[i] = one.rowOf(t.bytes, t.at)
 	}
 	return records
 }

@@ -27,6 +27,9 @@ const (
 	maxFiles = 1000
 	// maxEmptied bounds the files that are remembered from before they were truncated: their copies may come to light later.
 	maxEmptied = 100
+	// timesLag is by how much the times of files may be behind the clock: they follow the kernel's ticks. A copy that rotation makes right after its original was
+	// found would look older than that, and be left alone.
+	timesLag = 10 * time.Millisecond
 	// ignoredFor is how long a file is left alone that couldn't be followed. Its rights may change, and its id may become another file's.
 	ignoredFor = time.Minute
 )
@@ -214,7 +217,7 @@ func (in *files) begin(id, path string) {
 		ignore("it is compressed", nil)
 		return
 	}
-	x := &followed{in: in, id: id, path: path, f: f, heard: time.Now(), since: time.Now().UnixNano()}
+	x := &followed{in: in, id: id, path: path, f: f, heard: time.Now(), since: time.Now().Add(-timesLag).UnixNano()}
 	offset, since, later := in.start(id, path, f)
 	if later {
 		f.Close()

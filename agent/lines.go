@@ -3,6 +3,7 @@ package agent
 import (
 	"bytes"
 	"regexp"
+	"time"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
@@ -12,15 +13,18 @@ import (
 type text struct {
 	bytes []byte
 	end   int64 // offset behind it
+
+	at     time.Time // when a container's runtime got it; zero: it is none's
+	stream string    // of the container: stdout or stderr
 }
 
 // cutter makes texts of a file's bytes.
 type cutter struct {
-	decoder *encoding.Decoder // nil: it is UTF-8
-	wide    int               // bytes of a character, 1 or 2
-	big     bool              // the larger byte comes first
-	begins  *regexp.Regexp    // what the first line of a text looks like; nil: told by continues
-	single  bool              // each line is a text
+	decoder    *encoding.Decoder // nil: it is UTF-8
+	wide       int               // bytes of a character, 1 or 2
+	big        bool              // the larger byte comes first
+	joining    joining
+	containers *containerTexts // takes the lines where they are those of a container's log; nil: they aren't
 
 	offset int64 // of rest
 	rest   []byte
@@ -30,7 +34,7 @@ type cutter struct {
 
 // newCutter returns one that begins at an offset of a file whose first bytes are head.
 func newCutter(head []byte, offset int64, enc encoding.Encoding, multiline string, begins *regexp.Regexp) *cutter {
-	c := &cutter{offset: offset, wide: 1, begins: begins, single: multiline == "off"}
+	c := &cutter{offset: offset, wide: 1, joining: joining{begins: begins, single: multiline == "off"}}
 	c.group.end = offset
 	switch {
 	case bytes.HasPrefix(head, []byte{0xff, 0xfe}):
@@ -75,6 +79,7 @@ func (c *cutter) add(data []byte, take func(text)) {
 
 // line takes a line with its end.
 func (c *cutter) line(raw []byte, take func(text)) {
+	begin := c.offset
 	c.offset += int64(len(raw))
 	line := raw
 	if c.decoder != nil {
@@ -83,21 +88,28 @@ func (c *cutter) line(raw []byte, take func(text)) {
 		}
 	}
 	line = bytes.TrimPrefix(bytes.TrimRight(line, "\r\n"), []byte("\ufeff"))
-	if len(c.group.bytes) > 0 && len(c.group.bytes)+len(line) < maxRecord && c.continues(line) {
+	if c.containers != nil {
+		c.containers.line(line, begin, c.offset, take)
+		return
+	}
+	if len(c.group.bytes) > 0 && len(c.group.bytes)+len(line) < maxRecord && c.joining.continues(&c.trace, line) {
 		c.group.bytes = append(append(c.group.bytes, '\n'), line...)
 		c.group.end = c.offset
 		return
 	}
 	c.flush(take)
-	c.group = text{bytes.Clone(line), c.offset}
-	c.trace = bytes.HasPrefix(line, []byte("Traceback ("))
-	if c.single {
+	c.group = text{bytes: bytes.Clone(line), end: c.offset}
+	c.trace = bytes.HasPrefix(line, []byte(traceback))
+	if c.joining.single {
 		c.flush(take)
 	}
 }
 
 // flush gives take the lines that wait for more, if there are any.
 func (c *cutter) flush(take func(text)) {
+	if c.containers != nil {
+		c.containers.flush(take)
+	}
 	if len(bytes.TrimSpace(c.group.bytes)) > 0 {
 		take(c.group)
 	}
@@ -113,20 +125,29 @@ func (c *cutter) finish(take func(text)) {
 	c.flush(take)
 }
 
+// joining says which lines belong together.
+type joining struct {
+	begins *regexp.Regexp // what the first line of a text looks like; nil: told by continues
+	single bool           // each line is a text
+}
+
+// traceback is how a stack trace of Python begins.
+const traceback = "Traceback ("
+
 // continues tells whether a line belongs to those before it. Without a pattern stack traces are kept together: lines that are indented, what has caused an
-// exception of Java, and the exception at the end of a trace of Python.
-func (c *cutter) continues(line []byte) bool {
+// exception of Java, and the exception at the end of a trace of Python. trace: the lines before are such a trace, whose last line isn't indented.
+func (j joining) continues(trace *bool, line []byte) bool {
 	switch {
-	case c.single:
+	case j.single:
 		return false
-	case c.begins != nil:
-		return !c.begins.Match(line)
+	case j.begins != nil:
+		return !j.begins.Match(line)
 	case len(line) == 0:
 		return false
 	case line[0] == ' ' || line[0] == '\t' || bytes.HasPrefix(line, []byte("Caused by: ")):
 		return true
-	case c.trace:
-		c.trace = false
+	case *trace:
+		*trace = false
 		return true
 	}
 	return false

@@ -70,7 +70,7 @@ func (in *subscriber) take(ctx context.Context, m paho.PublishReceived) error {
 	if len(m.Packet.Payload) == 0 {
 		return m.Client.Ack(m.Packet)
 	}
-	from := source{in.Format, in.agent.Host, []string{"mqtt.topic", m.Packet.Topic}}
+	from := source{format: in.Format, host: in.agent.Host, attributes: []string{"mqtt.topic", m.Packet.Topic}}
 	return in.out.q.put(ctx, [][]byte{from.record(m.Packet.Payload, time.Now())}, nil, true, func() {
 		if err := m.Client.Ack(m.Packet); err != nil && ctx.Err() == nil {
 			in.out.log.Warn("a message will come again: it couldn't be confirmed", "error", err)

@@ -15,6 +15,8 @@ const (
 	// entryBytes is when an entry is written at once. One that is smaller is written after entryDelay.
 	entryBytes = 512 << 10
 	entryDelay = 200 * time.Millisecond
+	// confirmDelay is entryDelay where a sender waits until its records are on disk. Some wait so after each event.
+	confirmDelay = 10 * time.Millisecond
 	// maxRecord bounds a record, bytes.
 	maxRecord = 1 << 20
 )
@@ -38,6 +40,7 @@ type queue struct {
 	last    positions     // of all entries
 	room    chan struct{} // closed and renewed when entries were sent
 	more    chan struct{} // has one element when there is an entry to send
+	awaited chan struct{} // has one element when somebody waits for what is begun
 }
 
 // openQueue opens the queue of a stream in a folder of its own, which is made if it is missing. limit is in bytes.
@@ -46,7 +49,7 @@ func openQueue(dir, stream string, limit int64) (*queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &queue{stream: stream, journal: j, at: positions{}, last: last, room: make(chan struct{}), more: make(chan struct{}, 1)}, nil
+	return &queue{stream: stream, journal: j, at: positions{}, last: last, room: make(chan struct{}), more: make(chan struct{}, 1), awaited: make(chan struct{}, 1)}, nil
 }
 
 // position returns where an input goes on; nil: it is new.
@@ -100,6 +103,10 @@ func (q *queue) put(ctx context.Context, records [][]byte, at positions, wait bo
 	maps.Copy(q.at, at)
 	if stored != nil {
 		q.stored = append(q.stored, stored)
+		select {
+		case q.awaited <- struct{}{}:
+		default:
+		}
 	}
 	if q.records.Bytes() >= entryBytes {
 		// An error isn't the caller's, who would bring the records again: keep tries once more, and tells.
@@ -110,7 +117,8 @@ func (q *queue) put(ctx context.Context, records [][]byte, at positions, wait bo
 
 // flush writes the entry that is begun. It stays begun where the disk fails, and is written with the next one.
 func (q *queue) flush() error {
-	if q.records.Count() == 0 && len(q.at) == 0 {
+	if q.records.Count() == 0 && len(q.at) == 0 { // what was put before is on disk
+		q.tell()
 		return nil
 	}
 	if err := q.journal.write(&q.records, q.at); err != nil {
@@ -121,11 +129,9 @@ func (q *queue) flush() error {
 			delete(q.last, name)
 		}
 	}
-	for _, f := range q.stored {
-		f()
-	}
+	q.tell()
 	q.records.Reset()
-	q.at, q.stored = positions{}, nil
+	q.at = positions{}
 	select {
 	case q.more <- struct{}{}:
 	default:
@@ -133,18 +139,30 @@ func (q *queue) flush() error {
 	return nil
 }
 
+// tell calls those who wait for what is on disk by now.
+func (q *queue) tell() {
+	for _, f := range q.stored {
+		f()
+	}
+	q.stored = nil
+}
+
 // keep writes entries in time until ctx ends, and then what is left. failed is told of errors of the disk.
 func (q *queue) keep(ctx context.Context, failed func(error)) {
 	tick := time.NewTicker(entryDelay / 2)
 	defer tick.Stop()
 	for ctx.Err() == nil {
+		awaited := false
 		select {
 		case <-tick.C:
+		case <-q.awaited:
+			awaited = true
+			wait(ctx, confirmDelay)
 		case <-ctx.Done():
 		}
 		q.mu.Lock()
 		var err error
-		if ctx.Err() != nil || time.Since(q.begun) >= entryDelay {
+		if ctx.Err() != nil || awaited || time.Since(q.begun) >= entryDelay {
 			err = q.flush()
 		}
 		q.mu.Unlock()

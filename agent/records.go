@@ -28,6 +28,12 @@ func (o *object) value(name string, v record.Value) {
 	o.buf = record.AppendJSONValue(o.buf, v)
 }
 
+// raw adds a value that is JSON already.
+func (o *object) raw(name string, value []byte) {
+	o.name(name)
+	o.buf = append(o.buf, value...)
+}
+
 // text adds a text, unless it is empty.
 func (o *object) text(name, s string) {
 	if s != "" {
@@ -70,15 +76,21 @@ func textValue(s string) record.Value {
 	return record.Value{Type: record.Text, Bytes: []byte(s)}
 }
 
+// appendText appends a text as JSON has it.
+func appendText(dst []byte, s string) []byte { return record.AppendJSONValue(dst, textValue(s)) }
+
 // Formats of texts that inputs bring.
 const (
 	formatText = "text" // a text becomes the column message of a record
 	formatJSON = "json" // a text is a record
+	// formatContainer is text behind what a container's runtime has put before it. Only files have it.
+	formatContainer = "container"
 )
 
 // source says where texts come from, and what becomes of them.
 type source struct {
 	format     string
+	service    string
 	host       string
 	attributes []string // names and values
 }
@@ -96,8 +108,14 @@ func (s *source) record(text []byte, now time.Time) []byte {
 	if !ok {
 		at = now
 	}
+	return s.rowOf(text, at)
+}
+
+// rowOf makes a row as those of logs.
+func (s *source) rowOf(text []byte, at time.Time) []byte {
 	var o object
 	o.time("time", at)
+	o.text("service", s.service)
 	o.text("host", s.host)
 	o.value("message", textValue(string(text)))
 	o.object("attributes", s.attributes...)

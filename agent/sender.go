@@ -22,6 +22,9 @@ const (
 	longPause  = 10 * time.Second
 )
 
+// deniedFor is how long a stream is left as it is after its owner's role was asked for.
+const deniedFor = time.Minute
+
 // sender sends the entries of a queue, one after the other.
 type sender struct {
 	q       *queue
@@ -32,6 +35,7 @@ type sender struct {
 	in     reader
 	stream *client.StreamInfo // nil: has to be asked for
 	key    func([]byte) ([]byte, bool)
+	denied time.Time // when the stream got no columns from here: it is another role's
 }
 
 // run sends until ctx ends.
@@ -94,6 +98,9 @@ func (s *sender) send(ctx context.Context, e *entry, lines map[uint32]line) erro
 		return err
 	}
 	if err := s.describe(ctx, c, e); err != nil {
+		return err
+	}
+	if err := s.fit(ctx, c, e); err != nil {
 		return err
 	}
 	batches, err := s.batches(e)
@@ -187,24 +194,74 @@ func (s *sender) describe(ctx context.Context, c *client.Client, e *entry) error
 func (s *sender) make(ctx context.Context, c *client.Client, e *entry) error {
 	statement := s.create
 	if statement == "" {
-		raw, err := record.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
+		records, err := e.unpacked()
 		if err != nil {
 			return err
 		}
 		const samples = 100
-		var records [][]byte
-		for it := record.NewIter(raw); len(records) < samples && it.Next(); {
-			records = append(records, it.Value())
-		}
-		if statement, err = inlet.CreateFor(s.q.stream, records); err != nil {
+		if statement, err = inlet.CreateFor(s.q.stream, records[:min(len(records), samples)]); err != nil {
 			return err
 		}
 	}
+	return execute(ctx, c, statement)
+}
+
+func execute(ctx context.Context, c *client.Client, statement string) error {
 	rows, err := c.Query(ctx, statement)
 	if err != nil {
 		return err
 	}
 	return rows.Close()
+}
+
+// unpacked returns the records.
+func (e *entry) unpacked() ([][]byte, error) {
+	raw, err := record.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
+	if err != nil {
+		return nil, err
+	}
+	records := make([][]byte, 0, e.count)
+	it := record.NewIter(raw)
+	for it.Next() {
+		records = append(records, it.Value())
+	}
+	return records, it.Err()
+}
+
+// fit gives the stream the columns that the records of an entry need, and each record the form that the stream takes, where it is one for any names. An entry that is
+// sent again may have another form by then, but has the same records: the cluster knows them by their number.
+func (s *sender) fit(ctx context.Context, c *client.Client, e *entry) error {
+	if s.create != "" { // the records have the columns of logs or metrics
+		return nil
+	}
+	records, err := e.unpacked()
+	if err != nil {
+		return err
+	}
+	fitted, widen := inlet.Fit(s.stream.Stream, records)
+	if widen != "" && time.Since(s.denied) > deniedFor {
+		if err = execute(ctx, c, widen); fault.KindOf(err) == fault.Denied { // the column for the rest has what comes
+			s.denied, err = time.Now(), nil
+		}
+		if err != nil {
+			return err
+		}
+		s.stream = nil // somebody else may have given it columns, too
+		if err := s.describe(ctx, c, e); err != nil {
+			return err
+		}
+		fitted, _ = inlet.Fit(s.stream.Stream, records)
+	}
+	if len(records) == 0 || &fitted[0] == &records[0] {
+		return nil
+	}
+	var b record.BatchBuilder
+	for _, r := range fitted {
+		b.Add(nil, false, r)
+	}
+	e.size = len(b.Payload())
+	e.records, err = record.Compress(nil, b.Payload(), millracev1.Compression_COMPRESSION_ZSTD)
+	return err
 }
 
 // batches parts an entry by the keys of its records. Without keys all of them go to one partition, the next one with each entry. It depends on nothing else, so that

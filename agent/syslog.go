@@ -10,7 +10,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/leodido/go-syslog/v4"
@@ -18,108 +17,64 @@ import (
 	"github.com/leodido/go-syslog/v4/rfc5424"
 )
 
-const (
-	// maxDatagram is the largest that UDP has.
-	maxDatagram = 64 << 10
-	// maxSyslogConns bounds the connections over TCP.
-	maxSyslogConns = 1000
-	// syslogIdle is how long a connection may be silent: senders that vanish don't end theirs.
-	syslogIdle = time.Hour
-)
-
 // syslogServer takes messages over UDP or TCP.
 type syslogServer struct {
 	SyslogInput
-	out *output
+	agent *Config
+	out   *output
 }
 
 func (in *syslogServer) run(ctx context.Context) error {
-	network, addr, err := in.address()
-	if err != nil {
-		return err
+	var err error
+	if network, addr := in.split(); network == udp {
+		p := newSyslogParser()
+		err = serveDatagrams(ctx, addr, func(message []byte, from string) { in.take(ctx, p, message, from) })
+	} else {
+		err = in.serveConns(ctx, in.out.log, in.serve)
 	}
-	var l net.ListenConfig
-	if network == "udp" {
-		conn, err := l.ListenPacket(ctx, network, addr)
-		if err != nil {
-			return fmt.Errorf("syslog: %w", err)
-		}
-		defer context.AfterFunc(ctx, func() { conn.Close() })()
-		return in.datagrams(ctx, conn)
-	}
-	listener, err := l.Listen(ctx, network, addr)
 	if err != nil {
 		return fmt.Errorf("syslog: %w", err)
 	}
-	defer context.AfterFunc(ctx, func() { listener.Close() })()
-	var conns sync.WaitGroup
-	defer conns.Wait()
-	room := make(chan struct{}, maxSyslogConns)
-	for ctx.Err() == nil {
-		conn, err := listener.Accept()
-		if err != nil {
-			wait(ctx, firstPause) // too many open files pass
-			continue
-		}
-		select {
-		case room <- struct{}{}:
-		default:
-			conn.Close()
-			continue
-		}
-		conns.Go(func() {
-			defer func() { <-room }()
-			defer context.AfterFunc(ctx, func() { conn.Close() })()
-			defer conn.Close()
-			in.serve(ctx, conn)
-		})
-	}
 	return nil
 }
 
-func (in *syslogServer) datagrams(ctx context.Context, conn net.PacketConn) error {
-	p, buf := newSyslogParser(), make([]byte, maxDatagram)
-	for ctx.Err() == nil {
-		n, from, err := conn.ReadFrom(buf)
-		if err != nil {
-			wait(ctx, firstPause)
-			continue
-		}
-		if message := bytes.TrimRight(buf[:n], "\r\n\x00"); len(message) > 0 {
-			in.out.put(ctx, [][]byte{p.record(message, hostOf(from), time.Now())}, nil)
-		}
-	}
-	return nil
-}
-
-// serve takes the messages of a connection: each with its length before it, or a line.
+// serve takes the messages of a connection: each with its length before it, or what ends it behind it.
 func (in *syslogServer) serve(ctx context.Context, conn net.Conn) {
-	p, r := newSyslogParser(), bufio.NewReaderSize(conn, 64<<10)
-	for ctx.Err() == nil {
-		if err := conn.SetReadDeadline(time.Now().Add(syslogIdle)); err != nil {
-			return
+	p := newSyslogParser()
+	end := -1 // it isn't known yet
+	next := func(r *bufio.Reader) ([]byte, error) {
+		if end < 0 {
+			end = endOfMessages(r)
 		}
-		message, err := frame(r)
-		if message = bytes.TrimRight(message, "\r\n\x00"); len(message) > 0 {
-			in.out.put(ctx, [][]byte{p.record(message, hostOf(conn.RemoteAddr()), time.Now())}, nil)
-		}
-		if err != nil {
-			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-				in.out.log.Warn("a syslog connection ended", "from", conn.RemoteAddr().String(), "error", err)
-			}
-			return
-		}
+		return frame(r, byte(end))
 	}
+	serveMessages(ctx, conn, in.out.log, next, func(message []byte) { in.take(ctx, p, message, hostOf(conn.RemoteAddr())) })
+}
+
+func (in *syslogServer) take(ctx context.Context, p *syslogParser, message []byte, from string) {
+	if message = bytes.TrimRight(message, "\r\n\x00"); len(message) > 0 {
+		in.out.put(ctx, [][]byte{p.record(message, in.agent.sender(from), time.Now())}, nil)
+	}
+}
+
+// endOfMessages tells by what has come first how a sender ends its messages: with a newline, or with a zero byte, as Python's SysLogHandler does, whose texts may have
+// several lines.
+func endOfMessages(r *bufio.Reader) int {
+	_, _ = r.Peek(1) // it waits; what is wrong is told when the message is read
+	if first, _ := r.Peek(r.Buffered()); bytes.IndexByte(first, 0) >= 0 {
+		return 0
+	}
+	return '\n'
 }
 
 // frame reads a message, by RFC 6587.
-func frame(r *bufio.Reader) ([]byte, error) {
+func frame(r *bufio.Reader, end byte) ([]byte, error) {
 	first, err := r.Peek(1)
 	if err != nil {
 		return nil, err
 	}
 	if first[0] < '1' || first[0] > '9' {
-		return readLine(r)
+		return readUntil(r, end, maxRecord)
 	}
 	digits, err := r.ReadString(' ')
 	if err != nil {
@@ -132,14 +87,6 @@ func frame(r *bufio.Reader) ([]byte, error) {
 	message := make([]byte, size)
 	n, err := io.ReadFull(r, message)
 	return message[:n], err
-}
-
-func hostOf(a net.Addr) string {
-	host, _, err := net.SplitHostPort(a.String())
-	if err != nil {
-		return a.String()
-	}
-	return host
 }
 
 // syslogParser makes records of messages of both forms. It isn't for use by several goroutines.
@@ -157,17 +104,29 @@ func newSyslogParser() *syslogParser {
 func (p *syslogParser) record(message []byte, from string, now time.Time) []byte {
 	var base syslog.Base
 	var data map[string]map[string]string
-	known := false
-	if _, after, ok := bytes.Cut(message[:min(len(message), 6)], []byte(">")); ok && message[0] == '<' && len(after) > 0 && after[0] == '1' {
-		if m, _ := p.structured.Parse(message); m != nil { // with an error: what stands before it is there
+	var text string
+	var err error
+	priority, rest, ok := bytes.Cut(message[:min(len(message), 6)], []byte(">"))
+	if ok = ok && message[0] == '<'; !ok {
+		priority, rest = nil, message
+	}
+	if ok && len(rest) > 0 && rest[0] == '1' {
+		var m syslog.Message
+		if m, err = p.structured.Parse(message); m != nil { // with an error: what stands before it is there
 			m := m.(*rfc5424.SyslogMessage)
-			base, known = m.Base, true
+			base, text = m.Base, deref(m.Message)
 			if m.StructuredData != nil {
 				data = *m.StructuredData
 			}
 		}
-	} else if m, _ := p.old.Parse(message); m != nil {
-		base, known = m.(*rfc3164.SyslogMessage).Base, true
+	} else {
+		base, text, err = p.oldForm(message)
+	}
+	if text == "" && err != nil {
+		text = string(message)
+		if ok {
+			text = text[len(priority)+1:]
+		}
 	}
 	var o object
 	at := now
@@ -183,10 +142,6 @@ func (p *syslogParser) record(message []byte, from string, now time.Time) []byte
 	}
 	o.text("service", deref(base.Appname))
 	o.text("host", orElse(deref(base.Hostname), from))
-	text := deref(base.Message)
-	if !known || text == "" && data == nil {
-		text = string(message)
-	}
 	o.value("message", textValue(strings.TrimPrefix(text, "\ufeff")))
 	attributes := []string{"syslog.facility", deref(base.FacilityLevel()), "syslog.procid", deref(base.ProcID), "syslog.msgid", deref(base.MsgID)}
 	for id, params := range data {
@@ -196,6 +151,40 @@ func (p *syslogParser) record(message []byte, from string, now time.Time) []byte
 	}
 	o.object("attributes", attributes...)
 	return o.end()
+}
+
+// errUnread is the error of a message of which nothing but its severity could be read.
+var errUnread = errors.New("it isn't syslog")
+
+// oldForm reads a message of RFC 3164. The text may have several lines and colours, at which the parser would stop: it gets a message without, which says where the text is.
+func (p *syslogParser) oldForm(message []byte) (base syslog.Base, text string, err error) {
+	printable := message
+	for i, c := range message {
+		if c < ' ' && c != '\t' || c == 0x7f {
+			if &printable[0] == &message[0] {
+				printable = bytes.Clone(message)
+			}
+			printable[i] = '.'
+		}
+	}
+	m, err := p.old.Parse(printable)
+	if m == nil {
+		return base, "", errUnread
+	}
+	base = m.(*rfc3164.SyslogMessage).Base
+	text = deref(base.Message)
+	if text == "" && base.Timestamp == nil {
+		return base, "", errUnread
+	}
+	before, ok := bytes.CutSuffix(printable, []byte(text))
+	if !ok {
+		return base, text, err
+	}
+	text = string(message[len(before):])
+	if base.Appname != nil && !bytes.HasSuffix(bytes.TrimRight(before, " "), []byte(":")) { // it is the text's own beginning
+		base.Appname = nil
+	}
+	return base, text, err
 }
 
 func deref(s *string) string {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -47,4 +48,38 @@ func TestAgent(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+// TestAgentWidens: members that come later get columns in a stream that an agent has made, and what doesn't fit its column isn't lost.
+func TestAgentWidens(t *testing.T) {
+	t.Parallel()
+	s := serve(t, "widening")
+	dir := t.TempDir()
+	events := filepath.Join(dir, "events.jsonl")
+	if err := os.WriteFile(events, []byte(`{"at":"2026-12-22T10:00:00Z","n":1}`+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := exec.Command(binary, "agent", "--addr", s.grpc, "--file", events, "--format", "json", "--stream", "events", "--data", filepath.Join(dir, "agent"))
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer c.Wait()
+	defer c.Process.Kill()
+	await := func(sql, want string) {
+		t.Helper()
+		eventuallyWithin(t, time.Minute, func() string {
+			if got := cli(t, nil, "sql", "--addr", s.grpc, "--format", "json", "-c", sql); strings.TrimSpace(got.out) != want {
+				return "got " + got.out + got.err + ", want " + want
+			}
+			return ""
+		})
+	}
+	await("SELECT n FROM events", `{"n":1}`)
+	f, err := os.OpenFile(events, os.O_APPEND|os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	fmt.Fprintln(f, `{"at":"2026-12-22T10:00:01Z","n":"many","user":{"id":7}}`)
+	await(`SELECT "user"->>'id' AS id, extra->>'n' AS n FROM events WHERE "user" IS NOT NULL`, `{"id":"7","n":"many"}`)
 }

@@ -17,8 +17,13 @@ type agentOptions struct {
 	stream    string
 	format    string
 	syslog    []string
+	fluentd   []string
+	gelf      []string
+	socket    []string
+	statsd    []string
 	mqtt      []string
 	commands  []string
+	journal   bool
 	metrics   bool
 	logFormat string
 	logLevel  string
@@ -27,9 +32,10 @@ type agentOptions struct {
 func (a *app) agentCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "agent",
-		Short: "Collect files, syslog, MQTT and figures on this machine, and send them",
-		Long: `Agent follows log files through their rotation, takes syslog and MQTT, measures the machine and runs commands, and sends
-what comes to streams, which it makes where they are missing: texts to logs, figures to metrics. While the cluster is away
+		Short: "Collect files, the journal, syslog, events and figures on this machine, and send them",
+		Long: `Agent follows log files through their rotation, and the journal of systemd, takes syslog, MQTT, and what speaks the protocols of Fluentd, Graylog (GELF)
+and StatsD, measures the machine and runs commands, and sends what comes to streams, which it makes where they are missing:
+texts to logs, figures to metrics. While the cluster is away
 records wait in the folder --data, up to --buffer for each stream. Lines of files are in their stream exactly once, whoever
 stops and when.
 
@@ -41,11 +47,27 @@ stops and when.
   token_file = "/etc/millrace-agent.token"   # or user and password_file, or certs, a folder; those are for TLS too
 
   [[file]]
-  paths = ["/var/log/*.log"]        # exclude, stream, format = "text" | "json", from = "start" | "end", encoding
+  paths = ["/var/log/*.log"]        # exclude, stream, format = "text" | "json" | "container", from = "start" | "end", encoding
   multiline = "auto"                # stack traces; "off"; or a regular expression that first lines match
 
+  [[journal]]                       # of systemd
+  units = ["nginx.service"]         # without it all; from, directory, stream, format
+
   [[syslog]]
-  listen = "udp://127.0.0.1:5514"   # or tcp://; stream
+  listen = "udp://127.0.0.1:5514"   # or tcp://, tls:// with certs and client_certs, as below too; stream
+
+  [[fluentd]]
+  listen = "tcp://127.0.0.1:24224"  # stream, format, shared_key_file
+
+  [[gelf]]
+  listen = "udp://127.0.0.1:12201"  # or tcp://; stream, format
+
+  [[socket]]
+  listen = "tcp://127.0.0.1:5000"   # lines, text or JSON; stream, format
+
+  [[statsd]]
+  listen = "udp://127.0.0.1:8125"   # or tcp://; stream
+  every = "10s"
 
   [[mqtt]]
   url = "mqtt://127.0.0.1:1883"     # topics, user, password_file, client_id, stream, format
@@ -57,7 +79,7 @@ stops and when.
   [[command]]
   run = "df -h"                     # stream, format
   every = "1 minute"                # without it the command goes on, and is begun again where it ends`,
-		Example: `  millrace agent --file '/var/log/*.log' --metrics
+		Example: `  millrace agent --file '/var/log/*.log' --journal --metrics
   millrace agent --file /var/log/nginx/access.json --format json --stream access
   millrace agent --syslog udp://127.0.0.1:5514 --mqtt mqtt://127.0.0.1:1883/sensors/#
   millrace agent check --config /etc/millrace-agent.toml`,
@@ -103,9 +125,14 @@ func (a *app) agentFlags(c *cobra.Command) func() (agent.Config, agentOptions, e
 	data, host, buffer := cfg.Data, cfg.Host, byteSize64(cfg.Buffer)
 	f.StringVar(&o.config, "config", "", "TOML file with everything that can be set")
 	f.StringArrayVar(&o.files, "file", nil, "files to follow, also a pattern such as '/var/log/*.log'; may be repeated")
-	f.StringVar(&o.stream, "stream", "", "stream of --file, --syslog, --mqtt and --command (default logs)")
-	f.StringVar(&o.format, "format", "", "text: a line is the column message; json: it is a record (default text)")
-	f.StringArrayVar(&o.syslog, "syslog", nil, "where to take syslog, udp://HOST:PORT or tcp://HOST:PORT; may be repeated")
+	f.StringVar(&o.stream, "stream", "", "stream of --file, --journal, --syslog, --fluentd, --gelf, --socket, --mqtt and --command (default logs)")
+	f.StringVar(&o.format, "format", "", "text: a line is the column message; json: it is a record; container: files of Docker or Kubernetes (default text)")
+	f.BoolVar(&o.journal, "journal", false, "follow the journal of systemd")
+	f.StringArrayVar(&o.syslog, "syslog", nil, "where to take syslog, udp://, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.fluentd, "fluentd", nil, "where to take what Fluentd, Fluent Bit and Docker forward, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.gelf, "gelf", nil, "where to take GELF, udp://, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.socket, "socket", nil, "where to take lines, text or JSON, udp://, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.statsd, "statsd", nil, "where to take StatsD's figures, to the stream metrics, udp://, tcp:// or tls://HOST:PORT; may be repeated")
 	f.StringArrayVar(&o.mqtt, "mqtt", nil, "broker and topic, mqtt://HOST:PORT/TOPIC; may be repeated")
 	f.BoolVar(&o.metrics, "metrics", false, "measure this machine, to the stream metrics")
 	f.StringArrayVar(&o.commands, "command", nil, "command whose lines are taken, as long as it runs; may be repeated")
@@ -173,7 +200,19 @@ func (o *agentOptions) inputs(cfg *agent.Config) error {
 		cfg.File = append(cfg.File, agent.FileInput{Paths: o.files, Stream: o.stream, Format: o.format})
 	}
 	for _, listen := range o.syslog {
-		cfg.Syslog = append(cfg.Syslog, agent.SyslogInput{Listen: listen, Stream: o.stream})
+		cfg.Syslog = append(cfg.Syslog, agent.SyslogInput{Port: agent.Port{Listen: listen}, Stream: o.stream})
+	}
+	for _, listen := range o.fluentd {
+		cfg.Fluentd = append(cfg.Fluentd, agent.FluentdInput{Port: agent.Port{Listen: listen}, Stream: o.stream, Format: o.format})
+	}
+	for _, listen := range o.gelf {
+		cfg.GELF = append(cfg.GELF, agent.GELFInput{Port: agent.Port{Listen: listen}, Stream: o.stream, Format: o.format})
+	}
+	for _, listen := range o.socket {
+		cfg.Socket = append(cfg.Socket, agent.SocketInput{Port: agent.Port{Listen: listen}, Stream: o.stream, Format: o.format})
+	}
+	for _, listen := range o.statsd {
+		cfg.StatsD = append(cfg.StatsD, agent.StatsDInput{Port: agent.Port{Listen: listen}})
 	}
 	for _, at := range o.mqtt {
 		broker, topic, _ := strings.Cut(strings.Replace(at, "://", ":\x00", 1), "/") // a topic may have # and + in it, which a URL hasn't
@@ -182,6 +221,9 @@ func (o *agentOptions) inputs(cfg *agent.Config) error {
 			return usagef("--mqtt %q: want mqtt://HOST:PORT/TOPIC", at)
 		}
 		cfg.MQTT = append(cfg.MQTT, agent.MQTTInput{URL: broker, Topics: []string{topic}, Stream: o.stream, Format: o.format})
+	}
+	if o.journal {
+		cfg.Journal = append(cfg.Journal, agent.JournaldInput{Stream: o.stream, Format: o.format})
 	}
 	if o.metrics {
 		cfg.Metrics = append(cfg.Metrics, agent.MetricsInput{Every: agent.Duration(10 * time.Second)})

@@ -1,0 +1,196 @@
+package agent
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// JournaldInput reads the journal of systemd.
+type JournaldInput struct {
+	Units     []string // those alone; empty: all
+	Directory string   // of the journal's files; empty: the machine's own
+	From      string   // where the agent begins when it first runs: start or end
+	Stream    string
+	Format    string // text or json
+}
+
+func (in *JournaldInput) validate() error {
+	in.Stream, in.From = orElse(in.Stream, "logs"), orElse(in.From, "start")
+	return errors.Join(checkFrom(in.From), checkFormat(&in.Format))
+}
+
+// journald follows the journal by journalctl, which knows the files of all versions.
+type journald struct {
+	JournaldInput
+	program string // journalctl
+	agent   *Config
+	out     *output
+}
+
+// position is the name under which the queue has the cursor of the last entry.
+func (in *journald) position() string {
+	return strings.Join(append([]string{"journal", in.Directory}, in.Units...), " ")
+}
+
+// arguments are those of journalctl, to go on behind a cursor; empty: there is none yet.
+func (in *journald) arguments(cursor string) []string {
+	args := []string{"--follow", "--quiet", "--output=json", "--all"} // without all it leaves out what is long
+	switch {
+	case cursor != "":
+		args = append(args, "--no-tail", "--after-cursor="+cursor)
+	case in.From == "end":
+		args = append(args, "--lines=0")
+	default:
+		args = append(args, "--no-tail")
+	}
+	if in.Directory != "" {
+		args = append(args, "--directory="+in.Directory)
+	}
+	for _, unit := range in.Units {
+		args = append(args, "--unit="+unit)
+	}
+	return args
+}
+
+func (in *journald) run(ctx context.Context) error {
+	told := ""
+	for ctx.Err() == nil {
+		err := in.once(ctx)
+		if text := fmt.Sprint(err); ctx.Err() == nil && text != told {
+			in.out.log.Warn("the journal can't be followed; it is tried again", "error", text)
+			told = text
+		}
+		wait(ctx, restartAfter)
+	}
+	return nil
+}
+
+// once follows until journalctl ends.
+func (in *journald) once(ctx context.Context) error {
+	cursor := ""
+	if at := in.out.q.allPositions()[in.position()]; at != nil {
+		_ = json.Unmarshal(at, &cursor) // it was written here
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c := exec.CommandContext(ctx, in.program, in.arguments(cursor)...)
+	c.WaitDelay = time.Second
+	var problems bytes.Buffer
+	c.Stderr = &problems
+	printed, err := c.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := c.Start(); err != nil {
+		return err
+	}
+	lines := bufio.NewReaderSize(printed, 64<<10)
+	for err == nil {
+		var line []byte
+		if line, err = readUntil(lines, '\n', maxEvent); err == nil {
+			err = in.take(ctx, line)
+		}
+	}
+	cancel()
+	ended := c.Wait()
+	if text := strings.TrimSpace(problems.String()); text != "" {
+		return errors.New(text)
+	}
+	return fmt.Errorf("%s ended: %w", in.program, errors.Join(err, ended))
+}
+
+// take puts an entry into the queue, with its cursor. It waits for room: the journal keeps what comes meanwhile.
+func (in *journald) take(ctx context.Context, line []byte) error {
+	e, cursor, err := journalEntry(line, in.agent.Host)
+	if err != nil {
+		in.out.lose(1, err)
+		return nil
+	}
+	at, err := json.Marshal(cursor)
+	if err != nil {
+		return err
+	}
+	return in.out.q.put(ctx, [][]byte{e.record(in.Format)}, positions{in.position(): at}, true, nil)
+}
+
+// journalNames are what fields of the journal are called in records. Others with _ in front are the journal's own, and are left out; the rest have their names.
+var journalNames = map[string]string{
+	"MESSAGE": "message", "_HOSTNAME": "host", "_SYSTEMD_UNIT": "systemd.unit", "_SYSTEMD_USER_UNIT": "systemd.user_unit", "_PID": "process.pid", "_EXE": "process.executable.path",
+	"_TRANSPORT": "transport", "CONTAINER_NAME": "container_name", "CONTAINER_ID_FULL": "container.id",
+}
+
+// journalEntry reads an entry as journalctl prints it. host is the machine's, where the entry doesn't say.
+func journalEntry(line []byte, host string) (e *event, cursor string, err error) {
+	members, err := membersOf(line)
+	if err != nil {
+		return nil, "", fmt.Errorf("journalctl printed %.100q: %w", line, err)
+	}
+	e = &event{at: time.Now(), from: host}
+	unit, program := "", ""
+	for _, m := range members {
+		value := journalText(m.value)
+		switch m.name {
+		case "__CURSOR":
+			cursor = value
+		case "__REALTIME_TIMESTAMP":
+			if micros, err := strconv.ParseInt(value, 10, 64); err == nil {
+				e.at = time.UnixMicro(micros)
+			}
+		case "PRIORITY":
+			if n, err := strconv.Atoi(value); err == nil && n >= 0 && n < len(severities) {
+				e.text("severity", severities[n])
+			}
+		case "SYSLOG_IDENTIFIER":
+			program = value
+		case "_COMM":
+			program = orElse(program, value)
+		default:
+			name, known := journalNames[m.name]
+			if m.name == "_SYSTEMD_UNIT" {
+				unit = strings.TrimSuffix(value, ".service")
+			}
+			if !known && (value == "" || strings.HasPrefix(m.name, "_")) {
+				continue
+			}
+			e.text(orElse(name, m.name), value)
+		}
+	}
+	if !slices.ContainsFunc(e.members, func(m member) bool { return m.name == "container_name" }) { // which Docker's log driver journald gives
+		e.text("service", orElse(program, unit))
+	}
+	return e, cursor, nil
+}
+
+// journalText is a field's value: a text, the bytes of one that isn't printable, or several texts where the field was given more than once.
+func journalText(value []byte) string {
+	var text string
+	if json.Unmarshal(value, &text) == nil {
+		return text
+	}
+	var parts []json.RawMessage
+	if json.Unmarshal(value, &parts) != nil {
+		return ""
+	}
+	var raw []byte
+	var texts []string
+	for _, p := range parts {
+		if b, err := strconv.ParseUint(string(p), 10, 8); err == nil {
+			raw = append(raw, byte(b))
+		} else {
+			texts = append(texts, journalText(p))
+		}
+	}
+	if raw != nil {
+		return strings.ToValidUTF8(string(raw), "\ufffd")
+	}
+	return strings.Join(texts, "\n")
+}
