@@ -124,7 +124,9 @@ func (s *sim) answered(n *simNode, p *simProducer, seq uint64, seen ids.Tick, re
 		}
 		switch _, acked := p.acked[seq-1]; {
 		case f.Kind == fault.NotFound, f.GetReason() == "UNKNOWN_PRODUCER" && acked, f.GetReason() == "DUPLICATE_SEQUENCE" && p.acked[seq].Count == 0,
-			f.GetReason() == ReasonProducerEpoch, f.GetReason() == ReasonOldCoordinator, f.GetReason() == ReasonNotInTxn:
+			f.GetReason() == ReasonOldCoordinator, f.GetReason() == ReasonNotInTxn,
+			// A copy that has waited at the primary may be looked at after its producer has had the answer, and begun another epoch.
+			f.GetReason() == ReasonProducerEpoch && (p.acked[seq].Count == 0 || p.request(seq).epoch == p.kafka.epoch):
 			s.violated("verdict", "%s, producer %d sequence %d: %v", n.id, p.id, seq, err)
 		case (f.GetReason() == "OUT_OF_SEQUENCE" || f.GetReason() == ReasonOutOfOrder) && acked:
 			s.violated("verdict", "%s lost something of producer %d: %v", n.id, p.id, err)

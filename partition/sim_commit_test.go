@@ -218,13 +218,17 @@ func (c *simCommits) noteCommitted(h *header) {
 	}
 }
 
-// noteClosing: when a tick closes, what counts from there on is there as a whole.
+// noteClosing: when a tick closes, what counts from there on is there as a whole, and what was prepared with such a bound has ended.
 func (c *simCommits) noteClosing(n *simNode, t ids.Tick) {
 	if c == nil {
 		return
 	}
 	for _, x := range c.all {
 		x.ending.checkClosing(c, n, t)
+		// The next primary would find it open, and go back to its bound.
+		if len(x.marked) == 0 && slices.ContainsFunc(x.acked, func(a AppendResult) bool { return a.Bound != 0 && a.Bound <= t }) {
+			c.s.violated("one-tick", "%s closes tick %d before the end of transaction %d, which was prepared with a bound that isn't higher", n.id, t, x.id)
+		}
 		for _, stream := range x.batches {
 			if x.decided && x.tick != 0 && x.tick <= t && !x.marked[stream] {
 				c.s.violated("one-tick", "%s closes tick %d without transaction %d in stream %d, which counts from %d on", n.id, t, x.id, stream, x.tick)
