@@ -22,7 +22,7 @@ func (t *target) settle(c *progress.Cut) error {
 	if c != nil && c.Tick <= t.applied {
 		t.cut = *c
 	}
-	dirty := t.data.DirtyBytes()
+	dirty := t.data.UnstoredBytes()
 	total := t.rt.dirty.Add(int64(dirty - t.accounted))
 	t.accounted = dirty
 	age := time.Duration(0)

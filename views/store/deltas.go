@@ -12,145 +12,13 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// TickDelta is a target's output delta of one tick: encoded by record.MarshalDelta or, for the stages that read it in
-// this process, as it is. Nobody changes it.
-type TickDelta struct {
-	Tick ids.Tick
-	raw  []byte        // nil: see rows
-	more [][]byte      // what comes behind raw, where the rows are encoded in pieces
-	rows *record.Delta // nil: see raw
-
-	placed []*storage.Placed // of raw and more, those that lie in the store until the rows are stored, and nil: see read
-}
-
-// lies tells whether some of the delta isn't in memory.
-func (d *TickDelta) lies() bool {
-	return slices.ContainsFunc(d.placed, func(p *storage.Placed) bool { return p != nil })
-}
-
-// placedOverhead is about what a placed piece takes in memory.
-const placedOverhead = 160
-
-// addPiece adds the next block of the delta's rows, encoded, or where that lies.
-func (d *TickDelta) addPiece(raw []byte, placed *storage.Placed) {
-	if d.raw == nil && d.placed == nil {
-		d.raw = raw
-	} else {
-		d.more = append(d.more, raw)
-	}
-	d.placed = append(d.placed, placed)
-}
-
-// read returns the delta with its pieces in memory.
-func (d TickDelta) read() (TickDelta, error) {
-	out := TickDelta{Tick: d.Tick, raw: d.raw, more: d.more, rows: d.rows}
-	out.more = slices.Clone(d.more)
-	for i, p := range d.placed {
-		if p == nil {
-			continue
-		}
-		raw, err := p.Value()
-		if err != nil {
-			return out, err
-		}
-		if i == 0 {
-			out.raw = raw
-		} else {
-			out.more[i-1] = raw
-		}
-	}
-	return out, nil
-}
-
-// Decoded returns the rows.
-func (d *TickDelta) Decoded(s record.Schema) (*record.Delta, error) {
-	if d.rows != nil {
-		return d.rows, nil
-	}
-	first, err := record.UnmarshalDelta(d.raw, s)
-	if err != nil || len(d.more) == 0 {
-		return first, err
-	}
-	all := withWeights(first)
-	for _, raw := range d.more {
-		next, err := record.UnmarshalDelta(raw, s)
-		if err != nil {
-			return nil, err
-		}
-		appendDelta(all, next)
-	}
-	return all, nil
-}
-
-// withWeights returns a delta in memory of its own, with weights.
-func withWeights(d *record.Delta) *record.Delta {
-	out := d.Clone()
-	if out.Weights == nil {
-		out.Weights = slices.Repeat([]int64{1}, d.N)
-	}
-	return out
-}
-
-// appendDelta appends the rows of d to dst, which has weights.
-func appendDelta(dst, d *record.Delta) {
-	for i := range dst.Cols {
-		dst.Cols[i].AppendAll(&d.Cols[i])
-	}
-	dst.N += d.N
-	if d.Weights != nil {
-		dst.Weights = append(dst.Weights, d.Weights...)
-		return
-	}
-	for range d.N {
-		dst.Weights = append(dst.Weights, 1)
-	}
-}
-
-// encodedBytes is the size of the delta as it is stored, in one piece.
-func (d *TickDelta) encodedBytes() int {
-	if d.rows != nil {
-		return record.EncodedBytes(d.rows)
-	}
-	return len(d.raw)
-}
-
-// encode adds the delta to a block; it takes n bytes there.
-func (d *TickDelta) encode(block *storage.LongValue, n int) {
-	if d.rows != nil {
-		record.MarshalDelta(block.Room(n)[:0], d.rows)
-	} else {
-		block.Add(d.raw)
-	}
-}
-
-// size is about what the delta takes in memory, in bytes.
-func (d *TickDelta) size() int {
-	if d.rows != nil {
-		return int(d.rows.Bytes()) + recentOverhead
-	}
-	n := len(d.raw) + recentOverhead + len(d.placed)*placedOverhead
-	for _, raw := range d.more {
-		n += len(raw) + recentOverhead
-	}
-	return n
-}
-
-// full is about what the delta takes once it is decoded.
-func (d *TickDelta) full() int {
-	if d.rows != nil {
-		return d.size()
-	}
-	n := record.FullBytes(d.raw) + recentOverhead
-	for _, raw := range d.more {
-		n += record.FullBytes(raw) + recentOverhead
-	}
-	return n
-}
-
 // deltaLog keeps a target's output deltas for as long as the retention says: the newest in memory, all of them in the
 // state store, in blocks of what was flushed together. A block's key is its last tick and then its first: another
 // primary's block with the same last tick may begin elsewhere, and must not take this one's place. Of such blocks the one
 // that goes back furthest comes first.
+//
+// A large delta is encoded into the store at once, as a block of its own. All blocks of a flush have its last tick in their keys: with their own they would
+// come before another primary's block that goes back further, whose first deltas a reader would then take for some that it has seen.
 //
 // Where rows are only appended, they are the deltas: no blocks are stored, and what isn't in memory is read from the rows.
 type deltaLog struct {
@@ -158,10 +26,13 @@ type deltaLog struct {
 	p      ids.PartitionID
 	rows   *rowStore // layout appended: where the deltas are; else nil
 	texts  *texts
+	placer placer
 	floor  ids.Tick    // the deltas of all ticks above are here
 	recent []TickDelta // in order
 	stored int         // of recent, how many are in blocks too
 	memory int         // bytes of recent
+	dirty  int         // of these, of the deltas that aren't stored
+	placed int         // bytes of the deltas that aren't stored, but lie in the store
 	blocks []deltaBlock
 	disk   int64 // bytes of blocks
 	late   int64 // of these, of blocks that stay only as somebody still needs them
@@ -175,6 +46,7 @@ type deltaLog struct {
 // recentOverhead is what a delta in memory takes besides its bytes.
 const recentOverhead = 48
 
+// deltaBlock stands for the stored blocks with one last tick, which go together.
 type deltaBlock struct {
 	last  ids.Tick
 	bytes int64
@@ -185,7 +57,14 @@ func (l *deltaLog) add(tick ids.Tick, d *record.Delta) {
 	if invariants.Enabled {
 		l.check(tick, d)
 	}
-	l.keep(TickDelta{Tick: tick, raw: l.texts.marshal(d)})
+	raw, block := l.texts.encode(d, func(size int, fill func([]byte)) *storage.Placed {
+		head := appendHead(nil, tick, size)
+		return l.placer(l.key(tick, tick), len(head)+size, func(dst []byte) { fill(dst[copy(dst, head):]) })
+	})
+	if block != nil {
+		l.placed += block.Size()
+	}
+	l.keep(TickDelta{Tick: tick, raw: raw, block: block})
 }
 
 // addRows keeps the delta of tick, the highest so far, as it is, for those who read it here; it is encoded when it is stored.
@@ -217,9 +96,12 @@ func (l *deltaLog) check(tick ids.Tick, d *record.Delta) {
 func (l *deltaLog) keep(d TickDelta) {
 	l.recent = append(l.recent, d)
 	l.memory += d.size()
+	if l.rows == nil { // else the rows count it
+		l.dirty += d.size()
+	}
 }
 
-// write adds a block with what isn't stored yet to a batch, and the deletion of the blocks that lie further back from
+// write adds blocks with what isn't stored yet to a batch, and the deletion of the blocks that lie further back from
 // done than retain and aren't above low, which somebody still needs; or are too many for maxBytes. The oldest are left
 // until there is more to delete than a trifle. Without a retention what isn't above low is never stored.
 func (l *deltaLog) write(b *storage.Batch, done, retain ids.Tick, maxBytes int64, low ids.Tick) {
@@ -233,7 +115,7 @@ func (l *deltaLog) write(b *storage.Batch, done, retain ids.Tick, maxBytes int64
 			l.left = l.recent[len(l.recent)-len(fresh)-1].Tick
 		}
 	}
-	l.writeBlock(b, fresh)
+	l.writeBlocks(b, fresh)
 	disk := l.disk + l.added.bytes
 	l.late = 0
 	if len(l.blocks) == 0 || disk <= maxBytes && done < l.blocks[0].last+retain+retain/8 {
@@ -241,8 +123,7 @@ func (l *deltaLog) write(b *storage.Batch, done, retain ids.Tick, maxBytes int64
 	}
 	for l.dropped < len(l.blocks) {
 		last := l.blocks[l.dropped].last
-		goes := disk > maxBytes || last+retain <= done && last <= low
-		if !goes && (l.dropped == 0 || last > l.blocks[l.dropped-1].last) { // else it goes with the one before
+		if goes := disk > maxBytes || last+retain <= done && last <= low; !goes {
 			break
 		}
 		disk -= l.blocks[l.dropped].bytes
@@ -259,27 +140,43 @@ func (l *deltaLog) write(b *storage.Batch, done, retain ids.Tick, maxBytes int64
 	}
 }
 
-// writeBlock adds a block of deltas to a batch, if there are any.
-func (l *deltaLog) writeBlock(b *storage.Batch, fresh []TickDelta) {
-	if len(fresh) == 0 {
-		return
+// writeBlocks adds deltas to a batch: those that lie in the store already, and a block of each run of the others.
+func (l *deltaLog) writeBlocks(b *storage.Batch, fresh []TickDelta) {
+	for len(fresh) > 0 {
+		l.added.last = fresh[len(fresh)-1].Tick
+		key, n := l.key(fresh[0].Tick, l.added.last), 1
+		if block := fresh[0].block; block != nil {
+			b.SetPlaced(key, block)
+			l.added.bytes += int64(block.Size())
+		} else {
+			for n < len(fresh) && fresh[n].block == nil {
+				n++
+			}
+			l.added.bytes += writeBlock(b, key, fresh[:n])
+		}
+		fresh = fresh[n:]
 	}
+}
+
+// writeBlock adds a block of deltas to a batch, and returns its size.
+func writeBlock(b *storage.Batch, key []byte, deltas []TickDelta) int64 {
 	size := 0
-	var heads []byte // of the deltas: tick and length
-	for i := range fresh {
-		n := fresh[i].encodedBytes()
-		heads = binary.AppendUvarint(binary.BigEndian.AppendUint64(heads, uint64(fresh[i].Tick)), uint64(n))
+	var heads []byte
+	for i := range deltas {
+		n := deltas[i].encodedBytes()
+		heads = appendHead(heads, deltas[i].Tick, n)
 		size += n
 	}
-	l.added = deltaBlock{fresh[len(fresh)-1].Tick, int64(len(heads) + size)}
-	block := b.SetLong(l.key(fresh[0].Tick, l.added.last), len(heads)+size)
-	for i := range fresh {
+	size += len(heads)
+	block := b.SetLong(key, size)
+	for i := range deltas {
 		length, n := binary.Uvarint(heads[8:])
 		block.Add(heads[:8+n])
 		heads = heads[8+n:]
-		fresh[i].encode(&block, int(length))
+		deltas[i].encode(&block, int(length))
 	}
 	block.End()
+	return int64(size)
 }
 
 // wanted returns the deltas above low that aren't stored yet.
@@ -312,7 +209,8 @@ func (l *deltaLog) floorAfter() ids.Tick {
 // written notes that the batch of write was committed.
 func (l *deltaLog) written() {
 	l.floor = l.floorAfter()
-	l.stored = len(l.recent)
+	l.dropPlaced()
+	l.stored, l.dirty = len(l.recent), 0
 	if l.added.bytes > 0 {
 		l.blocks = append(l.blocks, l.added)
 		l.disk += l.added.bytes
@@ -326,12 +224,25 @@ func (l *deltaLog) written() {
 		n++
 	}
 	for i := n; i < l.stored; i++ {
-		if l.recent[i].lies() { // the rows are read by their keys, and so are those before
+		if l.recent[i].lies() { // it is read by its keys, and so are those before
 			n = i + 1
 		}
 	}
 	l.drop(n)
 	l.added, l.dropped, l.left = deltaBlock{}, 0, 0
+}
+
+// dropPlaced leaves the deltas that lie in the store to what is stored.
+func (l *deltaLog) dropPlaced() {
+	if l.placed == 0 {
+		return
+	}
+	for _, d := range l.recent[l.stored:] {
+		if d.block != nil {
+			d.block.Drop()
+		}
+	}
+	l.placed = 0
 }
 
 // drop frees the n oldest deltas in memory.
@@ -380,8 +291,11 @@ func (l *deltaLog) load(r storage.Reader) error {
 			_ = it.Close()
 			return fault.New(fault.Corrupted, "partition %d of a view: a stored delta has a malformed key", l.p)
 		}
-		n := int64(it.ValueLen())
-		l.blocks = append(l.blocks, deltaBlock{ids.Tick(binary.BigEndian.Uint64(suffix)), n})
+		last, n := ids.Tick(binary.BigEndian.Uint64(suffix)), int64(it.ValueLen())
+		if len(l.blocks) == 0 || l.blocks[len(l.blocks)-1].last != last {
+			l.blocks = append(l.blocks, deltaBlock{last: last})
+		}
+		l.blocks[len(l.blocks)-1].bytes += n
 		l.disk += n
 	}
 	return it.Close()
@@ -455,7 +369,13 @@ func (l *deltaLog) readBlocks(r storage.Reader, after, below ids.Tick, take func
 		return false, err
 	}
 	last := after // blocks that different primaries have made may overlap
-	for ok := it.First(); ok; ok = it.Next() {
+	ok := it.First()
+	if ok && len(it.Key()) == len(l.prefix)+16 {
+		// Of the blocks of that flush, those before the one with the next tick needn't be read.
+		flush := ids.Tick(binary.BigEndian.Uint64(it.Key()[len(l.prefix):]))
+		ok = it.SeekLT(l.key(after+2, flush)) || it.Error() == nil && it.First()
+	}
+	for ; ok; ok = it.Next() {
 		block := append([]byte(nil), it.Value()...)
 		for len(block) > 0 {
 			d, rest, err := cutDelta(block)
@@ -515,15 +435,4 @@ func (l *deltaLog) readRows(r storage.Reader, after, below ids.Tick, take func(T
 		return false, it.Close()
 	}
 	return true, it.Close()
-}
-
-func cutDelta(block []byte) (d TickDelta, rest []byte, err error) {
-	if len(block) > 8 {
-		n, w := binary.Uvarint(block[8:])
-		if w > 0 && n <= uint64(len(block)-8-w) {
-			end := 8 + w + int(n)
-			return TickDelta{Tick: ids.Tick(binary.BigEndian.Uint64(block)), raw: block[8+w : end : end]}, block[end:], nil
-		}
-	}
-	return d, nil, fault.New(fault.Corrupted, "a stored output delta of a view is cut short")
 }

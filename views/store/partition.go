@@ -71,7 +71,7 @@ func (p *Partition) clear() {
 	p.state = newStateTable(p.o.Store, p.o.Prefix(storage.SpaceState))
 	p.rows = newRowStore(p.state, p.o.Prefix(storage.SpaceRows), p.o.Codec)
 	p.rows.watch, p.rows.texts, p.rows.placer = p.o.Watch, &p.texts, p.o.Store.Place
-	p.deltas = deltaLog{prefix: p.o.Prefix(storage.SpaceDeltas), p: p.o.Partition, texts: &p.texts}
+	p.deltas = deltaLog{prefix: p.o.Prefix(storage.SpaceDeltas), p: p.o.Partition, texts: &p.texts, placer: p.o.Store.Place}
 	if p.o.Codec.layout == appended {
 		p.deltas.rows = p.rows
 	}
@@ -90,8 +90,11 @@ func (p *Partition) Discard() {
 	p.clear()
 }
 
-// GiveUp lets go of the rows that lie in the store already, but aren't stored yet: they never will be.
-func (p *Partition) GiveUp() { p.rows.dropPlaced() }
+// GiveUp lets go of the rows and deltas that lie in the store already, but aren't stored yet: they never will be.
+func (p *Partition) GiveUp() {
+	p.rows.dropPlaced()
+	p.deltas.dropPlaced()
+}
 
 // State is what the stage's operators keep their state in.
 func (p *Partition) State() dataflow.State { return p.state }
@@ -135,22 +138,13 @@ func (p *Partition) Restore(m *internalv1.TargetProgress, created ids.Tick) (las
 	return max(last, appended), err
 }
 
-// How many rows of a tick, and of how many bytes where rows may disappear, are at least kept as they are until they are stored,
-// which saves a copy. Fewer of them take less memory encoded, as do those with many equal texts.
-const (
-	keptRows  = 64
-	keptBytes = 64 << 10
-)
+// keptRows is how many rows of a tick that only come are at least kept as they are until they are stored, which saves a copy. Fewer of them take less
+// memory encoded, as do those with many equal texts.
+const keptRows = 64
 
-// Keeps tells whether the last stage's output of a tick is kept as it is.
+// Keeps tells whether the last stage's output of a tick is kept as it is. What is large isn't: it goes to the store at once, where it is read.
 func (p *Partition) Keeps(out *record.Delta) bool {
-	least := int64(keptBytes)
-	if p.o.Codec.layout == appended {
-		if least = 0; rowBytes(out) >= storage.LargeBytes { // its blocks go to the store at once, where they are read
-			return false
-		}
-	}
-	return p.o.Last && out.N >= keptRows && out.Bytes() >= least && !p.texts.repeat(out)
+	return p.o.Last && p.o.Codec.layout == appended && out.N >= keptRows && rowBytes(out) < storage.LargeBytes && !p.texts.repeat(out)
 }
 
 // SharesTexts tells whether what is stored may have deltas with shared texts, which versions before SharedTextsVersion can't read.
@@ -250,6 +244,9 @@ func (p *Partition) ForgetDeltas(limit int) { p.deltas.forget(limit) }
 // DirtyBytes is what isn't stored yet of state, rows and indexes.
 func (p *Partition) DirtyBytes() int { return p.state.dirtyBytes + p.rows.dirtyBytes() }
 
+// UnstoredBytes is the memory that a flush frees or makes clean: DirtyBytes, and the newest output deltas.
+func (p *Partition) UnstoredBytes() int { return p.DirtyBytes() + p.deltas.dirty }
+
 // RowsDirty tells whether rows aren't stored, or what the indexes have of them.
 func (p *Partition) RowsDirty() bool { return p.rows.dirty() }
 
@@ -261,8 +258,8 @@ func (p *Partition) BatchBytes(low ids.Tick) int {
 	return p.DirtyBytes() - p.rows.largeBytes + min(p.deltas.unstored(low), storage.LargeBytes) // what is more doesn't go through the batch
 }
 
-// PlacedBytes is what lies in the store of rows that aren't stored yet.
-func (p *Partition) PlacedBytes() int { return p.rows.placedBytes }
+// PlacedBytes is what lies in the store of rows and deltas that aren't stored yet.
+func (p *Partition) PlacedBytes() int { return p.rows.placedBytes + p.deltas.placed }
 
 // Write adds to a batch what isn't stored of state, rows and indexes. Trim and, once it is committed, Written have to follow.
 func (p *Partition) Write(b *storage.Batch) {

@@ -10,15 +10,16 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// TestPlacedRows: the deltas of rows that only come are the same whether their blocks are in memory, lie in the store or are stored, also after rows were given up that weren't stored.
-func TestPlacedRows(t *testing.T) {
+// TestPlaced: deltas, and rows that only come and stand for them, are the same whether their blocks are in memory, lie in the store or are stored, also after
+// some were given up that weren't stored.
+func TestPlaced(t *testing.T) {
 	schema := record.Schema{{Name: "n", Type: record.BigInt}, {Name: "text", Type: record.Text}}
-	for seed := range uint64(4) {
+	for seed := range uint64(6) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		state := memStore(t)
 		open := func() *Partition {
 			p := New(Options{
-				Store: state, Partition: 1, Last: true, Codec: &Codec{layout: appended, schema: schema, all: []int{0, 1}},
+				Store: state, Partition: 1, Last: true, Codec: &Codec{layout: []rowLayout{appended, weighted}[seed%2], schema: schema, all: []int{0, 1}},
 				Prefix: func(space byte) []byte { return storage.StateKey(1, 1, space, nil) },
 			})
 			p.SetLimit(1 << 20)
@@ -58,6 +59,9 @@ func TestPlacedRows(t *testing.T) {
 			if err := p.Apply(tick, d, p.Keeps(d) || rng.IntN(4) == 0); err != nil {
 				t.Fatal(err)
 			}
+			if err := p.Release(); err != nil {
+				t.Fatal(err)
+			}
 			placed = placed || p.PlacedBytes() > 0
 			check()
 			switch rng.IntN(6) {
@@ -86,6 +90,79 @@ func TestPlacedRows(t *testing.T) {
 		if p.GiveUp(); !placed || p.PlacedBytes() != 0 {
 			t.Errorf("seed %d: no block has been placed, or %d bytes still are", seed, p.PlacedBytes())
 		}
+	}
+}
+
+// TestPlacedDeltasOverlap: a replica gets the blocks of primaries that have flushed at different ticks, each of which goes on from before what it has.
+// Every tick is read once, from wherever one begins.
+func TestPlacedDeltasOverlap(t *testing.T) {
+	schema := record.Schema{{Name: "n", Type: record.BigInt}}
+	for seed := range uint64(10) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		state := memStore(t)
+		open := func() *deltaLog {
+			return &deltaLog{prefix: storage.StateKey(3, 4, storage.SpaceDeltas, nil), p: 4, placer: state.Place}
+		}
+		var all []ids.Tick
+		for range 8 {
+			has := len(all)
+			from, upto := has-rng.IntN(min(has, 6)+1), has+rng.IntN(6)
+			l := open()
+			for tick := ids.Tick(from + 1); tick <= ids.Tick(upto); tick++ {
+				d := record.NewDelta(schema, 0)
+				d.N = []int{1, storage.LargeBytes / 8}[rng.IntN(2)]
+				for range d.N {
+					d.Cols[0].AppendInt(int64(tick))
+				}
+				if l.add(tick, d); int(tick) > has {
+					all = append(all, tick)
+				}
+			}
+			b := state.NewBatch()
+			l.write(b, ids.Tick(upto), 1000, 1<<30, 0)
+			if err := state.Commit(b, false); err != nil {
+				t.Fatal(err)
+			}
+			b.Close()
+			l.written()
+		}
+		l, last := open(), ids.Tick(len(all))
+		if err := l.load(state); err != nil {
+			t.Fatal(err)
+		}
+		for after := range last {
+			if err := checkBetween(l, state, all, after, last, 1<<30); err != nil {
+				t.Fatalf("seed %d, after %d: %v", seed, after, err)
+			}
+		}
+	}
+}
+
+// TestUnstoredDeltasCount: a stage with little state and much output is flushed for the sake of that.
+func TestUnstoredDeltasCount(t *testing.T) {
+	schema := record.Schema{{Name: "n", Type: record.BigInt}}
+	state := memStore(t)
+	p := New(Options{Store: state, Codec: NewStageCodec(schema), Prefix: func(space byte) []byte { return storage.StateKey(1, 1, space, nil) }})
+	d := record.NewDelta(schema, 0)
+	for d.N = 0; d.N < 1000; d.N++ {
+		d.Cols[0].AppendInt(int64(d.N))
+	}
+	for tick := range ids.Tick(10) {
+		if err := p.Apply(tick+1, d, tick%2 == 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := p.UnstoredBytes(); n < 10*8*d.N {
+		t.Errorf("ten deltas of %d numbers count as %d bytes", d.N, n)
+	}
+	b := state.NewBatch()
+	defer b.Close()
+	p.Trim(b, 10, 0, 1<<30, 0)
+	if err := state.Commit(b, false); err != nil {
+		t.Fatal(err)
+	}
+	if p.Written(false); p.UnstoredBytes() != 0 {
+		t.Errorf("%d bytes are left after a flush", p.UnstoredBytes())
 	}
 }
 

@@ -43,10 +43,12 @@ type rowStore struct {
 	changed uint64
 	stored  uint64 // changed as of what is stored
 	// watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.
-	watch func(more int64) error
-	// placer is Store.Place.
-	placer func(key []byte, size int, encode func(dst []byte)) *storage.Placed
+	watch  func(more int64) error
+	placer placer
 }
+
+// placer is Store.Place.
+type placer func(key []byte, size int, encode func(dst []byte)) *storage.Placed
 
 // watchEvery is after how many rows watch is called.
 const watchEvery = 4096
@@ -361,17 +363,12 @@ func (r *rowStore) addRows(tick ids.Tick, number uint64, d *record.Delta, own bo
 
 // encode encodes a block's rows, into the store if it takes them.
 func (r *rowStore) encode(b *rowBlock, d *record.Delta) {
-	if r.texts.repeat(d) {
-		b.raw = r.texts.marshal(d)
+	b.raw, b.placed = r.texts.encode(d, func(size int, fill func([]byte)) *storage.Placed {
+		b.size = size
+		return r.place(b, fill)
+	})
+	if b.placed == nil {
 		b.size = len(b.raw)
-		if b.placed = r.place(b, func(dst []byte) { copy(dst, b.raw) }); b.placed != nil {
-			b.raw = nil
-		}
-		return
-	}
-	b.size = record.EncodedBytes(d)
-	if b.placed = r.place(b, func(dst []byte) { record.MarshalDelta(dst[:0], d) }); b.placed == nil {
-		b.raw = record.MarshalDelta(nil, d)
 	}
 }
 
