@@ -26,9 +26,10 @@ type stateTable struct {
 	inScan bool           // cursor is in use
 	finder storage.Finder // for lookups, once there are many; like cursor kept until release
 	asked  int            // lookups that went to the store since release
-	// complete: nothing is stored that isn't in memory too, so that the store needn't be asked.
-	complete bool
-	bytes    int64 // of keys and values of the whole space, about: exact for entries that were known when they changed
+	// complete: no key is stored that isn't in memory too, or in forgotten; for others the store needn't be asked.
+	complete  bool
+	forgotten keyFilter
+	bytes     int64 // of keys and values of the whole space, about: exact for entries that were known when they changed
 	dirtyBytes,
 	limit int // of young, in bytes, beyond which flush turns the generations over
 }
@@ -57,7 +58,7 @@ func (s *stateTable) lookup(key []byte) (int32, error) {
 			return i, nil
 		}
 	}
-	if s.complete {
+	if s.unstored(key) {
 		return s.young.add(key), nil
 	}
 	if s.asked++; s.asked > fewLookups {
@@ -73,6 +74,11 @@ func (s *stateTable) lookup(key []byte) (int32, error) {
 	i := s.young.add(key)
 	s.young.put(i, value)
 	return i, closer.Close()
+}
+
+// unstored tells that a key which isn't in memory isn't in the store either, for certain.
+func (s *stateTable) unstored(key []byte) bool {
+	return s.complete && (s.forgotten.bytes == 0 || !s.forgotten.has(s.young.hash(key)))
 }
 
 // fewLookups is how many keys are asked for one by one: to make a finder takes as long as some of them.
@@ -101,7 +107,7 @@ func (s *stateTable) find(key []byte) (int32, error) {
 // Get implements dataflow.State. What isn't there is only remembered where the store would have to be asked again.
 func (s *stateTable) Get(key []byte) ([]byte, bool, error) {
 	if s.complete {
-		if _, known, _ := s.peek(key); !known {
+		if _, known, _ := s.peek(key); !known && s.unstored(key) {
 			return nil, false, nil
 		}
 	}
@@ -123,7 +129,7 @@ func (s *stateTable) Warm(keys [][]byte) {
 // Expect implements dataflow.Expecter.
 func (s *stateTable) Expect(keys int) bool {
 	s.young.reserve(keys)
-	return s.complete && s.old == nil && len(s.young.entries) == 0
+	return s.complete && s.forgotten.bytes == 0 && s.old == nil && len(s.young.entries) == 0
 }
 
 // peek is Get without leaving a trace in the cache.
@@ -334,10 +340,10 @@ func (s *stateTable) written(tight bool) {
 	switch {
 	case s.limit == 0:
 		s.young.reset()
-		s.old, s.complete = nil, false
+		s.old, s.complete, s.forgotten = nil, false, keyFilter{}
 	case s.young.bytes > s.limit:
-		s.complete = s.complete && s.old == nil
-		s.old, s.young = s.young, newTable()
+		s.forgetOld()
+		s.old, s.young = s.young, s.young.successor()
 		if tight && s.old.bytes > s.limit+s.limit/2 {
 			s.forgetOld()
 		}
@@ -346,19 +352,20 @@ func (s *stateTable) written(tight bool) {
 
 // forgetOld gives up what was not used lately.
 func (s *stateTable) forgetOld() {
-	if s.old != nil {
-		s.old, s.complete = nil, false
+	if s.old != nil && s.complete && !s.forgotten.addKeys(s.old, s.limit/2) {
+		s.complete, s.forgotten = false, keyFilter{}
 	}
+	s.old = nil
 }
 
 // forget gives up all that is stored. Nothing may be dirty.
 func (s *stateTable) forget() {
-	s.old, s.young, s.orders, s.complete = nil, newTable(), nil, false
+	s.old, s.young, s.orders, s.complete, s.forgotten = nil, newTable(), nil, false, keyFilter{}
 }
 
 // memory is what the table takes, in bytes, about.
 func (s *stateTable) memory() int {
-	n := s.young.bytes
+	n := s.young.bytes + s.forgotten.bytes
 	if s.old != nil {
 		n += s.old.bytes
 	}

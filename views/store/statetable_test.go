@@ -49,7 +49,9 @@ func TestStateTable(t *testing.T) {
 		want := map[string]string{}
 		key := func() []byte { return fmt.Appendf(nil, "k%03d", rng.IntN(300)) }
 		for range 4000 {
-			s.limit = rng.IntN(2) * rng.IntN(20_000)
+			if s.limit = rng.IntN(20_000); seed%2 == 0 { // without a cache it doesn't know any more which keys are stored
+				s.limit *= rng.IntN(2)
+			}
 			switch k := key(); rng.IntN(12) {
 			case 0, 1, 2, 3:
 				v := bytes.Repeat([]byte{byte(rng.IntN(256))}, rng.IntN(40)*rng.IntN(40))

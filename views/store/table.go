@@ -55,6 +55,11 @@ const entryBytes = 56 // an entry and its share of the slots
 
 func newTable() *table { return &table{seed: maphash.MakeSeed()} }
 
+// successor returns an empty table in which keys have the same hashes.
+func (t *table) successor() *table { return &table{seed: t.seed} }
+
+func (t *table) hash(key []byte) uint64 { return maphash.Bytes(t.seed, key) }
+
 func (t *table) at(ref uint64, n uint32) []byte {
 	chunk, pos := ref>>32, ref&0xffffffff
 	return t.chunks[chunk][pos : pos+uint64(n) : pos+uint64(n)]
@@ -116,7 +121,7 @@ func (t *table) find(key []byte) int32 {
 	if i := t.last - 1; i >= 0 && bytes.Equal(t.key(i), key) {
 		return i // what is written was mostly read just before
 	}
-	h := maphash.Bytes(t.seed, key)
+	h := t.hash(key)
 	mask := uint64(len(t.slots) - 1)
 	for s := h & mask; ; s = (s + 1) & mask {
 		x := t.slots[s]
@@ -146,7 +151,7 @@ func (t *table) warm(keys [][]byte) {
 	t.spots = buffer.Resize(t.spots, len(keys))
 	mask, sum := uint64(len(t.slots)-1), byte(0)
 	for i, key := range keys {
-		t.spots[i] = maphash.Bytes(t.seed, key)
+		t.spots[i] = t.hash(key)
 	}
 	for i, h := range t.spots {
 		if x := t.slots[h&mask]; x>>32 == h>>32 {
@@ -173,7 +178,7 @@ func (t *table) add(key []byte) int32 {
 	if len(t.entries)*4 >= len(t.slots)*3 {
 		t.grow()
 	}
-	h := maphash.Bytes(t.seed, key)
+	h := t.hash(key)
 	ref := t.alloc(len(key))
 	copy(t.at(ref, uint32(len(key))), key)
 	t.entries = append(t.entries, entry{hash: h, key: ref, keyLen: uint32(len(key)), absent: true})
