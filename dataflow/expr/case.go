@@ -154,16 +154,15 @@ func evalRows(e Expression, sub *subset, in *record.Delta, rows []int32) (v Vect
 // when splits the open rows into taken and rest by condition k.
 func (c *choice) when(k int, in *record.Delta) {
 	v, direct := evalRows(c.whens[k], &c.tests[k], in, c.open)
+	taken, rest, n := buffer.Resize(c.taken, len(c.open)), buffer.Resize(c.rest, len(c.open)), 0
 	for j, i := range c.open {
+		taken[n], rest[j-n] = i, i // one of them stays
 		if direct {
 			j = int(i)
 		}
-		if !v.Null(j) && v.Col.Bools[j&v.mask] {
-			c.taken = append(c.taken, i)
-		} else {
-			c.rest = append(c.rest, i)
-		}
+		n += b2i(v.Col.Bools[j&v.mask]) &^ b2i(v.Null(j))
 	}
+	c.taken, c.rest = taken[:n], rest[:len(rest)-n]
 }
 
 // take takes the results of the taken rows from expression k.

@@ -239,13 +239,6 @@ func (r *patternReader) readYear(word string) error {
 	return nil
 }
 
-func b2i(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}
-
 func (r *patternReader) fraction(word string) error {
 	width := 6
 	switch {

@@ -122,50 +122,45 @@ func (l *logic) dense(v Vector) {
 	}
 	bools := v.Col.Bools[:len(l.state)]
 	if v.Col.Validity == nil {
+		state, decider := l.state, l.decider
 		for i, b := range bools {
-			decided := byte(0) // without a branch, which would go either way
-			if b == l.decider {
-				decided = stateDecided
-			}
-			l.state[i] |= decided
+			state[i] |= byte(b2i(b == decider)) * stateDecided
 		}
 		return
 	}
-	for i, b := range bools {
-		if !v.Col.Validity.Valid(i) {
-			l.state[i] |= stateNull
-		} else if b == l.decider {
-			l.state[i] |= stateDecided
-		}
+	for i := range bools {
+		l.state[i] |= l.stateOf(v, i)
 	}
+}
+
+// stateOf is what row i of an argument adds to a state.
+func (l *logic) stateOf(v Vector, i int) byte {
+	null := b2i(v.Null(i))
+	return byte(null*stateNull | b2i(v.Col.Bools[i&v.mask] == l.decider)&^null*stateDecided)
 }
 
 // sparse evaluates an argument for the rows that aren't decided.
 func (l *logic) sparse(sub *subset, in *record.Delta) {
-	l.open = l.open[:0]
+	open, n := buffer.Resize(l.open, len(l.state)), 0
 	for i, s := range l.state {
-		if s&stateDecided == 0 {
-			l.open = append(l.open, int32(i))
-		}
+		open[n] = int32(i)
+		n += b2i(s&stateDecided == 0)
 	}
+	l.open = open[:n]
 	v := sub.eval(in, l.open)
 	for j, i := range l.open {
-		if v.Null(j) {
-			l.state[i] |= stateNull
-		} else if v.Col.Bools[j&v.mask] == l.decider {
-			l.state[i] |= stateDecided
-		}
+		l.state[i] |= l.stateOf(v, j)
 	}
 }
 
 func (l *logic) result(n int) Vector {
 	l.out.Resize(n)
-	nulls := false
+	out, decider, nulls := l.out.Bools, l.decider, 0
 	for i, s := range l.state {
-		l.out.Bools[i] = (s&stateDecided != 0) == l.decider
-		nulls = nulls || s == stateNull
+		out[i] = (s&stateDecided != 0) == decider
+		nulls += b2i(s == stateNull)
 	}
-	if nulls {
+	if nulls > 0 {
 		l.valid = setBits(l.valid, n)
 		for i, s := range l.state {
 			if s == stateNull {

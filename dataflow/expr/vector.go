@@ -1,6 +1,8 @@
 package expr
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/record"
 )
@@ -24,21 +26,29 @@ func (v Vector) IsTrue(i int) bool { return !v.Null(i) && v.Col.Bools[i&v.mask] 
 
 // TrueRows appends the rows for which a condition, which is no scalar, holds.
 func (v Vector) TrueRows(rows []int32) []int32 {
-	c := v.Col
+	c, n := v.Col, len(rows)
+	rows = slices.Grow(rows, c.N)[:n+c.N]
 	if c.Validity == nil {
-		for i, v := range c.Bools[:c.N] {
-			if v {
-				rows = append(rows, int32(i))
-			}
+		for i, is := range c.Bools[:c.N] {
+			rows[n] = int32(i)
+			n += b2i(is)
 		}
-		return rows
+		return rows[:n]
 	}
-	for i, v := range c.Bools[:c.N] {
-		if v && c.Validity.Valid(i) {
-			rows = append(rows, int32(i))
-		}
+	for i, is := range c.Bools[:c.N] {
+		rows[n] = int32(i)
+		n += b2i(is) & b2i(c.Validity.Valid(i))
 	}
-	return rows
+	return rows[:n]
+}
+
+// b2i is 1 for true, and compiles to no branch. Loops over the results of a condition compute with it: a branch that goes either way
+// costs ten times what they do for a row.
+func b2i(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
 }
 
 // setBits gives b the bits for n values, all set.

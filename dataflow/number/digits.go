@@ -42,18 +42,11 @@ func AppendSmalls(dst []byte, ends []int32, coefs []int64, scale int, valid reco
 			b[at] = '-'
 			at++
 		}
-		first, second := uint64(0), mag
-		if mag >= 1e8 {
-			first = mag / 1e8
-			second -= first * 1e8
-			first = eightDigits(first)
-		}
-		second = eightDigits(second)
+		// Nothing here branches on a number's length, which is another from one row to the next.
+		first, second := eightDigits(uint32(mag/1e8)), eightDigits(uint32(mag%1e8))
 		// Zeros in front are left out, but for the one before the point.
 		zeros := bits.TrailingZeros64(first) >> 3
-		if first == 0 {
-			zeros += bits.TrailingZeros64(second) >> 3
-		}
+		zeros += bits.TrailingZeros64(second) >> 3 & -(zeros >> 3) // where first has nothing else
 		zeros = min(zeros, quickDigits-1-scale)
 		first, second = first|asciiZeros, second|asciiZeros
 		putWithout(b[at:], first, second, zeros)
@@ -70,22 +63,21 @@ func AppendSmalls(dst []byte, ends []int32, coefs []int64, scale int, valid reco
 
 const asciiZeros = 0x3030303030303030
 
-// eightDigits returns the digits of v, which is below 10^8, as bytes from 0 to 9, the first one lowest. It halves the number into two of
-// four digits, these into four of two, and these into eight, in the lanes of one word.
-func eightDigits(v uint64) uint64 {
-	high := v / 10000
-	v = high | (v-high*10000)<<32
-	high = v * 10486 >> 20 & 0x0000007f0000007f // v/100, for v below 10,000
-	v = high | (v-high*100)<<16
-	high = v * 103 >> 10 & 0x000f000f000f000f // v/10, for v below 100
-	return high | (v-high*10)<<8
-}
-
-// putWithout stores the sixteen bytes of two words without the first n, behind which anything follows.
-func putWithout(b []byte, first, second uint64, n int) {
-	if n >= 8 {
-		first, second, n = second, 0, n-8
+// fourDigits has the digits of each number below 10,000 as bytes from 0 to 9, the first one lowest.
+var fourDigits = func() (t [10000]uint32) {
+	for i := range uint32(len(t)) {
+		t[i] = i/1000 | i/100%10<<8 | i/10%10<<16 | i%10<<24
 	}
-	binary.LittleEndian.PutUint64(b[8:], second>>(8*n))
-	binary.LittleEndian.PutUint64(b, first>>(8*n)|second<<(64-8*n))
+	return t
+}()
+
+// eightDigits is fourDigits for a number below 10^8.
+func eightDigits(v uint32) uint64 { return uint64(fourDigits[v/10000]) | uint64(fourDigits[v%10000])<<32 }
+
+// putWithout stores the sixteen bytes of two words without the first n, 15 at most, behind which anything follows.
+func putWithout(b []byte, first, second uint64, n int) {
+	skip := -uint64(n >> 3) // all ones where nothing of first is left
+	first, second, shift := first&^skip|second&skip, second&^skip, uint(n&7)*8
+	binary.LittleEndian.PutUint64(b[8:], second>>shift)
+	binary.LittleEndian.PutUint64(b, first>>shift|second<<1<<(63-shift))
 }

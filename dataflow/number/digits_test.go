@@ -50,9 +50,12 @@ func TestAppendSmalls(t *testing.T) {
 }
 
 func BenchmarkAppendSmalls(b *testing.B) {
-	coefs, ends := make([]int64, 4096), make([]int32, 4096)
+	// Of all lengths, and so many that the processor can't learn their order.
+	const n = 1 << 16
+	rng := rand.New(rand.NewPCG(1, 2))
+	coefs, ends := make([]int64, n), make([]int32, n)
 	for i := range coefs {
-		coefs[i] = 908 * int64(100+i*i)
+		coefs[i] = 908 * rng.Int64N(int64(Pow10[3+rng.IntN(6)]))
 	}
 	var dst []byte
 	b.Run("all", func(b *testing.B) {

@@ -11,9 +11,16 @@ type letters struct {
 // lettersOf finds the letters of a text that isn't empty. The highest is the last of them: before digits come the point and the minus, before small letters the underscore,
 // which other parts of the text may have.
 func lettersOf(text []byte) letters {
-	least, most := text[0], text[0]
+	var has [256]bool // quicker than min and max, which wait for the letter before
 	for _, c := range text {
-		least, most = min(least, c), max(most, c)
+		has[c] = true
+	}
+	least, most := byte(0), byte(255)
+	for !has[least] {
+		least++
+	}
+	for !has[most] {
+		most--
 	}
 	n := max(leastBits, bits.Len8(most-least))
 	first := byte(max(0, int(most)+1-1<<n))
