@@ -47,7 +47,7 @@ func columnsOf(kind Kind) []column {
 	all = append(all, personColumns()...)
 	all = append(all, auctionColumns()...)
 	all = append(all, bidColumns()...)
-	all = append(all, column{"extra", record.Text, [3]*field{texts(personExtra), texts(auctionExtra), texts(bidExtraText)}})
+	all = append(all, column{"extra", record.Text, [3]*field{texts(personExtra), texts(auctionExtra), {text: bidExtraText, allTexts: allBidExtras}}})
 	if kind == All {
 		return all
 	}
@@ -202,28 +202,49 @@ func bidColumns() []column {
 	}
 }
 
+// either returns a if first is set, else b. It doesn't branch: a random choice would be foreseen wrongly half of the time.
+func either(first bool, a, b uint64) uint64 {
+	if first {
+		b = a
+	}
+	return b
+}
+
 // bidAuction is one of the last hundred auctions, or of the next ten; every other bid is on the newest hundredth.
 func bidAuction(e event) uint64 {
 	a := e.auction()
-	if e.below(0, 2) > 0 {
-		return firstID + a - a%100
-	}
-	low := uint64(0)
-	if a > 100 {
-		low = a - 100
-	}
-	return firstID + low + e.below(1, a-low+11)
+	low := max(a, 100) - 100
+	return firstID + either(e.below(0, 2) > 0, a-a%100, low+e.below(1, a-low+11))
 }
 
 func bidder(e event) uint64 {
-	if p := e.person(); e.below(2, 4) > 0 {
-		return firstID + p - p%100 + 1
-	}
-	return firstID + e.anyPerson(3)
+	p := e.person()
+	return firstID + either(e.below(2, 4) > 0, p-p%100+1, e.anyPerson(3))
 }
 
 func bidExtraText(t *tables, e event, dst []byte) []byte {
 	return append(dst, t.extra(e, 7, bidExtra)...)
+}
+
+// longestBidExtra is more than a bid's extra ever has.
+const longestBidExtra = 96
+
+// allBidExtras copies as many bytes for each text, of which the next one covers the rest. Then no branch depends on a length, and the processor
+// fetches many texts at once.
+func allBidExtras(t *tables, events []event, dst *record.Column) {
+	at := len(dst.Bytes)
+	for _, e := range events {
+		text := t.extra(e, 7, bidExtra)
+		if cap(dst.Bytes)-at < longestBidExtra {
+			dst.Bytes = append(dst.Bytes[:at], text...)
+		} else {
+			whole := [longestBidExtra]byte(text[:longestBidExtra])
+			*(*[longestBidExtra]byte)(dst.Bytes[at : at+longestBidExtra]) = whole
+		}
+		at += len(text)
+		dst.Offsets = append(dst.Offsets, int32(at))
+	}
+	dst.Bytes = dst.Bytes[:at]
 }
 
 // hotChannel is the first of the four channels that half of the bids come by; channels is the number of all.

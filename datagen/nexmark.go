@@ -153,6 +153,8 @@ type field struct {
 	number func(t *tables, e event) uint64
 	all    func(t *tables, events []event, out []int64)
 	text   func(t *tables, e event, dst []byte) []byte
+	// allTexts, if it is set too, appends bytes and offsets of the texts of many events.
+	allTexts func(t *tables, events []event, dst *record.Column)
 }
 
 // column is a column with its field for each kind that has it.
@@ -267,6 +269,11 @@ func (g *Nexmark) fill(c *column, dst *record.Column) {
 		return
 	}
 	f, n := c.fields[g.kind], len(g.events)
+	if f.allTexts != nil {
+		f.allTexts(g.tables, g.events, dst)
+		dst.N += n
+		return
+	}
 	if f.text != nil {
 		for _, e := range g.events {
 			dst.Bytes = f.text(g.tables, e, dst.Bytes)
