@@ -44,6 +44,10 @@ func (b *bench) latency() error {
 // sampleEvery is how many records there are for each whose latency is measured.
 const sampleEvery = 100
 
+// leastSamples is how many a run has at least, unless it is to be quick: of fewer, p99.9 would be the second highest, and a run too short to meet a flush
+// of the stores or a snapshot of Raft.
+const leastSamples = 5000
+
 func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
@@ -55,8 +59,10 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 	if _, err := c.client.Exec(ctx, "CREATE MATERIALIZED VIEW samples AS SELECT sample, count(*) AS n FROM ticks GROUP BY sample"); err != nil {
 		return err
 	}
-	length := b.length()
-	n := rate * int(length/time.Second)
+	n := rate * int(b.length()/time.Second)
+	if !b.quick {
+		n = max(n, leastSamples*sampleEvery)
+	}
 	sent := make([]time.Time, n/sampleEvery+2)
 	var mu sync.Mutex
 	var took []time.Duration
@@ -75,7 +81,7 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 	if err != nil {
 		return err
 	}
-	begin := time.Now()
+	begin, stolen := time.Now(), watchSteal()
 	buf := make([]byte, 0, 128)
 	for i := range n {
 		if ahead := time.Duration(float64(i)/float64(rate)*1e9) - time.Since(begin); ahead > time.Millisecond {
@@ -107,6 +113,7 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 		return errors.New("not all samples arrived within 30 s")
 	}
 	cancel()
+	steal := stolen()
 	if _, err := c.client.Exec(b.ctx, "DROP STREAM ticks CASCADE"); err != nil {
 		return err
 	}
@@ -121,7 +128,7 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 			return err
 		}
 	}
-	return nil
+	return b.report("record_to_view_steal", steal, "% of CPU", at)
 }
 
 // followSamples calls seen for each sample's first row until it says that it has all.

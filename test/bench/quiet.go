@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,4 +43,23 @@ func (b *bench) awaitDisk() error {
 		}
 	}
 	return nil // it is never at rest; then the figures say so too
+}
+
+// watchSteal returns what tells how much of the processors' time a virtual machine's host has kept from it since this call, in percent; 0 where that isn't
+// known. From a few percent on, the tail of a latency is the host's.
+func watchSteal() func() float64 {
+	read := func() (steal, all float64) {
+		text, _ := os.ReadFile("/proc/stat")
+		var t [8]float64 // see proc_stat(5)
+		_, _ = fmt.Sscan(string(text), new(string), &t[0], &t[1], &t[2], &t[3], &t[4], &t[5], &t[6], &t[7])
+		for _, ticks := range t {
+			all += ticks
+		}
+		return t[7], all
+	}
+	steal0, all0 := read()
+	return func() float64 {
+		steal, all := read()
+		return 100 * (steal - steal0) / max(1, all-all0)
+	}
 }
