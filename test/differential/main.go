@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -137,6 +138,9 @@ type session struct {
 	here, pg    map[string]int // refusals by their reason
 }
 
+// caseLimit is how long a case may take, besides making what differs smaller. A statement that hangs is a finding too, and needs its seed.
+const caseLimit = 3 * time.Minute
+
 func (s *session) run(ctx context.Context) error {
 	begun := time.Now()
 	told := begun
@@ -144,7 +148,12 @@ func (s *session) run(ctx context.Context) error {
 		if time.Since(begun) > s.duration || s.options.cases > 0 && s.cases >= s.options.cases || s.differences >= s.keep {
 			break
 		}
-		if err := s.one(ctx, seed); err != nil {
+		watchdog := time.AfterFunc(caseLimit+time.Duration(s.views)*s.shrink, func() {
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("seed %d doesn't end", seed))
+		})
+		err := s.one(ctx, seed)
+		if watchdog.Stop(); err != nil {
 			return fmt.Errorf("seed %d: %w", seed, err)
 		}
 		if time.Since(told) > 30*time.Second {
