@@ -48,12 +48,13 @@ func main() {
 	only := flag.String("only", "", "comma-separated: append, views, many (small views over one stream), latency, start, idle; with -growth: views, nodes, state; with -failover: kill, hang, quiet, handover, rolling, alarms; with -nexmark: q0 to q23; with -peers: append, q0 to q23")
 	like := flag.String("like", "", "with -only append, also beside Kafka: comma-separated settings to measure alone: nodes=1, nodes=3, 100, 1024, json, random, none, s2")
 	binary := flag.String("binary", "bin/millrace", "what to measure")
+	serve := flag.String("serve", "", "more flags of the nodes, such as --memory=1GiB; -memory and -growth set their own")
 	file := flag.String("out", "bench.json", "where the figures go")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, func(b *bench) error {
 		b.quick, b.peers, b.likes = *quick, *dir, strings.Split(*like, ",")
-		nex.flink = *peers
+		b.extra, nex.flink = strings.Fields(*serve), *peers
 		switch {
 		case *failover:
 			if !*peers {
