@@ -72,7 +72,9 @@ var fourDigits = func() (t [10000]uint32) {
 }()
 
 // eightDigits is fourDigits for a number below 10^8.
-func eightDigits(v uint32) uint64 { return uint64(fourDigits[v/10000]) | uint64(fourDigits[v%10000])<<32 }
+func eightDigits(v uint32) uint64 {
+	return uint64(fourDigits[v/10000]) | uint64(fourDigits[v%10000])<<32
+}
 
 // putWithout stores the sixteen bytes of two words without the first n, 15 at most, behind which anything follows.
 func putWithout(b []byte, first, second uint64, n int) {
