@@ -30,6 +30,7 @@ func (t *target) settle(c *progress.Cut) error {
 		age = time.Since(t.dirtyFrom)
 	}
 	cfg := &t.rt.cfg
+	spent := t.data.ForgetSpent()
 	memory := t.countTables()
 	if t.rt.tight() && t.data.ForgetOld() {
 		memory = t.countTables()
@@ -47,7 +48,7 @@ func (t *target) settle(c *progress.Cut) error {
 	t.setLimit()
 	old := t.flushAge()
 	t.wantsCut.Store(age > old/2 || total > cfg.DirtyBytes/2)
-	if int64(dirty) > cfg.DirtyBytes/2 || total > cfg.DirtyBytes && dirty > little ||
+	if int64(dirty) > cfg.DirtyBytes/2 || (total > cfg.DirtyBytes || spent && total > cfg.DirtyBytes/2) && dirty > little ||
 		int64(t.data.PlacedBytes()) > cfg.DirtyBytes/2 || t.data.Overfull() || age > old {
 		return t.flush()
 	}

@@ -220,6 +220,18 @@ func (p *Partition) limits() int { return 2 * (p.state.limit + p.rows.table.limi
 // Memory is what state and rows take in memory, in bytes, about.
 func (p *Partition) Memory() int { return p.state.memory() + p.rows.table.memory() }
 
+// ForgetSpent gives up the older half of the clean state where keys seldom come again, and tells whether that holds for much that isn't stored: then
+// little is gained by storing it later.
+func (p *Partition) ForgetSpent() (spent bool) {
+	for _, s := range [...]*stateTable{p.state, p.rows.table} {
+		if s.spent() {
+			s.forgetOld()
+			spent = true
+		}
+	}
+	return spent
+}
+
 // Overfull tells whether more is in memory than the limit allows besides what isn't stored, so that it should be.
 func (p *Partition) Overfull() bool {
 	return p.state.young.bytes+p.rows.table.young.bytes > p.limits()+p.DirtyBytes()

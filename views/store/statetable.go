@@ -13,7 +13,8 @@ import (
 // written before, over the state store. It is the State of the stage's operators. Not safe for concurrent use.
 //
 // The cache is two generations of entries: once the younger one is large and holds nothing dirty, it becomes the older
-// one, and what that one held is forgotten unless it was looked up since.
+// one, and what that one held is forgotten unless it was looked up since. Generations are a fraction of the limit until keys are seen to come
+// again: most state of joins and deduplication is written, read for a moment, and never after.
 type stateTable struct {
 	store  storage.Reader
 	prefix []byte // of the space's keys
@@ -28,6 +29,8 @@ type stateTable struct {
 	asked  int            // lookups that went to the store since release
 	// complete: no key is stored that isn't in memory too, or in forgotten; for others the store needn't be asked.
 	complete  bool
+	recalled  int  // entries of young that had a value in old or in the store
+	recurring bool // many entries of old had
 	forgotten keyFilter
 	bytes     int64 // of keys and values of the whole space, about: exact for entries that were known when they changed
 	dirtyBytes,
@@ -53,7 +56,7 @@ func (s *stateTable) lookup(key []byte) (int32, error) {
 		if o := s.old.find(key); o >= 0 {
 			i := s.young.add(key)
 			if !s.old.entries[o].absent {
-				s.young.put(i, s.old.value(o))
+				s.recall(i, s.old.value(o))
 			}
 			return i, nil
 		}
@@ -72,8 +75,41 @@ func (s *stateTable) lookup(key []byte) (int32, error) {
 		return 0, err
 	}
 	i := s.young.add(key)
-	s.young.put(i, value)
+	s.recall(i, value)
 	return i, closer.Close()
+}
+
+// recall gives a new entry of young the value that it had below.
+func (s *stateTable) recall(i int32, value []byte) {
+	s.young.put(i, value)
+	s.young.entries[i].recalled = true
+	s.recalled++
+}
+
+const (
+	// recurringShare is the part of a generation's keys, as 1/recurringShare, that must have been there before for a large cache to be worth its memory.
+	recurringShare = 8
+	// frugalShare is how much of the limit a generation takes otherwise, as 1/frugalShare.
+	frugalShare = 8
+	// leastGeneration is what it takes in any case, if the limit allows, in bytes: with less a key that is just being used would be forgotten.
+	leastGeneration = 3 << 20
+)
+
+// recurs tells whether many of the younger generation's keys were there before it.
+func (s *stateTable) recurs() bool { return s.recalled*recurringShare > len(s.young.entries) }
+
+// generation is how many bytes young may have before it becomes the older one.
+func (s *stateTable) generation() int {
+	if s.recurring || s.recurs() {
+		return s.limit
+	}
+	return min(s.limit, max(s.limit/frugalShare, leastGeneration))
+}
+
+// spent tells that young is large enough to become the older generation, and that little of either will be needed again.
+func (s *stateTable) spent() bool {
+	size := s.generation()
+	return size < s.limit && s.young.bytes > size
 }
 
 // unstored tells that a key which isn't in memory isn't in the store either, for certain.
@@ -99,7 +135,7 @@ func (s *stateTable) find(key []byte) (int32, error) {
 	}
 	i := s.young.add(key)
 	if ok {
-		s.young.put(i, value)
+		s.recall(i, value)
 	}
 	return i, nil
 }
@@ -156,6 +192,8 @@ func (s *stateTable) entryFor(key []byte) int32 {
 		if s.old != nil {
 			if o := s.old.find(key); o >= 0 && !s.old.entries[o].absent {
 				s.bytes -= int64(len(key)) + int64(s.old.entries[o].valueLen)
+				s.young.entries[i].recalled = true
+				s.recalled++
 			}
 		}
 	}
@@ -198,7 +236,11 @@ func (s *stateTable) Append(key, more []byte) error {
 // Delete implements dataflow.State.
 func (s *stateTable) Delete(key []byte) error {
 	i := s.entryFor(key)
-	s.young.entries[i].absent, s.young.entries[i].valueLen = true, 0
+	e := &s.young.entries[i]
+	if e.recalled { // what is read once more, to expire, isn't worth keeping until then
+		s.recalled--
+	}
+	e.absent, e.valueLen, e.recalled = true, 0, false
 	return nil
 }
 
@@ -340,9 +382,10 @@ func (s *stateTable) written(tight bool) {
 	switch {
 	case s.limit == 0:
 		s.young.reset()
-		s.old, s.complete, s.forgotten = nil, false, keyFilter{}
-	case s.young.bytes > s.limit:
+		s.old, s.complete, s.forgotten, s.recalled = nil, false, keyFilter{}, 0
+	case s.young.bytes > s.generation():
 		s.forgetOld()
+		s.recurring, s.recalled = s.recurs(), 0
 		s.old, s.young = s.young, s.young.successor()
 		if tight && s.old.bytes > s.limit+s.limit/2 {
 			s.forgetOld()
@@ -352,15 +395,20 @@ func (s *stateTable) written(tight bool) {
 
 // forgetOld gives up what was not used lately.
 func (s *stateTable) forgetOld() {
-	if s.old != nil && s.complete && !s.forgotten.addKeys(s.old, s.limit/2) {
+	if s.old == nil {
+		return
+	}
+	if s.complete && !s.forgotten.addKeys(s.old, s.limit/2) {
 		s.complete, s.forgotten = false, keyFilter{}
 	}
+	s.old.free()
 	s.old = nil
 }
 
 // forget gives up all that is stored. Nothing may be dirty.
 func (s *stateTable) forget() {
 	s.old, s.young, s.orders, s.complete, s.forgotten = nil, newTable(), nil, false, keyFilter{}
+	s.recalled = 0
 }
 
 // memory is what the table takes, in bytes, about.

@@ -240,3 +240,43 @@ func TestScanDamagedValue(t *testing.T) {
 		t.Errorf("its iterator ends with %v", err)
 	}
 }
+
+// TestGenerations: state whose keys don't come again takes a fraction of its limit, also where they are read once more to be deleted; state whose keys do
+// is kept whole, and the store isn't asked any more.
+func TestGenerations(t *testing.T) {
+	const limit, keysPerTick, ticks = 8 * leastGeneration, 1000, 16
+	store := memStore(t)
+	s := newStateTable(store, storage.StateKey(1, 2, storage.SpaceState, nil))
+	s.complete, s.limit = true, limit
+	value := func(n int) []byte { return bytes.Repeat([]byte{byte(n)}, 1000) }
+	// pass goes over keys from the given one on, and returns the most memory after a tick and how often the store was asked.
+	pass := func(from int, there bool, change func(key []byte, n int) error) (most, asked int) {
+		for tick := range ticks {
+			for n := from + tick*keysPerTick; n < from+(tick+1)*keysPerTick; n++ {
+				key := fmt.Appendf(nil, "k%d", n)
+				if v, ok, err := s.Get(key); err != nil || ok != there || ok && !bytes.Equal(v, value(n)) {
+					t.Fatalf("key %d: %d bytes, %v, %v", n, len(v), ok, err)
+				}
+				if err := change(key, n); err != nil {
+					t.Fatal(err)
+				}
+			}
+			most, asked = max(most, s.memory()), asked+s.asked
+			flushTable(t, store, s)
+		}
+		return most, asked
+	}
+	set := func(key []byte, n int) error { return s.Set(key, value(n)) }
+	if most, _ := pass(0, false, set); most > limit/3 {
+		t.Errorf("new keys take %d bytes of %d", most, limit)
+	}
+	if most, _ := pass(0, true, func(key []byte, _ int) error { return s.Delete(key) }); most > limit/3 {
+		t.Errorf("keys that expire take %d bytes of %d", most, limit)
+	}
+	const others = ticks * keysPerTick
+	pass(others, false, set)
+	pass(others, true, set)
+	if _, asked := pass(others, true, set); asked > 0 {
+		t.Errorf("the store is asked for %d keys that come again and again, and fit", asked)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"math/bits"
-	"slices"
 
 	"github.com/millrace/millrace/internal/buffer"
 )
@@ -27,7 +26,7 @@ type table struct {
 	slots   []uint64 // hash>>32<<32 | index into entries + 1; 0: free; a power of two
 	entries []entry
 	chunks  [][]byte
-	free    int   // first free byte of the last chunk
+	next    int   // first free byte of the last chunk
 	bytes   int   // memory in use, about
 	last    int32 // the entry that was found or added last + 1; 0: none
 	gaps    [gapClasses]uint64
@@ -48,6 +47,7 @@ type entry struct {
 	keyLen, valueLen uint32
 	valueCap         uint32
 	dirty            bool
+	recalled         bool // it had a value before it came into this table
 	absent           bool // deleted, or known not to be there
 }
 
@@ -71,16 +71,16 @@ func (t *table) value(i int32) []byte { return t.at(t.entries[i].value, t.entrie
 
 // alloc returns room for n bytes.
 func (t *table) alloc(n int) uint64 {
-	if len(t.chunks) == 0 || t.free+n > len(t.chunks[len(t.chunks)-1]) {
+	if len(t.chunks) == 0 || t.next+n > len(t.chunks[len(t.chunks)-1]) {
 		size := firstChunk // most tables stay small
 		if len(t.chunks) > 0 {
 			size = min(2*len(t.chunks[len(t.chunks)-1]), ArenaChunk)
 		}
-		t.chunks = append(t.chunks, make([]byte, max(size, n)))
-		t.free = 0
+		t.chunks = append(t.chunks, newChunk(max(size, n)))
+		t.next = 0
 	}
-	ref := uint64(len(t.chunks)-1)<<32 | uint64(t.free)
-	t.free += n
+	ref := uint64(len(t.chunks)-1)<<32 | uint64(t.next)
+	t.next += n
 	t.bytes += n
 	return ref
 }
@@ -220,9 +220,13 @@ func (t *table) grow() { t.growTo(max(64, 2*len(t.slots))) }
 
 // growTo gives the table so many slots, a power of two.
 func (t *table) growTo(slots int) {
-	t.slots = make([]uint64, slots)
-	if n := len(t.slots); n >= roomySlots {
-		t.entries = slices.Grow(t.entries, n/4*3-len(t.entries))
+	if slots < roomySlots {
+		t.slots = make([]uint64, slots)
+	} else {
+		x := newIndex(slots)
+		x.entries = append(x.entries, t.entries...)
+		t.freeIndex()
+		t.slots, t.entries = x.slots, x.entries
 	}
 	for i := range t.entries {
 		t.enter(t.entries[i].hash, int32(i+1))
@@ -266,7 +270,7 @@ func (t *table) extend(i int32, more []byte) {
 // reset empties the table; it keeps its memory unless that is much.
 func (t *table) reset() {
 	if t.bytes > ArenaChunk {
-		*t = table{seed: t.seed}
+		t.free()
 		return
 	}
 	clear(t.slots)
@@ -274,5 +278,5 @@ func (t *table) reset() {
 	if len(t.chunks) > 0 {
 		t.chunks = t.chunks[len(t.chunks)-1:]
 	}
-	t.free, t.bytes, t.last, t.gaps = 0, 0, 0, [gapClasses]uint64{}
+	t.next, t.bytes, t.last, t.gaps = 0, 0, 0, [gapClasses]uint64{}
 }
