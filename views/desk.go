@@ -29,6 +29,7 @@ type desks struct {
 	mu     sync.Mutex
 	free   []*desk
 	worked time.Time // when one was given back last
+	pieces piecePools
 }
 
 // take returns a desk for a source.
@@ -42,7 +43,7 @@ func (d *desks) take(s *source) (*desk, error) {
 		return w, nil
 	}
 	d.mu.Unlock()
-	w := &desk{rt: s.rt, user: s, split: newSplitter(s.plan.exchange, s.view.partitions, &s.rt.pieces)}
+	w := &desk{rt: s.rt, user: s, split: newSplitter(s.plan.exchange, s.view.partitions, &s.rt.pieces, &d.pieces)}
 	if s.plan.ops == nil {
 		return w, nil
 	}

@@ -181,7 +181,7 @@ func newNexmarkRun(t testing.TB, q nexmarkQuery, parts int, rate int64, cfg Conf
 }
 
 func (r *nexmarkRun) newSource(s *sourcePlan, p ids.PartitionID, rate int64) *nexmarkSource {
-	out := &nexmarkSource{plan: s, split: newSplitter(s.exchange, r.parts, &sync.Pool{})}
+	out := &nexmarkSource{plan: s, split: newSplitter(s.exchange, r.parts, &sync.Pool{}, &piecePools{})}
 	var err error
 	if s.ops != nil {
 		if out.frag, err = dataflow.New(s.ops, dataflow.Env{Mode: dataflow.Live, Partition: p, AppendOnly: s.appends}); err != nil {

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"math/bits"
 	"sync"
 	"sync/atomic"
 
@@ -19,27 +20,36 @@ type splitter struct {
 	used       []ids.PartitionID
 	order      []int32    // scratch for inOne
 	free       *sync.Pool // of *pieces: see Runtime.pieces
+	large      *piecePools
 }
 
-// pieces are a few rows for several targets in one delta: each has a range of it.
+// piecePools have the memory of pieces for one target each, by the logarithm of their rows: all rows of an exchange would else be garbage. Those of one
+// pool have the same columns.
+type piecePools [16]sync.Pool
+
+// pieces are rows for one target, or a few for several in one delta: each has a range of it.
 type pieces struct {
 	all  record.Delta
 	left atomic.Int32 // targets that may still need theirs
 	home *sync.Pool
+	most int64 // bytes; with more it doesn't go back home
 }
 
-// piecesBytes is up to how many bytes of rows pieces are used again.
-const piecesBytes = 64 << 10
+// Up to how many bytes of rows pieces are used again: those for several targets, and for one.
+const (
+	piecesBytes = 64 << 10
+	pieceBytes  = 2 << 20
+)
 
 // done tells that one of the targets doesn't need its rows any more. What isn't told of all is the garbage collector's.
 func (p *pieces) done() {
-	if p.left.Add(-1) == 0 && p.all.Bytes() <= piecesBytes {
+	if p.left.Add(-1) == 0 && p.all.Bytes() <= p.most {
 		p.home.Put(p)
 	}
 }
 
-func newSplitter(x *plan.Exchange, partitions int, free *sync.Pool) *splitter {
-	return &splitter{exchange: x, partitions: partitions, rows: make([][]int32, partitions), free: free}
+func newSplitter(x *plan.Exchange, partitions int, free *sync.Pool, large *piecePools) *splitter {
+	return &splitter{exchange: x, partitions: partitions, rows: make([][]int32, partitions), free: free, large: large}
 }
 
 // split returns the pieces of d that go to targets for which want is true, in order. The pieces hold no memory of d's.
@@ -78,8 +88,7 @@ func (s *splitter) split(from ids.PartitionID, d *record.Delta, want []bool) []p
 		parts = s.inOne(parts, d)
 	} else {
 		for _, t := range s.used {
-			c := d.Gathered(s.rows[t])
-			parts = append(parts, part{target: t, delta: c, bytes: c.Bytes()})
+			parts = append(parts, s.piece(t, d))
 		}
 	}
 	for _, t := range s.used {
@@ -87,6 +96,19 @@ func (s *splitter) split(from ids.PartitionID, d *record.Delta, want []bool) []p
 	}
 	s.used = s.used[:0]
 	return parts
+}
+
+// piece returns the rows of d that go to a target.
+func (s *splitter) piece(t ids.PartitionID, d *record.Delta) part {
+	rows := s.rows[t]
+	home := &s.large[min(bits.Len(uint(len(rows))), len(s.large)-1)]
+	in, _ := home.Get().(*pieces)
+	if in == nil {
+		in = &pieces{home: home, most: pieceBytes}
+	}
+	in.all.Gather(d, rows, nil)
+	in.left.Store(1)
+	return part{target: t, delta: &in.all, bytes: in.all.Bytes(), of: in}
 }
 
 // fewRows is up to how many rows the pieces share their memory.
@@ -100,7 +122,7 @@ func (s *splitter) inOne(parts []part, d *record.Delta) []part {
 	}
 	in, _ := s.free.Get().(*pieces)
 	if in == nil {
-		in = &pieces{home: s.free}
+		in = &pieces{home: s.free, most: piecesBytes}
 	}
 	all, at := &in.all, 0
 	all.Gather(d, s.order, nil)

@@ -13,12 +13,12 @@ import (
 	"github.com/millrace/millrace/ring"
 )
 
-// TestSplitFewRows has pieces that share their memory hold the rows that those have which are made one by one, until all of them were given back.
-func TestSplitFewRows(t *testing.T) {
+// TestSplitPieces has pieces that share their memory, or use that of earlier ones, hold the rows that those have which are made one by one, until all of them were given back.
+func TestSplitPieces(t *testing.T) {
 	schema := record.Schema{{Name: "k", Type: record.BigInt}, {Name: "s", Type: record.Text}, {Name: "n", Type: record.BigInt}}
 	rng := rand.New(rand.NewPCG(1, 2))
 	const partitions = 5
-	s := newSplitter(&plan.Exchange{Key: []int{0}}, partitions, &sync.Pool{})
+	s := newSplitter(&plan.Exchange{Key: []int{0}}, partitions, &sync.Pool{}, &piecePools{})
 	want := []bool{true, true, false, true, true}
 	type held struct {
 		part part
@@ -28,7 +28,7 @@ func TestSplitFewRows(t *testing.T) {
 	for range 200 {
 		d := record.NewDelta(schema, 0)
 		weighted, nulls := rng.IntN(2) == 0, rng.IntN(4) == 0
-		for i := range 1 + rng.IntN(40) {
+		for i := range 1 + rng.IntN([]int{40, 40, 3 * fewRows}[rng.IntN(3)]) {
 			d.Cols[0].AppendInt(int64(rng.IntN(12)))
 			if nulls && i%3 == 0 {
 				d.Cols[1].AppendNull()
