@@ -42,9 +42,19 @@ func (s *Store) NewBatch() *Batch {
 
 // NewBatchOf is NewBatch for some bytes of writes, about, which saves a large batch growing piece by piece.
 func (s *Store) NewBatchOf(bytes int) *Batch {
+	if bytes >= roomyBatch && bytes <= maxRetainedBatch {
+		if b, ok := s.roomy.Get().(*pebble.Batch); ok && cap(b.Repr()) >= bytes {
+			return &Batch{s: s, b: b}
+		}
+		bytes = min(bytes+bytes/2, maxRetainedBatch) // for the next one too; what isn't written takes no memory
+	}
 	// WithInitialSizeBytes would do nothing for a batch that Pebble uses again.
 	return &Batch{s: s, b: s.db.NewBatchWithSize(min(max(bytes, 1<<10), MaxBatchBytes/2), pebble.WithMaxRetainedSizeBytes(maxRetainedBatch))}
 }
+
+// roomyBatch is from how many bytes on the memory of a state store's batch is kept for the next large one. Pebble would give it to whoever comes next,
+// mostly for a few bytes.
+const roomyBatch = 1 << 20
 
 // fits keeps a batch within its bound; Pebble panics beyond its own. Commit returns the error.
 func (b *Batch) fits(n int) bool {
@@ -226,7 +236,12 @@ func (b *Batch) Close() {
 	if b.b == nil {
 		return
 	}
-	if !b.committed || b.err == nil {
+	switch {
+	case b.committed && b.err != nil: // Pebble may still hold its memory
+	case b.s.kind == kindState && b.b.Len() >= roomyBatch/2:
+		b.b.Reset()
+		b.s.roomy.Put(b.b)
+	default:
 		_ = b.b.Close() // fails only for what the batch isn't: indexed, or being committed
 	}
 	b.b = nil

@@ -49,6 +49,7 @@ type Store struct {
 	reclaim  reclaimer
 	values   *values
 	arrays   func(block []byte) []arrays.Array // see Options
+	roomy    sync.Pool                         // of *pebble.Batch; see roomyBatch
 
 	commits     atomic.Int64
 	commitBytes atomic.Int64
