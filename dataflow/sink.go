@@ -114,13 +114,14 @@ func (s *sink) expect(n int) {
 	s.comes += n
 }
 
-// makeRoom makes room for the tick's first output and all that follows, by how much there was for the rows of those before.
+// makeRoom makes room for the tick's first output and all that follows, by how much there was for the rows of those before. That is a guess, which
+// nobody counts against a bound, and in a join a few rows may have given very many: so it is never far above what there was.
 func (s *sink) makeRoom() {
 	if s.merge != nil || s.comes < leastExpected || s.out.N > 0 || s.came == 0 {
 		return
 	}
 	scaled := func(was int) int {
-		would := int(int64(was) * int64(s.comes) / int64(s.came))
+		would := int(int64(was) * int64(min(s.comes, s.came+s.came/2)) / int64(s.came))
 		return min(would+would/16, math.MaxInt32)
 	}
 	for i := range s.out.Cols {

@@ -34,10 +34,9 @@ func (p *Pool) Room(b []byte, n int) []byte {
 	}
 	grown := p.take(want)
 	if grown == nil {
-		grown = slices.Grow(b, n)
-	} else {
-		grown = append(grown, b...)
+		grown = make([]byte, 0, want+want/8) // unlike append it leaves fresh pages untouched
 	}
+	grown = append(grown, b...)
 	p.Free(b)
 	return grown
 }
