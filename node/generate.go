@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"iter"
+	"math"
 	"sync"
 	"time"
 
@@ -18,8 +20,8 @@ import (
 const (
 	// generateRecords bounds the records of one batch of a stream with a source.
 	generateRecords = 8000
-	// generateAhead bounds the records of a partition that are there and not yet taken by the slowest view.
-	generateAhead = 4 * generateRecords
+	// generateAhead bounds the batches of a partition that are there and not yet taken by the slowest view.
+	generateAhead = 4
 	// generateLook is how often a stream looks whether its views have taken more, generatePace how often one with a rate goes on.
 	generateLook = 2 * time.Millisecond
 	generatePace = 10 * time.Millisecond
@@ -110,13 +112,20 @@ func (g *generator) round() (pause time.Duration) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, s := range g.streams {
-		due := g.due(s)
-		for _, p := range c.State.Partitions {
-			if ids.NodeID(p.Primary) != g.n.id {
-				continue
-			}
-			if again := g.lane(s, p).advance(g, s, ids.PartitionID(p.Id), due); again > 0 && (pause == 0 || again < pause) {
+	dues := make([]due, len(g.streams))
+	perRound := map[uint64]bool{} // of the kinds that views are taking
+	for i, s := range g.streams {
+		if dues[i] = g.due(s, c); dues[i].read {
+			perRound[dues[i].perRound] = true
+		}
+	}
+	together := uint64(0)
+	for n := range perRound {
+		together += n
+	}
+	for i, s := range g.streams {
+		for p, l := range g.lanesHere(s, c) {
+			if again := l.advance(g, s, p, dues[i], together); again > 0 && (pause == 0 || again < pause) {
 				pause = again
 			}
 		}
@@ -124,21 +133,39 @@ func (g *generator) round() (pause time.Duration) {
 	return pause
 }
 
-// due is what holds for all partitions of a stream: how many events may have come, and how far the views are.
+// due is what holds for all partitions of a stream. With a rate: how many events may have come. Without: how far the views are.
 type due struct {
-	events uint64
-	taken  ids.Tick
-	read   bool // by any view
+	events   uint64
+	read     bool       // by any view
+	taken    ids.Offset // in the partition here that is furthest behind
+	perRound uint64
 }
 
-func (g *generator) due(s *internalv1.StreamDef) due {
+func (g *generator) due(s *internalv1.StreamDef, c *catalog.Snapshot) due {
 	src := s.Stream.Source
 	if src.Rate > 0 {
 		now, _ := g.n.coord.LastTick()
 		return due{events: datagen.Due(uint64(max(now, ids.Tick(s.CreatedTick)))-s.CreatedTick, src.Rate)}
 	}
-	taken, read := g.n.runtime.Taken(ids.StreamID(s.Stream.Id))
-	return due{taken: taken, read: read}
+	tick, read := g.n.runtime.Taken(ids.StreamID(s.Stream.Id))
+	d := due{taken: math.MaxUint64}
+	for _, l := range g.lanesHere(s, c) {
+		if !l.ended {
+			d.read, d.taken, d.perRound = read, min(d.taken, l.takenAt(tick)), l.shares.PerRound()
+		}
+	}
+	return d
+}
+
+// lanesHere are those of a stream in the partitions whose primary is here.
+func (g *generator) lanesHere(s *internalv1.StreamDef, c *catalog.Snapshot) iter.Seq2[ids.PartitionID, *generatorLane] {
+	return func(yield func(ids.PartitionID, *generatorLane) bool) {
+		for _, p := range c.State.Partitions {
+			if ids.NodeID(p.Primary) == g.n.id && !yield(ids.PartitionID(p.Id), g.lane(s, p)) {
+				return
+			}
+		}
+	}
 }
 
 // lane returns a stream's lane in a partition; begun anew in each epoch, as another node may have gone on meanwhile.
@@ -154,7 +181,10 @@ func (g *generator) lane(s *internalv1.StreamDef, p *internalv1.PartitionConfig)
 }
 
 // advance appends a batch if there is one to append, and returns when to look again.
-func (l *generatorLane) advance(g *generator, s *internalv1.StreamDef, p ids.PartitionID, d due) time.Duration {
+//
+// Streams without a rate keep step, as those with one do: each goes on by the same number of rounds, of which one has so many records in all of them
+// together. With as many records each, the auctions would be there long before their bids, and a join would find its state cold.
+func (l *generatorLane) advance(g *generator, s *internalv1.StreamDef, p ids.PartitionID, d due, together uint64) time.Duration {
 	if l.waiting || l.ended {
 		return 0
 	}
@@ -170,17 +200,21 @@ func (l *generatorLane) advance(g *generator, s *internalv1.StreamDef, p ids.Par
 	if l.ended = uint64(end.End) >= all; l.ended {
 		return 0
 	}
-	limit, pause := all, generatePace
+	limit, batch, pause := all, uint64(generateRecords), generatePace
 	switch {
 	case s.Stream.Source.Rate > 0:
 		limit = l.shares.Of(p, d.events)
 	case !d.read:
 		return 0 // a view is a new catalog
 	default:
-		limit, pause = min(limit, l.untilViews(end, d.taken)), generateLook
+		if len(l.given) == 0 && l.taken == 0 && end.End > 0 {
+			l.given = []givenBatch{{end.LastTick, end.End}} // from before this epoch, or this process
+		}
+		batch = batch / together * d.perRound
+		limit, pause = min(limit, uint64(d.taken)+generateAhead*batch), generateLook
 		g.n.coord.AwaitTicks() // views take nothing before the next one
 	}
-	limit = min(limit, uint64(end.End)+generateRecords)
+	limit = min(limit, uint64(end.End)+batch)
 	if limit < all {
 		limit -= limit % l.shares.PerRound()
 	}
@@ -191,15 +225,12 @@ func (l *generatorLane) advance(g *generator, s *internalv1.StreamDef, p ids.Par
 	return 0
 }
 
-// untilViews returns how many records there may be, given the tick up to which the views have taken them.
-func (l *generatorLane) untilViews(end partition.LogEnd, taken ids.Tick) uint64 {
-	if len(l.given) == 0 && l.taken == 0 && end.End > 0 {
-		l.given = []givenBatch{{end.LastTick, end.End}} // from before this epoch, or this process
-	}
-	for len(l.given) > 0 && l.given[0].tick <= taken {
+// takenAt returns how many records the views have taken that are done with a tick.
+func (l *generatorLane) takenAt(tick ids.Tick) ids.Offset {
+	for len(l.given) > 0 && l.given[0].tick <= tick {
 		l.taken, l.given = l.given[0].end, l.given[1:]
 	}
-	return uint64(l.taken) + generateAhead
+	return l.taken
 }
 
 // append gives a batch to the log. Called with the generator's mu held.

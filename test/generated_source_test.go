@@ -69,6 +69,27 @@ func TestGeneratedSource(t *testing.T) {
 	}
 }
 
+// TestGeneratedSourcesKeepStep: streams without a rate go through the series together, so that an auction comes about when its bids do.
+func TestGeneratedSourcesKeepStep(t *testing.T) {
+	t.Parallel()
+	s := serve(t, "steps")
+	for _, kind := range []string{"auction", "bid"} {
+		sql(t, s.grpc, fmt.Sprintf("CREATE STREAM %s WITH (source = 'nexmark', kind = '%[1]s', rate = 0)", kind))
+	}
+	sql(t, s.grpc, "CREATE MATERIALIZED VIEW rounds AS SELECT (SELECT count(*) FROM auction) / 3 AS auctions, (SELECT count(*) FROM bid) / 46 AS bids")
+	var auctions, bids int
+	eventually(t, func() string {
+		row := one(t, s.grpc, "SELECT * FROM rounds")
+		if _, err := fmt.Sscan(fmt.Sprint(row["auctions"], " ", row["bids"]), &auctions, &bids); err != nil || bids < 50_000 {
+			return fmt.Sprint(row, err)
+		}
+		return ""
+	})
+	if auctions > 4*bids || bids > 4*auctions { // with as many records each it would be 15 times
+		t.Errorf("%d rounds of auctions, %d of bids", auctions, bids)
+	}
+}
+
 func columnNames(s record.Schema) []string {
 	out := make([]string, len(s))
 	for i, f := range s {
