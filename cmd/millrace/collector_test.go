@@ -9,18 +9,19 @@ import (
 func TestCollectorPercent(t *testing.T) {
 	const mib = 1 << 20
 	for _, c := range []struct {
-		live, scanned uint64
-		want          int
+		live, scanned, perSecond uint64
+		want                     int
 	}{
-		{0, 0, 100},
-		{100 * mib, 10 * mib, 100},
-		{256 * mib, 0, 100},
-		{640 * mib, 16 * mib, 45}, // mostly rows and state, which the collector needn't look at
-		{640 * mib, 640 * mib, 100},
-		{6400 * mib, 64 * mib, 12},
+		{0, 0, 0, 100},
+		{80 * mib, 10 * mib, 0, 100},
+		{64 * mib, 0, 0, 100},
+		{480 * mib, 16 * mib, 100 * mib, 20}, // mostly rows and state, which the collector needn't look at
+		{480 * mib, 16 * mib, 2080 * mib, 50},
+		{640 * mib, 640 * mib, 0, 100},
+		{6400 * mib, 64 * mib, 0, 12},
 	} {
-		if got := collectorPercent(c.live, c.scanned); got != c.want {
-			t.Errorf("%d MiB, of which %d are looked at: %d %%, want %d", c.live/mib, c.scanned/mib, got, c.want)
+		if got := collectorPercent(c.live, c.scanned, float64(c.perSecond)); got != c.want {
+			t.Errorf("%d MiB, of which %d are looked at, and %d a second: %d %%, want %d", c.live/mib, c.scanned/mib, c.perSecond/mib, got, c.want)
 		}
 	}
 }
