@@ -2,6 +2,7 @@ package views
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -85,6 +86,7 @@ type scheduler struct {
 // worker is a goroutine that runs tasks.
 type worker struct {
 	since time.Time  // when its piece began; zero: it has none
+	began time.Time  // when it last had to wait, for a task or a processor
 	long  bool       // see scheduler
 	at    *viewTasks // where it is; nil: nowhere
 	left  int        // pieces that it may still have there
@@ -259,6 +261,7 @@ func (s *scheduler) next(w *worker) task {
 		s.idle++
 		s.cond.Wait()
 		s.idle--
+		w.began = time.Now()
 	}
 	if s.closed || spare {
 		s.leave(w)
@@ -286,6 +289,7 @@ func (s *scheduler) next(w *worker) task {
 // work runs tasks until the scheduler is closed.
 func (s *scheduler) work(w *worker) {
 	for {
+		w.yield()
 		t := s.next(w)
 		if t == nil {
 			return
@@ -302,6 +306,18 @@ func (s *scheduler) work(w *worker) {
 		}
 		st.s.Store(taskQueued)
 		s.push(t)
+	}
+}
+
+// yieldAfter is for how long a worker keeps its processor while there are pieces.
+const yieldAfter = 500 * time.Microsecond
+
+// yield lets other goroutines run. While workers have all processors, Go would take one away every 10 ms, and an append or a tick, which goes through several
+// goroutines, would wait as long for each.
+func (w *worker) yield() {
+	if time.Since(w.began) >= yieldAfter {
+		runtime.Gosched()
+		w.began = time.Now()
 	}
 }
 
