@@ -133,7 +133,11 @@ func (o *oracle) reserve(wall uint64) (ceiling ids.Tick, ok bool) {
 		from = o.last
 	}
 	micros := ids.Tick(window.Microseconds())
-	if o.ceiling >= from && o.ceiling-from >= micros/2 {
+	enough := micros / 2
+	if o.still(o.issued) { // each reservation wakes all nodes and their disks, and nobody waits for the next tick
+		enough = min(enough, ids.Tick(o.cfg.Still.Microseconds())*3/2)
+	}
+	if o.ceiling >= from && o.ceiling-from >= enough {
 		return 0, false
 	}
 	return from + micros, true
