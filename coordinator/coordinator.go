@@ -27,7 +27,6 @@ const (
 	retryMost     = time.Second
 	proposeLimit  = 10 * time.Second // of a command whose caller set no deadline
 	transferLimit = 2 * time.Second  // to hand leadership over as the node stops
-	leaveLimit    = 500 * time.Millisecond
 	readyTickAge  = time.Second
 )
 
@@ -178,7 +177,7 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	}
 	defer c.conns.close()
 	if err := c.start(); err != nil {
-		c.halt(0)
+		c.halt(false)
 		return err
 	}
 	loops, cancel := context.WithCancel(context.Background())
@@ -188,13 +187,13 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	}
 	close(c.up)
 	var err error
-	leave := leaveLimit
+	leave := true
 	select {
 	case <-ctx.Done():
 		c.leaving.Store(true)
 		c.transfer()
 	case err = <-c.fatal:
-		leave = 0
+		leave = false
 	}
 	if c.damaged.Load() {
 		c.endRaft() // who waits for an answer of Raft gets none from a goroutine that stands still
@@ -289,10 +288,13 @@ func (c *Coordinator) transfer() {
 	}
 }
 
-// halt stops what start started; any of it may be missing.
-func (c *Coordinator) halt(leave time.Duration) {
+// halt stops what start started; any of it may be missing. With leave, peers are told.
+func (c *Coordinator) halt(leave bool) {
 	if g := c.gossip.Load(); g != nil {
-		g.stop(leave)
+		if leave {
+			g.leave()
+		}
+		g.stop()
 	}
 	if c.raft != nil {
 		stopped := c.endRaft()

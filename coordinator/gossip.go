@@ -4,6 +4,8 @@ import (
 	"errors"
 	"log"
 	"log/slog"
+	"net"
+	"net/netip"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +26,8 @@ type gossip struct {
 	log  *slog.Logger
 	list *memberlist.Memberlist
 	addr string // where peers reach it
+
+	probes sync.WaitGroup // of announce
 
 	mu      sync.Mutex
 	self    *internalv1.GossipMeta
@@ -47,11 +51,12 @@ func (p peer) before(o peer) bool {
 	return p.seen.Before(o.seen)
 }
 
-// Gossip's pace: relaxed, as nothing waits for it. A dead node is found within about 5 s. Each probe falls together with a round of gossip, so that a node at rest
-// wakes once for both.
+// Gossip's pace: relaxed, as nothing waits for it. A dead node is found within about 7 s. Probes and rounds of gossip fall together, so that a node at rest
+// wakes once for both. Its own news don't wait for them: see announce.
 const (
-	gossipInterval = gossipProbe / 2 // also what it takes to say goodbye
-	gossipProbe    = time.Second
+	gossipInterval = 2 * time.Second
+	gossipSuspects = 2 // intervals in which a node may deny that it is dead; more in a cluster of over ten
+	gossipHearers  = 3 // peers that get news from their source
 	gossipSync     = 30 * time.Second
 	gossipForget   = 10 * time.Second // how long the dead are told that they are
 	gossipTCP      = 3 * time.Second
@@ -69,8 +74,9 @@ func startGossip(sockets *GossipSockets, incarnation string, self *internalv1.Go
 	c := memberlist.DefaultLANConfig()
 	c.Name = self.NodeId + "/" + incarnation
 	c.Transport = t
-	c.GossipInterval, c.ProbeInterval, c.PushPullInterval = gossipInterval, gossipProbe, gossipSync
+	c.GossipInterval, c.ProbeInterval, c.PushPullInterval = gossipInterval, gossipInterval, gossipSync
 	c.GossipToTheDeadTime, c.TCPTimeout = gossipForget, gossipTCP
+	c.SuspicionMult = gossipSuspects
 	c.EnableCompression = false
 	c.Logger = log.New(&gossipLog{log: g.log, damp: &damper{}, named: named}, "", 0)
 	c.Delegate, c.Events, c.Alive, c.Merge = g, g, g, g
@@ -90,7 +96,31 @@ func (g *gossip) join(addrs []string) (int, error) {
 	if err != nil {
 		err = notJoined(err)
 	}
+	if n > 0 {
+		g.announce()
+	}
 	return n, err
+}
+
+// announce sends the news that wait for the next round to some peers at once, with a probe. It doesn't wait for the answers.
+func (g *gossip) announce() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	told := 0
+	for name, p := range g.peers {
+		to, err := netip.ParseAddrPort(p.addr)
+		if err != nil || p.addr == g.addr || told == gossipHearers {
+			continue
+		}
+		told++
+		g.probes.Go(func() { _, _ = g.list.Ping(name, net.UDPAddrFromAddrPort(to)) })
+	}
+}
+
+// update spreads what this node says of itself. What is lost reaches the others with the next exchange.
+func (g *gossip) update() {
+	_ = g.list.UpdateNode(time.Nanosecond) // it would wait for the rounds
+	g.announce()
 }
 
 // notJoined is the library's error in one line. Where something else than gossip answered, which is most often a peer's gRPC port,
@@ -116,8 +146,7 @@ func (g *gossip) settle(cluster string) {
 	g.mu.Lock()
 	g.self.ClusterId = cluster
 	g.mu.Unlock()
-	// An update that nobody confirms in time reaches them with the next exchange.
-	_ = g.list.UpdateNode(100 * time.Millisecond)
+	g.update()
 }
 
 // tell spreads the generation that this node's state has.
@@ -127,7 +156,7 @@ func (g *gossip) tell(generation uint64) {
 	g.self.Generation = generation
 	g.mu.Unlock()
 	if !same {
-		_ = g.list.UpdateNode(100 * time.Millisecond) // as settle
+		g.update()
 	}
 }
 
@@ -203,10 +232,15 @@ func (g *gossip) takes(addr string) sealing {
 	return found
 }
 
-func (g *gossip) stop(leave time.Duration) {
-	if leave > 0 {
-		_ = g.list.Leave(leave) // nobody need hear it: they find out
-	}
+// leave says that this node goes. Nobody need hear it: they find out.
+func (g *gossip) leave() {
+	_ = g.list.Leave(time.Nanosecond) // it would wait for the rounds
+	g.announce()
+}
+
+// stop takes up to half a second where news were announced to a peer that doesn't answer.
+func (g *gossip) stop() {
+	g.probes.Wait()
 	if err := g.list.Shutdown(); err != nil {
 		g.log.Debug("gossip shutdown", "error", err)
 	}

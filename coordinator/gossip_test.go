@@ -1,7 +1,10 @@
 package coordinator
 
 import (
+	"io"
+	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/hashicorp/memberlist"
@@ -11,16 +14,22 @@ import (
 
 func startTestGossip(t *testing.T, node, process string, started int64) *gossip {
 	t.Helper()
+	return startLoggedGossip(t, node, process, started, testLogger(node+process), strings.TrimSpace)
+}
+
+// startLoggedGossip is startTestGossip where what the library logs goes through named.
+func startLoggedGossip(t *testing.T, node, process string, started int64, log *slog.Logger, named func(string) string) *gossip {
+	t.Helper()
 	sockets, err := ListenGossip("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	meta := &internalv1.GossipMeta{ClusterId: "c", NodeId: node, Name: node, Grpc: node + process + ":1", StartedUs: started}
-	g, err := startGossip(sockets, process, meta, testLogger(node+process), strings.TrimSpace, func() {})
+	g, err := startGossip(sockets, process, meta, log, named, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { g.stop(0) })
+	t.Cleanup(g.stop)
 	return g
 }
 
@@ -35,7 +44,7 @@ func TestSuspendedPeer(t *testing.T) {
 		}
 	}
 	join(suspended, first)
-	first.stop(0)
+	first.stop()
 	other, second := startTestGossip(t, "o", "1", 1), startTestGossip(t, "x", "2", 2)
 	join(second, other)
 	finds := func() string {
@@ -56,5 +65,29 @@ func TestSuspendedPeer(t *testing.T) {
 	other.NotifyLeave(&memberlist.Node{Name: "x/1"})
 	if got := finds(); got != "x2:1" {
 		t.Errorf("with the old process the node is gone: %q", got)
+	}
+}
+
+// TestGoodbye: the peers of a node that leaves are told, and don't have to find out.
+func TestGoodbye(t *testing.T) {
+	var foundOut atomic.Bool
+	all := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	goes := startTestGossip(t, "g", "1", 1)
+	stays := startLoggedGossip(t, "s", "1", 1, all, func(line string) string {
+		if strings.Contains(line, "Marking g/1 as failed") {
+			foundOut.Store(true)
+		}
+		return line
+	})
+	if n, err := goes.join([]string{stays.addr}); n != 1 {
+		t.Fatal(err)
+	}
+	knows := func() bool { _, there := stays.find("g"); return there }
+	eventually(t, "they know each other", knows)
+	goes.leave()
+	goes.stop()
+	eventually(t, "it is gone", func() bool { return !knows() })
+	if foundOut.Load() {
+		t.Error("it was found dead")
 	}
 }

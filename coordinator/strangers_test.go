@@ -35,7 +35,7 @@ func TestTLSAdvice(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { g.stop(0) })
+		t.Cleanup(g.stop)
 		return g
 	}
 	own, other := folder(), folder()
