@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/client"
 )
 
-// latency measures the time from a record's Send to its change arriving at a subscriber of a view: at 10,000 records/s
-// and at half of what the node takes.
+// latency measures the time from a record's Send to its change arriving at a subscriber of a view: at 10,000 records/s, on one node also
+// beside nine more views, and at half of what the nodes take.
 func (b *bench) latency() error {
 	for _, replicas := range []int{1, 3} {
 		if b.quick && replicas > 1 {
@@ -24,12 +24,15 @@ func (b *bench) latency() error {
 			return err
 		}
 		if err = b.awaitDisk(); err == nil {
-			err = b.latencyAt(c, replicas, 10_000) // before the disk has anything else to do
+			err = b.latencyAt(c, replicas, 10_000, 1) // before the disk has anything else to do
+		}
+		if err == nil && replicas == 1 && !b.quick {
+			err = b.latencyAt(c, replicas, 10_000, 10)
 		}
 		if err == nil {
 			var run appendRun
 			if run, err = b.appendFigures(c, replicas, 100, "json", client.NoCompression); err == nil {
-				err = b.latencyAt(c, replicas, int(run.records/2))
+				err = b.latencyAt(c, replicas, int(run.records/2), 1)
 			}
 		}
 		if err != nil {
@@ -48,7 +51,7 @@ const sampleEvery = 100
 // of the stores or a snapshot of Raft.
 const leastSamples = 5000
 
-func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
+func (b *bench) latencyAt(c *nodes, replicas, rate, views int) error {
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
 	// A sample is a key of its own, so that its row appears when its record is counted.
@@ -58,6 +61,12 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 	}
 	if _, err := c.client.Exec(ctx, "CREATE MATERIALIZED VIEW samples AS SELECT sample, count(*) AS n FROM ticks GROUP BY sample"); err != nil {
 		return err
+	}
+	for i := range views - 1 {
+		_, err := c.client.Exec(ctx, fmt.Sprintf("CREATE MATERIALIZED VIEW small_%d AS SELECT ms, count(*) AS n, sum(sample + %[1]d) AS total FROM ticks GROUP BY ms", i))
+		if err != nil {
+			return err
+		}
 	}
 	n := rate * int(b.length()/time.Second)
 	if !b.quick {
@@ -81,7 +90,7 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 	if err != nil {
 		return err
 	}
-	begin, stolen := time.Now(), watchSteal()
+	begin, cpu, stolen := time.Now(), c.cpu(), watchSteal()
 	buf := make([]byte, 0, 128)
 	for i := range n {
 		if ahead := time.Duration(float64(i)/float64(rate)*1e9) - time.Since(begin); ahead > time.Millisecond {
@@ -96,7 +105,9 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 		}
 		buf = append(buf[:0], `{"sample":`...)
 		buf = strconv.AppendInt(buf, int64(sample), 10)
-		buf = append(buf, `,"host":"web-07","ms":1234,"msg":"GET /api/v1/items served from cache ok, no more"}`...)
+		buf = append(buf, `,"host":"web-07","ms":`...)
+		buf = strconv.AppendInt(buf, int64(1230+i%10), 10)
+		buf = append(buf, `,"msg":"GET /api/v1/items served from cache ok, no more"}`...)
 		if err := p.SendTagged(ctx, nil, buf, uint64(i)); err != nil {
 			return err
 		}
@@ -113,12 +124,12 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 		return errors.New("not all samples arrived within 30 s")
 	}
 	cancel()
-	steal := stolen()
+	steal, used := stolen(), (c.cpu()-cpu)/time.Since(begin).Seconds()*100
 	if _, err := c.client.Exec(b.ctx, "DROP STREAM ticks CASCADE"); err != nil {
 		return err
 	}
 	slices.Sort(took)
-	at := map[string]any{"rate": rate, "replicas": replicas, "record_bytes": 100, "samples": len(took)}
+	at := map[string]any{"rate": rate, "replicas": replicas, "views": views, "record_bytes": 100, "samples": len(took)}
 	for _, q := range []struct {
 		name  string
 		share float64
@@ -128,7 +139,7 @@ func (b *bench) latencyAt(c *nodes, replicas, rate int) error {
 			return err
 		}
 	}
-	return b.report("record_to_view_steal", steal, "% of CPU", at)
+	return errors.Join(b.report("record_to_view_cpu", used, "% of core", at), b.report("record_to_view_steal", steal, "% of CPU", at))
 }
 
 // followSamples calls seen for each sample's first row until it says that it has all.
