@@ -29,8 +29,8 @@ type stateTable struct {
 	asked  int            // lookups that went to the store since release
 	// complete: no key is stored that isn't in memory too, or in forgotten; for others the store needn't be asked.
 	complete  bool
-	recalled  int  // entries of young that had a value in old or in the store
-	recurring bool // many entries of old had
+	recalled  int  // entries of young that a small cache would have to read from the store
+	recurring bool // many entries of old were such
 	forgotten keyFilter
 	bytes     int64 // of keys and values of the whole space, about: exact for entries that were known when they changed
 	dirtyBytes,
@@ -56,7 +56,8 @@ func (s *stateTable) lookup(key []byte) (int32, error) {
 		if o := s.old.find(key); o >= 0 {
 			i := s.young.add(key)
 			if !s.old.entries[o].absent {
-				s.recall(i, s.old.value(o))
+				s.young.put(i, s.old.value(o))
+				s.recall(i, s.recurring)
 			}
 			return i, nil
 		}
@@ -75,20 +76,22 @@ func (s *stateTable) lookup(key []byte) (int32, error) {
 		return 0, err
 	}
 	i := s.young.add(key)
-	s.recall(i, value)
+	s.young.put(i, value)
+	s.recall(i, true)
 	return i, closer.Close()
 }
 
-// recall gives a new entry of young the value that it had below.
-func (s *stateTable) recall(i int32, value []byte) {
-	s.young.put(i, value)
-	s.young.entries[i].recalled = true
-	s.recalled++
+// recall notes that a new entry of young had a value before. far: in the store, or in a large generation; a small one costs little.
+func (s *stateTable) recall(i int32, far bool) {
+	if far {
+		s.young.entries[i].recalled = true
+		s.recalled++
+	}
 }
 
 const (
 	// recurringShare is the part of a generation's keys, as 1/recurringShare, that must have been there before for a large cache to be worth its memory.
-	recurringShare = 8
+	recurringShare = 32
 	// frugalShare is how much of the limit a generation takes otherwise, as 1/frugalShare.
 	frugalShare = 8
 	// leastGeneration is what it takes in any case, if the limit allows, in bytes: with less a key that is just being used would be forgotten.
@@ -135,7 +138,8 @@ func (s *stateTable) find(key []byte) (int32, error) {
 	}
 	i := s.young.add(key)
 	if ok {
-		s.recall(i, value)
+		s.young.put(i, value)
+		s.recall(i, true)
 	}
 	return i, nil
 }
@@ -192,8 +196,7 @@ func (s *stateTable) entryFor(key []byte) int32 {
 		if s.old != nil {
 			if o := s.old.find(key); o >= 0 && !s.old.entries[o].absent {
 				s.bytes -= int64(len(key)) + int64(s.old.entries[o].valueLen)
-				s.young.entries[i].recalled = true
-				s.recalled++
+				s.recall(i, s.recurring)
 			}
 		}
 	}
