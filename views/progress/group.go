@@ -238,7 +238,7 @@ func (g *Group[R]) enqueue(st *Step[R], r *Rows[R]) bool {
 	}
 	g.seq++
 	if t.queue == nil {
-		t.queue = make(itemQueue[R], 0, min(len(g.sources), usualItems))
+		t.queue = make(itemQueue[R], 0, min(max(t.took, 1), usualItems))
 	}
 	t.queue.push(Item[R]{Tick: st.Tick, Source: st.Source, Bytes: r.Bytes, Data: r.Data, seq: g.seq})
 	g.count(t, st.Source, r.Bytes)

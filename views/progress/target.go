@@ -19,6 +19,7 @@ type Target[R any] struct {
 
 	queue    itemQueue[R]
 	queued   int64 // bytes
+	took     int   // items, the last time
 	working  bool  // it was given work, and hasn't told how it ended
 	stopped  bool
 	caughtUp bool // its group has stopped, and nothing waited for it
@@ -221,7 +222,7 @@ type Work[R any] struct {
 	Cut     *Cut       // the positions behind these items, when they can be stored
 }
 
-// usualItems is up to how many items a target has room for at once: mostly it takes all that waits, which is one of each source.
+// usualItems is up to how many items a target has room for at once: mostly it takes all that waits, and as many as before.
 const usualItems = 32
 
 // dequeue takes a target's items up to a tick out of its queue, in order; in the history only those of sources whose turn it is. Where that is all of them the
@@ -270,6 +271,7 @@ func (g *Group[R]) Take(t *Target[R], cut bool) (Work[R], bool) {
 		limit++
 	}
 	w.Items = g.dequeue(t, limit, w.History)
+	t.took = len(w.Items)
 	// The positions behind these items are taken together with them: with a step that comes later they would say that its rows were taken.
 	switch {
 	case w.History && !g.shape.Derived:
