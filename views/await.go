@@ -97,6 +97,24 @@ func awaitAll(ctx context.Context, targets []*target, tick ids.Tick) (ids.Tick, 
 	return least, nil
 }
 
+// prefer lets the work of a view, and of those that it reads, go before that of others until done is called.
+func (rt *Runtime) prefer(v *view) (done func()) {
+	all, views := []*view{v}, rt.all.Load().views
+	for i := 0; i < len(all); i++ {
+		all[i].tasks.awaited.Add(1)
+		for _, id := range all[i].uses {
+			if used := views[id]; used != nil && !slices.Contains(all, used) {
+				all = append(all, used)
+			}
+		}
+	}
+	return func() {
+		for _, v := range all {
+			v.tasks.awaited.Add(-1)
+		}
+	}
+}
+
 // await is awaitAll for one target.
 func (t *target) await(ctx context.Context, tick ids.Tick) (ids.Tick, error) {
 	return t.group.await(ctx, []*target{t}, tick)

@@ -46,6 +46,8 @@ type viewTasks struct {
 	later  []task // have had their piece, or were woken, while a worker was here: they come with the next visit
 	here   int    // workers
 	queued bool   // it is among the scheduler's, or a worker is here
+
+	awaited atomic.Int32 // by so many readers and subscribers; needs no lock
 }
 
 func (l *viewTasks) waits() bool { return len(l.ready)+len(l.later) > 0 }
@@ -63,7 +65,8 @@ func (l *viewTasks) take() task {
 }
 
 // scheduler hands tasks to workers: live ones first, but every fourth piece to the background if any waits there; in
-// turn within the background, and live ones view by view. A task is in a queue once at most, so the queues are bounded by the number of tasks.
+// turn within the background, and live ones view by view. Views that somebody waits for have every other turn, so that a subscriber of one
+// doesn't wait for hundreds that nobody looks at. A task is in a queue once at most, so the queues are bounded by the number of tasks.
 //
 // Pieces are small, but for a tick that makes very many rows. A worker that has had one for long doesn't count any more: another one comes
 // in its place, and shares the processors with it, so that other views don't wait.
@@ -71,6 +74,8 @@ type scheduler struct {
 	mu      sync.Mutex
 	cond    *sync.Cond
 	live    []*viewTasks // with tasks, in turn, and nobody there
+	first   []*viewTasks // the same, of views that are awaited
+	passed  bool         // the last turn was of these
 	visited []*viewTasks // somebody is there; no more than workers
 	bulk    []task
 	turn    int
@@ -152,17 +157,29 @@ func (s *scheduler) queue(t task) {
 	}
 	if !l.queued {
 		l.queued = true
+		s.line(l)
+	}
+}
+
+// line lets a view wait for its turn. Called with mu held.
+func (s *scheduler) line(l *viewTasks) {
+	if l.awaited.Load() > 0 {
+		s.first = append(s.first, l)
+	} else {
 		s.live = append(s.live, l)
 	}
 }
 
 // enter brings a worker to the next view, and leave ends its visit. Called with mu held.
 func (s *scheduler) enter(w *worker) {
-	if len(s.live) > 0 {
-		w.at = s.live[0]
-		s.live[0] = nil
-		if s.live = s.live[1:]; len(s.live) == 0 {
-			s.live = nil // frees the memory behind it
+	line := &s.live
+	if s.passed = len(s.first) > 0 && (!s.passed || len(s.live) == 0); s.passed {
+		line = &s.first
+	}
+	if len(*line) > 0 {
+		w.at, (*line)[0] = (*line)[0], nil
+		if *line = (*line)[1:]; len(*line) == 0 {
+			*line = nil // frees the memory behind it
 		}
 		s.visited = append(s.visited, w.at)
 	} else {
@@ -185,13 +202,13 @@ func (s *scheduler) leave(w *worker) {
 	clear(l.later)
 	l.later = l.later[:0]
 	if l.queued = len(l.ready) > 0; l.queued {
-		s.live = append(s.live, l)
+		s.line(l)
 	}
 }
 
 // busy tells whether live tasks wait. Called with mu held.
 func (s *scheduler) busy() bool {
-	return len(s.live) > 0 || slices.ContainsFunc(s.visited, (*viewTasks).waits)
+	return len(s.live)+len(s.first) > 0 || slices.ContainsFunc(s.visited, (*viewTasks).waits)
 }
 
 // lookLater has look run while tasks wait. Called with mu held.
@@ -229,16 +246,21 @@ func (s *scheduler) fill() {
 	}
 }
 
-// delay is how long the live task has waited that is next, about.
+// delay is how long the live task has waited that is next, about: of views that nobody awaits, or of the others if that is longer.
 func (s *scheduler) delay() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, list := range [][]*viewTasks{s.live, s.visited} {
-		for _, l := range list {
-			for _, tasks := range [][]task{l.ready, l.later} {
-				if len(tasks) > 0 {
-					return tasks[0].state().work.waits()
-				}
+	if d := max(firstWait(s.live), firstWait(s.first)); d > 0 {
+		return d
+	}
+	return firstWait(s.visited)
+}
+
+func firstWait(views []*viewTasks) time.Duration {
+	for _, l := range views {
+		for _, tasks := range [][]task{l.ready, l.later} {
+			if len(tasks) > 0 {
+				return tasks[0].state().work.waits()
 			}
 		}
 	}

@@ -100,3 +100,26 @@ func TestViewByView(t *testing.T) {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
+
+// TestAwaitedViews: views that somebody waits for have every other turn, and no more.
+func TestAwaitedViews(t *testing.T) {
+	s := newScheduler()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	const names = "abcdXY"
+	order := ""
+	for _, name := range names {
+		f := &funcTask{fn: func() {
+			if order += string(name); len(order) == len(names) {
+				stop()
+			}
+		}}
+		if f.together = new(viewTasks); name < 'a' {
+			f.together.awaited.Add(1)
+		}
+		s.wake(f)
+	}
+	if s.run(ctx, 1); order != "XaYbcd" {
+		t.Errorf("the turns are %s", order)
+	}
+}

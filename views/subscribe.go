@@ -29,6 +29,7 @@ func (rt *Runtime) Subscribe(ctx context.Context, view ids.StreamID, parts []ids
 		return fault.New(fault.Invalid, "a subscription to no partition of view %d", view)
 	}
 	v := targets[0].view
+	defer rt.prefer(v)()
 	if after < v.created {
 		if _, err := awaitAll(ctx, targets, v.created); err != nil {
 			return err
