@@ -119,7 +119,7 @@ func (j *Journal) follow(ctx context.Context, all *sync.WaitGroup, st *internalv
 			l = nil
 		}
 		if l == nil && leads {
-			l = newLead(ctx, j, id, stream, ids.Epoch(p.Epoch))
+			l = newLead(ctx, j, id, stream)
 			j.leads[id] = l
 			all.Go(func() { l.run() })
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -32,6 +33,7 @@ type fakeCluster struct {
 	looks   int // at the log's end since the last failover: the first ones come too early
 	faults  bool
 	trims   int
+	since   ids.Epoch // see partition.LogEnd
 }
 
 func newFake(seed uint64) *fakeCluster {
@@ -112,7 +114,9 @@ func (f fakeNode) End(ids.PartitionID, ids.StreamID) (partition.LogEnd, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.looks++
-	return partition.LogEnd{Start: f.start, End: f.end, Bytes: f.bytes, Settled: f.leads() && f.looks > 2}, nil
+	return partition.LogEnd{
+		Start: f.start, End: f.end, Bytes: f.bytes, Settled: f.leads() && f.looks > 2, Epoch: ids.Epoch(f.state.Partitions[0].Epoch), LeaderSince: f.since,
+	}, nil
 }
 
 func (f fakeNode) TrimTo(_ context.Context, _ ids.PartitionID, _ ids.StreamID, to ids.Offset) (ids.Offset, error) {
@@ -281,6 +285,32 @@ func TestMissedFailover(t *testing.T) {
 	if got := await(t, a).State('x').(*table); got.of["x1"] != "old" || got.of["x2"] != "lost" {
 		t.Errorf("the state that was read again: %v", got.of)
 	}
+}
+
+// TestEpochOfLead: a coordinator's epoch is never below that of one before it, or partitions would refuse its markers for good. A node that starts goes through
+// old states of the cluster, in which it may have led too; one that was cut off may miss that another has led, who needn't have written anything.
+func TestEpochOfLead(t *testing.T) {
+	f := newFake(3)
+	f.looks = math.MinInt // the partition doesn't obey an old state
+	a := f.journal(t, "a", 0)
+	if _, _, err := a.Partition(t.Context(), "k"); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "a lead begins", func() bool { _, err := a.Lead("k"); return fault.ReasonOf(err) == ReasonLoading })
+	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch, f.since, f.looks = 39, 39, 0 })
+	first := await(t, a)
+	if first.Epoch() != 39 {
+		t.Errorf("after a start the lead has epoch %d", first.Epoch())
+	}
+	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch = 40 }) // other replicas, the same primary
+	if err := write(first, "x1", "kept"); err != nil {
+		t.Fatal(err)
+	}
+	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch, f.since = 42, 42 })
+	if err := write(first, "x2", "lost"); fault.ReasonOf(err) != ReasonMoved {
+		t.Fatalf("an append after another one may have led: %v", err)
+	}
+	eventually(t, "a lead of the new epoch", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 42 })
 }
 
 func write(l *Lead, k, v string) error {

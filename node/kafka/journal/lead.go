@@ -50,8 +50,8 @@ type request struct {
 	refused error // it isn't appended: only answered, in its turn
 }
 
-func newLead(ctx context.Context, j *Journal, p ids.PartitionID, stream ids.StreamID, epoch ids.Epoch) *Lead {
-	l := &Lead{j: j, id: p, stream: stream, epoch: epoch, states: map[byte]State{}, wake: make(chan struct{}, 1)}
+func newLead(ctx context.Context, j *Journal, p ids.PartitionID, stream ids.StreamID) *Lead {
+	l := &Lead{j: j, id: p, stream: stream, states: map[byte]State{}, wake: make(chan struct{}, 1)}
 	l.ctx, l.stop = context.WithCancel(ctx)
 	l.log.lead, l.log.alive = l, map[string][]byte{}
 	for _, k := range j.cfg.Kinds {
@@ -63,7 +63,8 @@ func newLead(ctx context.Context, j *Journal, p ids.PartitionID, stream ids.Stre
 // Partition is the partition that is led.
 func (l *Lead) Partition() ids.PartitionID { return l.id }
 
-// Epoch is the partition's as the lead began: higher than in every earlier one.
+// Epoch is the partition's as its log was read, and known from State.Loaded on: no earlier lead had a higher one. The state of the cluster by which the lead
+// began won't do, as a node that starts goes through old ones.
 func (l *Lead) Epoch() ids.Epoch { return l.epoch }
 
 // State returns the state of a kind of coordinator, as its Kind.Open made it.

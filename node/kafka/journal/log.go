@@ -29,7 +29,7 @@ func (g *log) load() bool {
 		// Before the primary has heard the in-sync replicas it may take the log for shorter than what was acknowledged.
 		if err == nil && end.Settled {
 			if g.next == end.End {
-				g.bytes = end.Bytes
+				g.bytes, l.epoch = end.Bytes, end.Epoch
 				return true
 			}
 			err = l.j.cfg.Logs.Read(l.id, l.stream, g.next, 0, g.read)
@@ -145,6 +145,10 @@ func (g *log) write(b *record.BatchBuilder) (ids.Offset, error) {
 			// written by another coordinator, and this one's states lack it.
 			if between := o.at - g.next; between%ids.Offset(batch.Count) != 0 || between/ids.Offset(batch.Count) >= ids.Offset(tries) {
 				l.j.cfg.Log.Info("another coordinator has led a partition meanwhile; its state is read again", "partition", l.id)
+				return 0, moved()
+			}
+			// One that wrote nothing may have sent markers all the same, behind which partitions take none of this lead's epoch.
+			if end, err := l.j.cfg.Logs.End(l.id, l.stream); err == nil && end.LeaderSince > l.epoch {
 				return 0, moved()
 			}
 			return o.at, nil
