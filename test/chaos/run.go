@@ -306,8 +306,8 @@ func (s settings) readAll(ctx context.Context, c *cluster.Cluster, l *load.Load,
 // insistRead reads a log through a node until it succeeds.
 func insistRead[R any](ctx context.Context, n *cluster.Node, found *check.Findings, read func(context.Context, *cluster.Node, *check.Findings) (R, error)) (log R, err error) {
 	for end := time.Now().Add(finishPatience); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		if log, err = read(ctx, n, found); err == nil {
-			return log, nil
+		if log, err = read(ctx, n, found); err == nil || ctx.Err() != nil {
+			return log, err
 		}
 	}
 	return log, err
