@@ -120,6 +120,8 @@ func TestRebuild(t *testing.T) {
 	to.startAll()
 	check := func(n *node) {
 		t.Helper()
+		// A follower hears of a commit after the producer does.
+		eventually(t, "the replica has all", func() bool { got, err := n.readAll(1, 1, 80); return err == nil && len(got) == 2 })
 		for p := range ids.PartitionID(2) {
 			if got, err := n.readAll(p, 1, 21); err != nil || !slices.Equal(got, want[p]) {
 				t.Fatalf("partition %d on %s: %v, %v; should be %v", p, n.id, got, err, want[p])
@@ -162,7 +164,6 @@ func TestRebuild(t *testing.T) {
 		}
 	}
 	for _, id := range to.order {
-		eventually(t, "every replica has all", func() bool { got, err := to.nodes[id].readAll(1, 1, 80); return err == nil && len(got) == 2 })
 		check(to.nodes[id])
 	}
 }
