@@ -26,11 +26,12 @@ func (c *Coordinator) nodeReport() *internalv1.NodeReport {
 	if fn := c.load.Load(); fn != nil {
 		load = (*fn)()
 	}
+	blocked := load.Waiting || c.awaited()
 	r := &internalv1.NodeReport{
 		Node: string(c.id.node), Incarnation: c.incarnation, AppliedIndex: c.State().Index, RaftIndex: c.raft.LastIndex(),
 		WallUs: uint64(time.Now().UnixMicro()), Appends: load.Appends, PendingAppends: load.PendingAppends,
 		PendingBytes: load.PendingBytes, CommitUs: uint64(load.CommitTime.Microseconds()), TicksBehind: load.TicksBehind,
-		RequestTick: c.request.Swap(false), Stopping: c.stopping.Load(), Waiting: load.Waiting || c.awaited(), DiskShort: load.DiskShort, Detail: load.Detail, Appended: load.Appended,
+		RequestTick: c.request.Swap(false), Stopping: c.stopping.Load(), Waiting: blocked || load.Subscribed, Asks: !blocked, DiskShort: load.DiskShort, Detail: load.Detail, Appended: load.Appended,
 		AppendBytes: load.AppendBytes,
 	}
 	for _, p := range load.Progress {
@@ -139,7 +140,7 @@ func (c *Coordinator) receiveTicks(stream grpc.BidiStreamingClient[internalv1.No
 			return fault.FromGRPC(err)
 		}
 		now := time.Now()
-		c.ticks.offer(tickMark{tick: ids.Tick(n.Tick), index: n.RaftIndex, term: n.Term, lazy: n.Lazy}, now)
+		c.ticks.offer(tickMark{tick: ids.Tick(n.Tick), index: n.RaftIndex, term: n.Term, lazy: n.Lazy, onDemand: n.OnDemand}, now)
 		c.takeShares(n.AppendShares)
 		c.heardLeader()
 		if reported.elapsed() >= c.cfg.Ticks.ReportActive {

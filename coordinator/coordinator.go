@@ -39,6 +39,7 @@ type Load struct {
 	CommitTime     time.Duration     // recent time from append to commit
 	TicksBehind    uint32            // ticks received whose work isn't done
 	Waiting        bool              // somebody waits for ticks though nothing is appended
+	Subscribed     bool              // somebody follows what is appended, or becomes of it
 	Progress       []Progress        // of the learners that this node feeds or is
 	Held           []Held            // replicas here that keep what their primary's log lacks
 	Refusing       []ids.PartitionID // led here, and without enough replicas to take appends
@@ -395,7 +396,7 @@ func (c *Coordinator) RequestTick() {
 	if c.ticks.lazily(now, c.cfg.Ticks.Lazy) {
 		return
 	}
-	if c.ticks.fast(now, hold) && now.Sub(c.began)-time.Duration(c.busyAt.Load()) < hold/2 || c.request.Swap(true) {
+	if !c.ticks.onDemand() && c.ticks.fast(now, hold) && now.Sub(c.began)-time.Duration(c.busyAt.Load()) < hold/2 || c.request.Swap(true) {
 		return
 	}
 	signal(c.report)

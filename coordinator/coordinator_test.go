@@ -678,6 +678,32 @@ func TestTicksFollowAppends(t *testing.T) {
 	}
 }
 
+// TestTicksOnDemand: while somebody subscribes, the leader hears of each tick that a node wants, however fast they come; a reader ends that for a while.
+func TestTicksOnDemand(t *testing.T) {
+	t.Parallel()
+	nodes := startThree(t, nil)
+	leader, others := leaderOf(t, nodes)
+	others[0].SetLoad(func() Load { return Load{Subscribed: true} })
+	for _, n := range nodes {
+		eventually(t, "ticks come on demand", n.Coordinator.ticks.onDemand)
+		l := leader.lead.Load()
+		answered := func() time.Time {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return l.oracle.answered
+		}
+		for range 10 {
+			before := answered()
+			n.RequestTick()
+			eventually(t, "the leader answers", func() bool { return answered().After(before) })
+		}
+		eventually(t, "ticks come without being asked for", func() bool {
+			n.AwaitTicks()
+			return !n.Coordinator.ticks.onDemand()
+		})
+	}
+}
+
 // TestUnseenTicks: while nobody reads ticks come slowly though there are appends. Whoever begins to read is told which one to wait for, on any node.
 func TestUnseenTicks(t *testing.T) {
 	t.Parallel()

@@ -112,7 +112,8 @@ type tickMark struct {
 	tick  ids.Tick
 	index uint64
 	term  uint64
-	lazy  bool // see TickNotice
+	// see TickNotice
+	lazy, onDemand bool
 }
 
 // tickFeed hands ticks to their subscribers, in order; between two deliveries only the newest is kept. Ticks of a
@@ -186,6 +187,13 @@ func (f *tickFeed) lazily(now time.Time, within time.Duration) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.newest.lazy && now.Sub(f.came) < within
+}
+
+// onDemand tells that the leader waits to be asked for the next tick.
+func (f *tickFeed) onDemand() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.newest.onDemand
 }
 
 // fast tells that ticks come so quickly that asking for one is pointless.

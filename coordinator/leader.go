@@ -301,7 +301,7 @@ func (l *leadership) serve(stream grpc.BidiStreamingServer[internalv1.NodeReport
 			if m.tick == 0 {
 				continue
 			}
-			if err := stream.Send(&internalv1.TickNotice{Tick: uint64(m.tick), RaftIndex: m.index, Term: m.term, AppendShares: shares, Lazy: m.lazy}); err != nil {
+			if err := stream.Send(&internalv1.TickNotice{Tick: uint64(m.tick), RaftIndex: m.index, Term: m.term, AppendShares: shares, Lazy: m.lazy, OnDemand: m.onDemand}); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -351,7 +351,7 @@ func (l *leadership) take(id ids.NodeID, r *internalv1.NodeReport) {
 	bytes := before.bytes.next(r.AppendBytes, now)
 	l.loads[id] = nodeLoad{
 		workload: workload{
-			lively: r.Waiting, busy: l.busy(r), commit: time.Duration(r.CommitUs) * time.Microsecond, rate: bytes.perSecond,
+			lively: r.Waiting, asks: r.Asks, busy: l.busy(r), commit: time.Duration(r.CommitUs) * time.Microsecond, rate: bytes.perSecond,
 		},
 		at: now, count: r.Appends, bytes: bytes, skew: smoothSkew(before.skew, int64(r.WallUs)-l.clock.at(now), known),
 		appended: r.Appended,
@@ -359,12 +359,15 @@ func (l *leadership) take(id ids.NodeID, r *internalv1.NodeReport) {
 	if r.RequestTick || r.PendingAppends > 0 || known && r.Appends != before.count {
 		l.active(now)
 	}
-	var all workload
+	if r.RequestTick && l.oracle.ask() {
+		signal(l.beat)
+	}
+	all := workload{asks: true}
 	for _, n := range l.loads {
-		all.lively = all.lively || n.lively
+		all.lively, all.asks = all.lively || n.lively, all.asks && n.asks
 		all.busy, all.commit, all.rate = max(all.busy, n.busy), max(all.commit, n.commit), max(all.rate, n.rate)
 	}
-	if all.lively && !l.oracle.work.lively {
+	if was := l.oracle.work; all.lively && !was.lively || was.asks && !all.asks {
 		signal(l.beat) // the next tick may be due
 	}
 	l.oracle.work = all
@@ -419,9 +422,9 @@ func (l *leadership) awaited() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	own := l.loads[l.c.id.node]
-	own.lively = true
+	own.lively, own.asks = true, false
 	l.loads[l.c.id.node] = own
-	l.oracle.work.lively = true
+	l.oracle.work.lively, l.oracle.work.asks = true, false
 	signal(l.beat)
 }
 
@@ -430,6 +433,9 @@ func (l *leadership) wanted() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.active(time.Now())
+	if l.oracle.ask() {
+		signal(l.beat)
+	}
 }
 
 // skewFloor is below what a difference between clocks is taken for the delay of messages, in microseconds.

@@ -27,11 +27,16 @@ type oracle struct {
 	work   workload
 	// followed: what becomes of records goes on to other systems, though nobody waits for it.
 	followed bool
+
+	onDemand bool      // the last tick told the nodes to ask for the next
+	asked    bool      // one has since
+	answered time.Time // when the last tick was issued that had been asked for
 }
 
 // workload is what the pace follows, of all nodes.
 type workload struct {
 	lively bool          // somebody waits for ticks
+	asks   bool          // only for those that close appends, and nodes ask for these
 	busy   float64       // 0: the cluster keeps up; 1: it is full
 	commit time.Duration // recent time from append to commit
 	rate   float64       // bytes appended a second, at the node that gets most
@@ -53,6 +58,13 @@ func (o *oracle) activity(now time.Time) {
 	}
 	o.holdTo = now.Add(o.cfg.Hold)
 	o.since = 0
+}
+
+// ask notes that a node wants the next tick, and tells whether that may bring it forward.
+func (o *oracle) ask() (sooner bool) {
+	sooner = o.onDemand && !o.asked
+	o.asked = true
+	return sooner
 }
 
 // still tells that nothing has happened for so long, and nobody waits for anything, that ticks need not hurry.
@@ -81,7 +93,10 @@ func (o *oracle) unhurried() time.Duration {
 	return min(filled, o.cfg.Lazy)
 }
 
-// pace is the time from one tick to the next. Ticks that follow each other faster than groups are committed serve nobody.
+// waitsToBeAsked tells that ticks come on demand: at once after an append, unless one came just now, and not for nothing.
+func (o *oracle) waitsToBeAsked() bool { return o.onDemand && o.work.lively && o.work.asks }
+
+// pace is the time from one tick to the next, unless that is asked for.
 func (o *oracle) pace(now time.Time) time.Duration {
 	switch {
 	case o.still(now):
@@ -90,14 +105,26 @@ func (o *oracle) pace(now time.Time) time.Duration {
 		return o.cfg.Quiet
 	case o.unwatched(now):
 		return o.unhurried()
+	case o.waitsToBeAsked():
+		return o.cfg.Full
 	}
+	return o.hurried()
+}
+
+// hurried is the pace while somebody waits. Ticks that follow each other faster than groups are committed serve nobody.
+func (o *oracle) hurried() time.Duration {
 	busy := min(max(o.work.busy, 0), 1)
 	p := o.cfg.Fast + time.Duration(busy*float64(o.cfg.Full-o.cfg.Fast))
 	return min(max(p, o.work.commit), o.cfg.Full)
 }
 
 // due is when the next tick is.
-func (o *oracle) due(now time.Time) time.Time { return o.issued.Add(o.pace(now)) }
+func (o *oracle) due(now time.Time) time.Time {
+	if o.asked && o.waitsToBeAsked() {
+		return o.answered.Add(o.hurried())
+	}
+	return o.issued.Add(o.pace(now))
+}
 
 // issue returns the next tick; ok is false while all reserved ones are used up.
 func (o *oracle) issue(now time.Time, wall uint64) (t ids.Tick, ok bool) {
@@ -112,6 +139,10 @@ func (o *oracle) issue(now time.Time, wall uint64) (t ids.Tick, ok bool) {
 	}
 	o.last, o.issued = next, now
 	o.since = min(o.since+1, settleTicks)
+	if o.asked {
+		o.answered = now
+	}
+	o.asked, o.onDemand = false, o.work.lively && o.work.asks
 	return next, true
 }
 

@@ -152,6 +152,45 @@ func TestOraclePace(t *testing.T) {
 	}
 }
 
+// TestOracleOnDemand: for subscribers alone a tick follows an append at once, and few come for nothing.
+func TestOracleOnDemand(t *testing.T) {
+	r := startOracle(t, 0, testWall)
+	r.o.work = workload{lively: true, asks: true}
+	r.run(time.Second)
+	appends := func(every time.Duration) (ticks int, longest time.Duration) {
+		began := r.now
+		for r.now.Sub(began) < time.Second {
+			at, before := r.now, len(r.times)
+			r.o.activity(at)
+			r.o.ask()
+			r.run(every)
+			if len(r.times) > before {
+				longest = max(longest, r.times[before].Sub(at))
+			} else {
+				longest = every
+			}
+		}
+		return r.since(began), longest
+	}
+	if ticks, longest := appends(5 * time.Millisecond); ticks != 200 || longest != 0 {
+		t.Errorf("an append every 5ms: %d ticks a second, each after up to %v; want 200, at once", ticks, longest)
+	}
+	if ticks, longest := appends(41 * time.Millisecond); ticks > 75 || longest != 0 {
+		t.Errorf("an append every 41ms: %d ticks a second, each after up to %v; want three for each, the first at once", ticks, longest)
+	}
+	if ticks, _ := appends(500 * time.Microsecond); ticks != 500 {
+		t.Errorf("appends all the time: %d ticks a second, want 500", ticks)
+	}
+	r.o.work.commit = 10 * time.Millisecond
+	if ticks, _ := appends(500 * time.Microsecond); ticks < 99 || ticks > 101 {
+		t.Errorf("commits of 10ms: %d ticks a second, want 100", ticks)
+	}
+	r.o.work = workload{lively: true} // a statement waits, or a node is too old to ask
+	if ticks, _ := appends(25 * time.Millisecond); ticks < 495 {
+		t.Errorf("not on demand: %d ticks a second, want 500", ticks)
+	}
+}
+
 // TestHeartbeatsAtRest drives the loop of ticks over random activity: while heartbeats go out with ticks no follower, nor the leader's lease, waits too long for one.
 func TestHeartbeatsAtRest(t *testing.T) {
 	seed := firstSeed()
@@ -275,9 +314,10 @@ func TestOracleRandom(t *testing.T) {
 			r.lead()
 		case 2:
 			r.o.activity(r.now)
+			r.o.ask()
 		case 3:
 			r.o.work = workload{
-				lively: rnd.IntN(2) == 0, busy: rnd.Float64() * 2, commit: time.Duration(rnd.IntN(50)) * time.Millisecond,
+				lively: rnd.IntN(2) == 0, asks: rnd.IntN(2) == 0, busy: rnd.Float64() * 2, commit: time.Duration(rnd.IntN(50)) * time.Millisecond,
 				rate: math.Exp(rnd.Float64() * 25),
 			}
 		}

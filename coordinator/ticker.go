@@ -58,7 +58,7 @@ func (l *leadership) tick(now time.Time) time.Time {
 	if st != l.ticked {
 		l.ticked, l.oracle.followed = st, goesOn(st)
 	}
-	l.newest = tickMark{tick: t, index: st.Index, term: l.term, lazy: l.oracle.lazy(now)}
+	l.newest = tickMark{tick: t, index: st.Index, term: l.term, lazy: l.oracle.lazy(now), onDemand: l.oracle.onDemand}
 	l.c.ticks.offer(l.newest, now)
 	for _, a := range l.streams {
 		signal(a.wake)

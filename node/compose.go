@@ -301,7 +301,7 @@ func (n *Node) load() coordinator.Load {
 	out := coordinator.Load{
 		Appends: l.Appends, AppendBytes: l.AppendBytes, PendingAppends: uint64(max(l.PendingAppends, 0)), PendingBytes: uint64(max(l.PendingBytes, 0)), CommitTime: l.CommitTime,
 		TicksBehind: uint32(n.runtime.Delay() / coordinator.DefaultConfig().Ticks.Fast),
-		Waiting:     n.readers.Now.Load() > 0 || n.Changed.Waiting.Load() > 0, DiskShort: n.logStore.Short(), Appended: n.appendRates.report(), Unreached: n.host.Unreached(),
+		Waiting:     n.Changed.Waiting.Load() > 0, Subscribed: n.readers.Now.Load() > 0, DiskShort: n.logStore.Short(), Appended: n.appendRates.report(), Unreached: n.host.Unreached(),
 	}
 	type replica struct {
 		p    ids.PartitionID

@@ -4725,6 +4725,7 @@ type NodeReport struct {
 	Appended       map[uint64]uint64      `protobuf:"bytes,19,rep,name=appended,proto3" json:"appended,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // bytes a second, by role, of those that may append only so many
 	AppendBytes    uint64                 `protobuf:"varint,20,opt,name=append_bytes,json=appendBytes,proto3" json:"append_bytes,omitempty"`                                                   // payloads of the batches taken since the process began
 	Unreached      []string               `protobuf:"bytes,21,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                                           // members that hold replicas of what is led here, and that this node hasn't reached for some seconds
+	Asks           bool                   `protobuf:"varint,22,opt,name=asks,proto3" json:"asks,omitempty"`                                                                                    // ticks may come on demand: nobody waits here but for what is appended, and the node asks for those
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4906,6 +4907,13 @@ func (x *NodeReport) GetUnreached() []string {
 	return nil
 }
 
+func (x *NodeReport) GetAsks() bool {
+	if x != nil {
+		return x.Asks
+	}
+	return false
+}
+
 type ReplicaProgress struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -5066,6 +5074,7 @@ type TickNotice struct {
 	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`                                                                                                                // the leader's; a notice of a lower one than seen is dropped
 	AppendShares  map[uint64]uint64      `protobuf:"bytes,4,rep,name=append_shares,json=appendShares,proto3" json:"append_shares,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // bytes a second that each role may append at this node, of those that it has reported
 	Lazy          bool                   `protobuf:"varint,5,opt,name=lazy,proto3" json:"lazy,omitempty"`                                                                                                                // there are appends that nobody waits for: the next tick takes its time, unless somebody asks
+	OnDemand      bool                   `protobuf:"varint,6,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`                                                                                        // the next tick comes soon only if a node asks for it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5131,6 +5140,13 @@ func (x *TickNotice) GetAppendShares() map[uint64]uint64 {
 func (x *TickNotice) GetLazy() bool {
 	if x != nil {
 		return x.Lazy
+	}
+	return false
+}
+
+func (x *TickNotice) GetOnDemand() bool {
+	if x != nil {
+		return x.OnDemand
 	}
 	return false
 }
@@ -6368,7 +6384,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2\x1d.millrace.internal.v1.CommandR\acommand\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\"N\n" +
 	"\x0fProposeResponse\x12;\n" +
-	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xb7\x06\n" +
+	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xcb\x06\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12#\n" +
@@ -6394,7 +6410,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"disk_short\x18\x12 \x01(\bR\tdiskShort\x12J\n" +
 	"\bappended\x18\x13 \x03(\v2..millrace.internal.v1.NodeReport.AppendedEntryR\bappended\x12!\n" +
 	"\fappend_bytes\x18\x14 \x01(\x04R\vappendBytes\x12\x1c\n" +
-	"\tunreached\x18\x15 \x03(\tR\tunreached\x1a;\n" +
+	"\tunreached\x18\x15 \x03(\tR\tunreached\x12\x12\n" +
+	"\x04asks\x18\x16 \x01(\bR\x04asks\x1a;\n" +
 	"\rAppendedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xfc\x01\n" +
@@ -6411,7 +6428,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\vHeldReplica\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1c\n" +
 	"\tcommitted\x18\x02 \x01(\x04R\tcommitted\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x81\x02\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x9e\x02\n" +
 	"\n" +
 	"TickNotice\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x1d\n" +
@@ -6419,7 +6436,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"raft_index\x18\x02 \x01(\x04R\traftIndex\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12W\n" +
 	"\rappend_shares\x18\x04 \x03(\v22.millrace.internal.v1.TickNotice.AppendSharesEntryR\fappendShares\x12\x12\n" +
-	"\x04lazy\x18\x05 \x01(\bR\x04lazy\x1a?\n" +
+	"\x04lazy\x18\x05 \x01(\bR\x04lazy\x12\x1b\n" +
+	"\ton_demand\x18\x06 \x01(\bR\bonDemand\x1a?\n" +
 	"\x11AppendSharesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"!\n" +

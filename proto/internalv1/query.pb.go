@@ -183,7 +183,7 @@ type ProgressResponse struct {
 	Tick          uint64                 `protobuf:"varint,1,opt,name=tick,proto3" json:"tick,omitempty"`                                     // the least of the partitions'
 	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`                  // whose primary this node is
 	OldestTick    uint64                 `protobuf:"varint,3,opt,name=oldest_tick,json=oldestTick,proto3" json:"oldest_tick,omitempty"`       // of a view: as of any tick from this on its rows can be read
-	UnclosedTick  uint64                 `protobuf:"varint,4,opt,name=unclosed_tick,json=unclosedTick,proto3" json:"unclosed_tick,omitempty"` // with it all closes that was acknowledged there a moment ago; 0: it has
+	UnclosedTick  uint64                 `protobuf:"varint,4,opt,name=unclosed_tick,json=unclosedTick,proto3" json:"unclosed_tick,omitempty"` // a read at it sees all that was acknowledged there a moment ago; 0: any does
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
