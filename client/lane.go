@@ -128,11 +128,11 @@ func (l *lane) successor() uint32 {
 }
 
 // pace seals the open batch when it has lingered long enough. It returns when to look again, and whether to.
-func (l *lane) pace(now time.Time, linger time.Duration) (time.Time, bool) {
+func (l *lane) pace(now time.Time, linger time.Duration, nextBeat time.Time) (time.Time, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open != nil && !l.overdue {
-		if at := l.open.opened.Add(linger); now.Before(at) {
+		if at := l.sealAt(linger, nextBeat); now.Before(at) {
 			return at, true
 		}
 		if len(l.queue) < eagerInFlight {
@@ -144,6 +144,15 @@ func (l *lane) pace(now time.Time, linger time.Duration) (time.Time, bool) {
 	// Unlisted, the lane is listed again with its next batch; one that is overdue is sealed by an acknowledgement.
 	l.listed = false
 	return time.Time{}, false
+}
+
+// sealAt is when the open batch has lingered long enough. Who gave a record a callback may send the next one only then, and must not wait for the beat.
+func (l *lane) sealAt(linger time.Duration, nextBeat time.Time) time.Time {
+	opened := l.open.opened
+	if len(l.open.callbacks) == 0 {
+		linger = min(max(linger, min(nextBeat.Sub(opened), beat)), l.p.opts.linger)
+	}
+	return opened.Add(linger)
 }
 
 // returnCredit gives back what an idle lane holds of the budget.

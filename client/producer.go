@@ -381,6 +381,10 @@ func (p *Producer) linger() time.Duration {
 	return min(max(d, least), p.opts.linger)
 }
 
+// beat is the least time between two rounds of batches that aren't full, while records keep coming and none has a callback. Each round costs the nodes an fsync, and
+// each view over the stream a tick's work, however few records it has.
+const beat = 4 * time.Millisecond
+
 // acknowledgedIn takes in how long an acknowledgement took.
 func (p *Producer) acknowledgedIn(d time.Duration) {
 	old := p.ackMicros.Load()
@@ -412,6 +416,7 @@ func (p *Producer) pace() {
 	defer timer.Stop()
 	var lanes, keep []*lane
 	checked := time.Now()
+	var nextBeat time.Time
 	for {
 		p.mu.Lock()
 		lanes, p.listed = p.listed, lanes[:0]
@@ -420,12 +425,15 @@ func (p *Producer) pace() {
 		due := now.Add(checkInterval)
 		keep = keep[:0]
 		for _, l := range lanes {
-			if at, open := l.pace(now, p.linger()); open {
+			if at, open := l.pace(now, p.linger(), nextBeat); open {
 				keep = append(keep, l)
 				if at.Before(due) {
 					due = at
 				}
 			}
+		}
+		if len(keep) < len(lanes) {
+			nextBeat = now.Add(beat)
 		}
 		p.mu.Lock()
 		p.listed = append(p.listed, keep...)

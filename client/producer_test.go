@@ -658,6 +658,28 @@ func TestProducerLostForward(t *testing.T) {
 	}
 }
 
+// TestProducerBeat: records that keep coming go in one batch for each beat, however quickly they are acknowledged.
+func TestProducerBeat(t *testing.T) {
+	c := startCluster(t, 1, 3)
+	p := newProducer(t, dial(t, c), "plain")
+	began := time.Now()
+	for time.Since(began) < 200*time.Millisecond {
+		if err := p.Send(t.Context(), nil, []byte(`{"n":1}`), nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(200 * time.Microsecond)
+	}
+	took := time.Since(began)
+	if err := p.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if most := int(took/(4*time.Millisecond)) + 2; c.batches > most {
+		t.Errorf("%d batches in %v, want %d at most", c.batches, took, most)
+	}
+}
+
 func TestProducerInvalid(t *testing.T) {
 	c := startCluster(t, 1, 1)
 	cl := dial(t, c)
