@@ -155,8 +155,11 @@ func (l *link) hold(more int64) error {
 
 // needed says which part of an ad-hoc statement needs more memory than there is.
 func needed(by string, err error) error {
+	if by == "" || err == nil { // before e, which is on the heap
+		return err
+	}
 	var e *fault.Error
-	if by == "" || !errors.As(err, &e) || e.Kind != fault.Exhausted {
+	if !errors.As(err, &e) || e.Kind != fault.Exhausted {
 		return err
 	}
 	out := *e

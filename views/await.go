@@ -99,20 +99,29 @@ func awaitAll(ctx context.Context, targets []*target, tick ids.Tick) (ids.Tick, 
 
 // prefer lets the work of a view, and of those that it reads, go before that of others until done is called.
 func (rt *Runtime) prefer(v *view) (done func()) {
-	all, views := []*view{v}, rt.all.Load().views
-	for i := 0; i < len(all); i++ {
-		all[i].tasks.awaited.Add(1)
-		for _, id := range all[i].uses {
-			if used := views[id]; used != nil && !slices.Contains(all, used) {
-				all = append(all, used)
-			}
-		}
+	all := rt.withInputs(v)
+	for _, v := range all {
+		v.tasks.awaited.Add(1)
+		rt.deferred.lookAt(v)
 	}
 	return func() {
 		for _, v := range all {
 			v.tasks.awaited.Add(-1)
 		}
 	}
+}
+
+// withInputs returns a view and those that it reads, also by way of others.
+func (rt *Runtime) withInputs(v *view) []*view {
+	all, views := []*view{v}, rt.all.Load().views
+	for i := 0; i < len(all); i++ {
+		for _, id := range all[i].uses {
+			if used := views[id]; used != nil && !slices.Contains(all, used) {
+				all = append(all, used)
+			}
+		}
+	}
+	return all
 }
 
 // await is awaitAll for one target.

@@ -46,13 +46,14 @@ type Runtime struct {
 	cancel    context.CancelFunc
 
 	// each with its own lock
-	tasks   sync.WaitGroup // goroutines besides the workers
-	sched   *scheduler
-	board   *board
-	ship    *shipper
-	decoded *decodedBatches
-	ranges  sync.Pool // of *record.Delta: see part.rows
-	pieces  sync.Pool // of *pieces, of all views: one of thousands has few rows under way at a time
+	tasks    sync.WaitGroup // goroutines besides the workers
+	sched    *scheduler
+	board    *board
+	ship     *shipper
+	decoded  *decodedBatches
+	deferred deferredSources
+	ranges   sync.Pool // of *record.Delta: see part.rows
+	pieces   sync.Pool // of *pieces, of all views: one of thousands has few rows under way at a time
 
 	// signals to loops, all buffered: one that waits already says enough
 	look      chan struct{} // the board has news, or a view failed
@@ -277,6 +278,7 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			now := time.Now()
 			rt.paceFlushes(now.Sub(last))
 			last = now
+			rt.deferred.wakeAll()
 			for _, t := range rt.all.Load().targets {
 				if err := t.house(now, turn%32 == 0); err != nil {
 					rt.failView(t.view, err)
@@ -355,11 +357,12 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 			continue
 		}
 		for _, s := range l.all {
-			if news || before < s.view.created {
+			if before < s.view.created || news && !rt.deferred.add(s, before, c.Tick) {
 				rt.sched.wake(s)
 			}
 		}
 	}
+	rt.deferred.advance(c.Tick)
 	rt.lookAtBoard()
 	for _, o := range *rt.outlets.Load() {
 		o.signal()

@@ -53,8 +53,11 @@ type source struct {
 	behind  atomic.Uint64 // everything of up's output to this tick has been read by all that read here
 	waiting atomic.Bool   // some reader waits until up has reached the view's created_tick
 	bulk    atomic.Bool   // the last chunk was history, or far behind
+	light   atomic.Bool   // it was of a stream, with few records in each tick: the next may be deferred
 	scratch atomic.Int64  // this and the next: see keepScratch
 	worked  atomic.Int64  // when the last chunk was read, in nanoseconds
+
+	deferred bool // it is among the runtime's deferredSources, whose mu guards this
 
 	spareMu sync.Mutex
 	spares  []*record.Delta // given back, for new rows; at most sparesMost
@@ -196,6 +199,7 @@ func (s *source) run() bool {
 	}
 	s.keepScratch(now)
 	s.bulk.Store(sc.pos.Through < s.view.created || c.cut)
+	s.light.Store(c.live && !c.cut && c.bytes <= deferBytes*len(c.steps) && !s.plan.log.compacted())
 	s.merge(sc)
 	s.noteBehind()
 	return !s.finished(sc, closed) // choose says whether there is more

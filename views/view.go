@@ -3,6 +3,7 @@ package views
 import (
 	"bytes"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -34,6 +35,10 @@ type view struct {
 	restarting atomic.Bool // somebody was asked to let it begin anew
 
 	tasks viewTasks // that wait
+
+	// guarded by the mu of the runtime's deferredSources
+	lookedAt   time.Time // when somebody began to read it last
+	deferredTo ids.Tick  // see Runtime.Deferred
 
 	errors, late, busy atomic.Int64 // counted here since the view runs in this process; busy: nanoseconds of workers
 }

@@ -48,7 +48,7 @@ func InputsOf(p *plan.Plan) []Input {
 type Layout struct {
 	Tick     ids.Tick
 	Alone    bool     // this node reads everything itself, as the others don't answer
-	unclosed ids.Tick // what the inputs' nodes have acknowledged closes with it; 0: all but that of the last moment had closed
+	unclosed ids.Tick // a read at it sees what the inputs' nodes have acknowledged, but for the last moment; 0: any does
 	nodes    map[ids.NodeID][]ids.PartitionID
 
 	maxStaleness time.Duration // of the tick, when it was picked

@@ -71,6 +71,7 @@ func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressReque
 			return nil, notServedYet(err)
 		}
 		resp.Tick = least(done)
+		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.n.runtime.Deferred(object)))
 		if last, ok := pr.n.LastReadable(object); ok {
 			if resp.Tick = min(resp.Tick, uint64(last)); resp.Tick == 0 || resp.Tick < req.MinTick {
 				return nil, wasReplaced(pr.n.catalog().Views[object].GetName())

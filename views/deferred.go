@@ -1,0 +1,104 @@
+package views
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/internal/ids"
+)
+
+// Ticks hurry for all views when somebody waits for one. A tick with few rows costs a view mostly what it takes to get its operators and state into the
+// processor's caches, so views that nobody looks at read many such ticks at a time. Each is still a tick of its own.
+const (
+	deferFor   = ids.Tick(100_000) // at most, while ticks come
+	deferGap   = deferFor / 10     // ticks that are further apart are read as they come
+	deferBytes = 16 << 10          // and so are those with more of a log: what other views have decoded of them wouldn't be there later
+	deferSlots = 16                // views take their turns at so many times, or they would all want the processors at once
+
+	// lookedAtFor is how long a view isn't deferred after it was read: whoever finds it behind has to ask twice.
+	lookedAtFor = 200 * time.Millisecond
+)
+
+// deferredSources are the sources that have closed ticks to read, and weren't woken for them. They wait in a timing wheel that ticks turn, so
+// that a view has its turn on all nodes at once. Each is in it once at most.
+type deferredSources struct {
+	mu    sync.Mutex // before the scheduler's
+	slots [deferSlots][]*source
+	turn  ids.Tick // the last one, in slots since the first tick
+}
+
+// add takes a source whose log has closed a tick after before, unless it is to be woken now.
+func (d *deferredSources) add(s *source, before, closed ids.Tick) bool {
+	if closed-before >= deferGap || !s.light.Load() {
+		return false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	v := s.view
+	if v.tasks.awaited.Load() > 0 || time.Since(v.lookedAt) < lookedAtFor { // with mu: who begins to wait finds the source here
+		return false
+	}
+	v.deferredTo = max(v.deferredTo, closed)
+	if !s.deferred {
+		s.deferred = true
+		d.slots[v.id%deferSlots] = append(d.slots[v.id%deferSlots], s)
+	}
+	return true
+}
+
+// advance wakes the sources whose turn has come with a tick.
+func (d *deferredSources) advance(closed ids.Tick) {
+	turn := closed / (deferFor / deferSlots)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for n := 0; d.turn < turn && n < deferSlots; n++ {
+		d.turn++
+		d.wake(int(d.turn % deferSlots))
+	}
+	d.turn = max(d.turn, turn)
+}
+
+// lookAt wakes the sources of a view, with those that have the same turn, and lets it have ticks as they come for a while.
+func (d *deferredSources) lookAt(v *view) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	v.lookedAt = time.Now()
+	if slot := int(v.id % deferSlots); slices.ContainsFunc(d.slots[slot], func(s *source) bool { return s.view == v }) {
+		d.wake(slot)
+	}
+}
+
+// wakeAll is for when ticks may have stopped.
+func (d *deferredSources) wakeAll() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for slot := range d.slots {
+		d.wake(slot)
+	}
+}
+
+func (d *deferredSources) wake(slot int) {
+	for _, s := range d.slots[slot] {
+		s.deferred = false
+		s.rt.sched.wake(s)
+	}
+	clear(d.slots[slot])
+	d.slots[slot] = d.slots[slot][:0]
+}
+
+// Deferred returns the last tick that this node didn't hurry to read for a view, or for one that it reads, since nobody looked; 0: there was none.
+// Whoever finds the view below it gets a newer answer after a moment.
+func (rt *Runtime) Deferred(id ids.StreamID) (last ids.Tick) {
+	v := rt.all.Load().views[id]
+	if v == nil {
+		return 0
+	}
+	all := rt.withInputs(v)
+	rt.deferred.mu.Lock()
+	defer rt.deferred.mu.Unlock()
+	for _, v := range all {
+		last = max(last, v.deferredTo)
+	}
+	return last
+}
