@@ -13,7 +13,7 @@ import (
 )
 
 // latency measures the time from a record's Send to its change arriving at a subscriber of a view: at 10,000 records/s, on one node also
-// beside nine more views, and at half of what the nodes take.
+// beside nine more views, and at half of what the nodes take. The producer lingers as it does by default, and once for a millisecond.
 func (b *bench) latency() error {
 	for _, replicas := range []int{1, 3} {
 		if b.quick && replicas > 1 {
@@ -24,15 +24,19 @@ func (b *bench) latency() error {
 			return err
 		}
 		if err = b.awaitDisk(); err == nil {
-			err = b.latencyAt(c, replicas, 10_000, 1) // before the disk has anything else to do
+			err = b.latencyAt(c, latencyLoad{replicas: replicas, rate: 10_000, views: 1}) // before the disk has anything else to do
 		}
-		if err == nil && replicas == 1 && !b.quick {
-			err = b.latencyAt(c, replicas, 10_000, 10)
+		if replicas == 1 && !b.quick {
+			for _, load := range []latencyLoad{{}, {linger: time.Millisecond}, {unwatched: true}} {
+				if load.replicas, load.rate, load.views = 1, 10_000, 10; err == nil {
+					err = b.latencyAt(c, load)
+				}
+			}
 		}
 		if err == nil {
 			var run appendRun
 			if run, err = b.appendFigures(c, replicas, 100, "json", client.NoCompression); err == nil {
-				err = b.latencyAt(c, replicas, int(run.records/2), 1)
+				err = b.latencyAt(c, latencyLoad{replicas: replicas, rate: int(run.records / 2), views: 1})
 			}
 		}
 		if err != nil {
@@ -51,7 +55,14 @@ const sampleEvery = 100
 // of the stores or a snapshot of Raft.
 const leastSamples = 5000
 
-func (b *bench) latencyAt(c *nodes, replicas, rate, views int) error {
+// latencyLoad is what the nodes are given to do.
+type latencyLoad struct {
+	replicas, rate, views int
+	linger                time.Duration // 0: the client's default
+	unwatched             bool          // nobody subscribes, so there is only the processors' time to tell
+}
+
+func (b *bench) latencyAt(c *nodes, load latencyLoad) error {
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
 	// A sample is a key of its own, so that its row appears when its record is counted.
@@ -62,14 +73,14 @@ func (b *bench) latencyAt(c *nodes, replicas, rate, views int) error {
 	if _, err := c.client.Exec(ctx, "CREATE MATERIALIZED VIEW samples AS SELECT sample, count(*) AS n FROM ticks GROUP BY sample"); err != nil {
 		return err
 	}
-	for i := range views - 1 {
+	for i := range load.views - 1 {
 		_, err := c.client.Exec(ctx, fmt.Sprintf("CREATE MATERIALIZED VIEW small_%d AS SELECT ms, count(*) AS n, sum(sample + %[1]d) AS total FROM ticks GROUP BY ms", i))
 		if err != nil {
 			return err
 		}
 	}
-	n := rate * int(b.length()/time.Second)
-	if !b.quick {
+	n := load.rate * int(b.length()/time.Second)
+	if !b.quick && !load.unwatched {
 		n = max(n, leastSamples*sampleEvery)
 	}
 	sent := make([]time.Time, n/sampleEvery+2)
@@ -77,6 +88,10 @@ func (b *bench) latencyAt(c *nodes, replicas, rate, views int) error {
 	var took []time.Duration
 	done := make(chan error, 1)
 	go func() {
+		if load.unwatched {
+			done <- nil
+			return
+		}
 		done <- b.followSamples(ctx, c, func(sample int, at time.Time) bool {
 			mu.Lock()
 			defer mu.Unlock()
@@ -86,14 +101,19 @@ func (b *bench) latencyAt(c *nodes, replicas, rate, views int) error {
 			return len(took) >= n/sampleEvery
 		})
 	}()
-	p, err := c.client.Producer(ctx, "ticks", client.WithCompression(client.NoCompression), client.WithLinger(time.Millisecond))
+	at := map[string]any{"rate": load.rate, "replicas": load.replicas, "views": load.views, "record_bytes": 100}
+	options := []client.ProducerOption{client.WithCompression(client.NoCompression)}
+	if load.linger > 0 {
+		options, at["linger_ms"] = append(options, client.WithLinger(load.linger)), load.linger.Milliseconds()
+	}
+	p, err := c.client.Producer(ctx, "ticks", options...)
 	if err != nil {
 		return err
 	}
 	begin, cpu, stolen := time.Now(), c.cpu(), watchSteal()
 	buf := make([]byte, 0, 128)
 	for i := range n {
-		if ahead := time.Duration(float64(i)/float64(rate)*1e9) - time.Since(begin); ahead > time.Millisecond {
+		if ahead := time.Duration(float64(i)/float64(load.rate)*1e9) - time.Since(begin); ahead > time.Millisecond {
 			time.Sleep(ahead)
 		}
 		sample := 0
@@ -128,8 +148,11 @@ func (b *bench) latencyAt(c *nodes, replicas, rate, views int) error {
 	if _, err := c.client.Exec(b.ctx, "DROP STREAM ticks CASCADE"); err != nil {
 		return err
 	}
+	if load.unwatched {
+		return b.report("unwatched_views_cpu", used, "% of core", at)
+	}
 	slices.Sort(took)
-	at := map[string]any{"rate": rate, "replicas": replicas, "views": views, "record_bytes": 100, "samples": len(took)}
+	at["samples"] = len(took)
 	for _, q := range []struct {
 		name  string
 		share float64
