@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/node/reading"
 	"github.com/millrace/millrace/partition"
@@ -189,13 +189,14 @@ func (d *deadCounts) scan(ctx context.Context, c *deadCount, p ids.PartitionID, 
 	}
 	rows := record.NewDelta(dec.Schema(), 0)
 	var buf reading.RawBuffer
+	var turn yield.Turn
 	// What is in an open transaction isn't counted before it has ended.
 	_, err = d.host.ReadStable(p, catalog.RecordsOf(def), c.next, readBytes, func(b *partition.Batch, counts bool) (bool, error) {
 		if !counts {
 			c.next = min(b.BaseOffset+ids.Offset(b.Count), to)
 			return c.next < to && ctx.Err() == nil, nil
 		}
-		runtime.Gosched() // records on their way come first: with few processors they would wait for all that is read here
+		turn.Check()
 		raw, err := buf.Raw(b)
 		if err != nil {
 			return false, err

@@ -101,7 +101,7 @@ func awaitAll(ctx context.Context, targets []*target, tick ids.Tick) (ids.Tick, 
 func (rt *Runtime) prefer(v *view) (done func()) {
 	all := rt.withInputs(v)
 	for _, v := range all {
-		v.tasks.awaited.Add(1)
+		rt.sched.await(&v.tasks)
 		rt.deferred.lookAt(v)
 	}
 	return func() {

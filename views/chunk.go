@@ -168,6 +168,7 @@ func (c *chunk) decode(b *LogBatch) error {
 	}
 	s, sc := c.source, c.scan
 	c.bytes += max(cost, 1)
+	s.hand.turn.Check()
 	sc.pos.Offset, sc.pos.LastTick = b.BaseOffset+ids.Offset(b.Count), b.Tick
 	sc.pos.HasEvent, sc.pos.MaxEvent = sc.dec.HasEventTime, sc.dec.MaxEventTime
 	sc.noteOpen(b)

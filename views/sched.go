@@ -2,11 +2,12 @@ package views
 
 import (
 	"context"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/yield"
 )
 
 // task is something that a worker runs in bounded pieces. A task is never run by two workers at once.
@@ -52,6 +53,8 @@ type viewTasks struct {
 
 func (l *viewTasks) waits() bool { return len(l.ready)+len(l.later) > 0 }
 
+func (l *viewTasks) urgent() bool { return l.waits() && l.awaited.Load() > 0 }
+
 // take returns the next task; there must be one.
 func (l *viewTasks) take() task {
 	if len(l.ready) == 0 {
@@ -68,6 +71,9 @@ func (l *viewTasks) take() task {
 // turn within the background, and live ones view by view. Views that somebody waits for have every other turn, so that a subscriber of one
 // doesn't wait for hundreds that nobody looks at. A task is in a queue once at most, so the queues are bounded by the number of tasks.
 //
+// There is one worker more than processors. While all others work, it takes live tasks of awaited views alone: a piece of a history, or a large tick, lasts a
+// thousand times as long as those mostly do.
+//
 // Pieces are small, but for a tick that makes very many rows. A worker that has had one for long doesn't count any more: another one comes
 // in its place, and shares the processors with it, so that other views don't wait.
 type scheduler struct {
@@ -80,18 +86,19 @@ type scheduler struct {
 	bulk    []task
 	turn    int
 	closed  bool
-	size    int // workers that count
+	size    int // processors; one worker more counts
+	usual   int // pieces that are being worked on by those that count, but for the one more
 	workers map[*worker]struct{}
 	long    int  // of these, that don't count
-	idle    int  // that wait for a task
 	looking bool // look is about to run
 	wg      sync.WaitGroup
 }
 
 // worker is a goroutine that runs tasks.
 type worker struct {
-	since time.Time  // when its piece began; zero: it has none
-	began time.Time  // when it last had to wait, for a task or a processor
+	since time.Time // when its piece began; zero: it has none
+	usual bool      // that piece is among the scheduler's usual ones
+	turn  yield.Turn
 	long  bool       // see scheduler
 	at    *viewTasks // where it is; nil: nowhere
 	left  int        // pieces that it may still have there
@@ -139,7 +146,35 @@ func (s *scheduler) push(t task) {
 		s.queue(t)
 	}
 	s.lookLater()
+	wanted := s.hasWork()
 	s.mu.Unlock()
+	if wanted {
+		s.cond.Signal()
+	}
+}
+
+// hasWork tells whether a free worker has something to do. Called with mu held.
+func (s *scheduler) hasWork() bool {
+	if s.usual < s.size {
+		return s.busy() || len(s.bulk) > 0
+	}
+	return len(s.first) > 0 || slices.ContainsFunc(s.visited, (*viewTasks).urgent)
+}
+
+// await counts somebody who waits for a view, whose tasks may be waiting already.
+func (s *scheduler) await(l *viewTasks) {
+	if l.awaited.Add(1) > 1 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !l.queued {
+		return
+	}
+	if i := slices.Index(s.live, l); i >= 0 {
+		s.live = slices.Delete(s.live, i, i+1)
+		s.line(l)
+	}
 	s.cond.Signal()
 }
 
@@ -172,9 +207,11 @@ func (s *scheduler) line(l *viewTasks) {
 
 // enter brings a worker to the next view, and leave ends its visit. Called with mu held.
 func (s *scheduler) enter(w *worker) {
-	line := &s.live
-	if s.passed = len(s.first) > 0 && (!s.passed || len(s.live) == 0); s.passed {
-		line = &s.first
+	line := &s.first
+	if w.usual {
+		if s.passed = len(s.first) > 0 && (!s.passed || len(s.live) == 0); !s.passed {
+			line = &s.live
+		}
 	}
 	if len(*line) > 0 {
 		w.at, (*line)[0] = (*line)[0], nil
@@ -182,8 +219,10 @@ func (s *scheduler) enter(w *worker) {
 			*line = nil // frees the memory behind it
 		}
 		s.visited = append(s.visited, w.at)
+	} else if i := slices.IndexFunc(s.visited, (*viewTasks).urgent); i >= 0 { // he helps
+		w.at = s.visited[i]
 	} else {
-		w.at = s.visited[slices.IndexFunc(s.visited, (*viewTasks).waits)] // he helps
+		w.at = s.visited[slices.IndexFunc(s.visited, (*viewTasks).waits)]
 	}
 	w.at.here++
 	w.left = mostPieces
@@ -213,7 +252,7 @@ func (s *scheduler) busy() bool {
 
 // lookLater has look run while tasks wait. Called with mu held.
 func (s *scheduler) lookLater() {
-	if !s.looking && s.idle == 0 && s.size > 0 && !s.closed && (s.busy() || len(s.bulk) > 0) {
+	if !s.looking && s.usual >= s.size && s.size > 0 && !s.closed && (s.busy() || len(s.bulk) > 0) {
 		s.looking = true
 		time.AfterFunc(longPiece, s.look)
 	}
@@ -227,6 +266,7 @@ func (s *scheduler) look() {
 		if !w.long && !w.since.IsZero() && time.Since(w.since) >= longPiece {
 			w.long = true
 			s.long++
+			s.endPiece(w)
 			s.leave(w) // the view's other tasks needn't wait for this one
 		}
 	}
@@ -239,7 +279,7 @@ func (s *scheduler) look() {
 
 // fill starts the workers that are missing. Called with mu held.
 func (s *scheduler) fill() {
-	for len(s.workers)-s.long < s.size {
+	for len(s.workers)-s.long <= s.size {
 		w := &worker{}
 		s.workers[w] = struct{}{}
 		s.wg.Go(func() { s.work(w) })
@@ -275,25 +315,37 @@ func (s *scheduler) next(w *worker) task {
 		w.long = false
 		s.long--
 	}
-	spare := len(s.workers)-s.long > s.size
-	if w.at != nil && (len(w.at.ready) == 0 || w.left == 0 || spare) {
+	s.endPiece(w)
+	spare := len(s.workers)-s.long > s.size+1
+	if w.at != nil && (len(w.at.ready) == 0 || w.left == 0 || spare || s.usual >= s.size && !w.at.urgent()) {
 		s.leave(w)
 	}
-	for !s.busy() && len(s.bulk) == 0 && !s.closed && !spare {
-		s.idle++
+	for w.at == nil && !s.hasWork() && !s.closed && !spare {
 		s.cond.Wait()
-		s.idle--
-		w.began = time.Now()
+		w.turn.End()
 	}
 	if s.closed || spare {
 		s.leave(w)
 		delete(s.workers, w)
+		s.cond.Signal() // for what it has left
 		return nil
 	}
 	w.since = time.Now()
-	s.turn++
-	defer s.lookLater()
-	if len(s.bulk) > 0 && (s.turn%4 == 0 || !s.busy()) {
+	t := s.take(w)
+	s.lookLater()
+	if s.hasWork() {
+		s.cond.Signal()
+	}
+	return t
+}
+
+// take returns a worker's next task; there must be one. Called with mu held.
+func (s *scheduler) take(w *worker) task {
+	if w.usual = s.usual < s.size; w.usual {
+		s.usual++
+		s.turn++
+	}
+	if w.usual && len(s.bulk) > 0 && (s.turn%4 == 0 || !s.busy()) {
 		t := s.bulk[0]
 		s.bulk[0] = nil
 		if s.bulk = s.bulk[1:]; len(s.bulk) == 0 {
@@ -308,10 +360,18 @@ func (s *scheduler) next(w *worker) task {
 	return w.at.take()
 }
 
+// endPiece makes room for another piece in the place of a worker's. Called with mu held.
+func (s *scheduler) endPiece(w *worker) {
+	if w.usual {
+		w.usual = false
+		s.usual--
+	}
+}
+
 // work runs tasks until the scheduler is closed.
 func (s *scheduler) work(w *worker) {
 	for {
-		w.yield()
+		w.turn.Check()
 		t := s.next(w)
 		if t == nil {
 			return
@@ -328,18 +388,6 @@ func (s *scheduler) work(w *worker) {
 		}
 		st.s.Store(taskQueued)
 		s.push(t)
-	}
-}
-
-// yieldAfter is for how long a worker keeps its processor while there are pieces.
-const yieldAfter = 500 * time.Microsecond
-
-// yield lets other goroutines run. While workers have all processors, Go would take one away every 10 ms, and an append or a tick, which goes through several
-// goroutines, would wait as long for each.
-func (w *worker) yield() {
-	if time.Since(w.began) >= yieldAfter {
-		runtime.Gosched()
-		w.began = time.Now()
 	}
 }
 

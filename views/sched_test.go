@@ -3,6 +3,7 @@ package views
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,10 +39,41 @@ func TestLongTasks(t *testing.T) {
 	eventually(t, "only the workers are left", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return len(s.workers) == 2 && s.idle == 2 && s.long == 0
+		return len(s.workers) == 3 && s.usual == 0 && s.long == 0
 	})
 	stop()
 	<-ended
+}
+
+// TestOneMoreWorker: while all processors have a piece, a view that somebody waits for is worked on all the same, and no other.
+func TestOneMoreWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScheduler()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go s.run(ctx, 2)
+		release := make(chan struct{})
+		for range 2 {
+			s.wake(&funcTask{fn: func() { <-release }})
+		}
+		synctest.Wait()
+		var views [2]viewTasks
+		var ran [2]atomic.Bool
+		for i := range views {
+			s.wake(&funcTask{taskState: taskState{together: &views[i]}, fn: func() { ran[i].Store(true) }})
+		}
+		want := func(first, second bool) {
+			t.Helper()
+			if synctest.Wait(); ran[0].Load() != first || ran[1].Load() != second {
+				t.Errorf("the views have run: %v and %v, want %v and %v", ran[0].Load(), ran[1].Load(), first, second)
+			}
+		}
+		want(false, false)
+		s.await(&views[1])
+		want(false, true)
+		close(release)
+		want(true, true)
+	})
 }
 
 // TestDelay has live work wait for a worker, which ticks slow down for.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/record"
 )
 
@@ -47,6 +48,7 @@ func (s *source) dropScratch() {
 type tickRoom struct {
 	rt   *Runtime
 	held int64
+	turn yield.Turn
 }
 
 // take counts more bytes. Once all that is being worked on takes more than TickBytes, a view fails that has much of it.
@@ -54,6 +56,7 @@ func (r *tickRoom) take(v *view, more int64) error {
 	if r.rt.hurry.Load() {
 		return fault.New(fault.Canceled, "the node is stopping")
 	}
+	r.turn.Step()
 	if more == 0 {
 		return nil
 	}
@@ -69,6 +72,7 @@ func (r *tickRoom) take(v *view, more int64) error {
 func (r *tickRoom) free() {
 	r.rt.inHand.Add(-r.held)
 	r.held = 0
+	r.turn.End()
 }
 
 // restScratch makes the sources that haven't read for a while give back what they work in.

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/node/pgcatalog"
 	"github.com/millrace/millrace/plan"
@@ -326,8 +327,10 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit f
 	if l.System != nil {
 		env.System = l.System.Function
 	}
+	var turn yield.Turn
 	// Rows that go straight on to the client aren't held, and so not counted.
 	env.Watch = func(more int64) error {
+		turn.Step()
 		if more > 0 && !g.stream {
 			if err := g.memory.Add(more); err != nil {
 				return err

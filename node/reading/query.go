@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
@@ -248,10 +249,12 @@ type PartitionScan struct {
 	stream bool            // linear: pass results on as they come
 	left   *SupersededRows // stored rows that are left out; nil: none
 	emit   func(*record.Delta) error
+	turn   yield.Turn
 }
 
 // Push feeds the fragment with rows, whose columns are those of the scan. It doesn't keep them.
 func (s *PartitionScan) Push(d *record.Delta) error {
+	s.turn.Check()
 	if err := s.frag.Push(s.leaf, d); err != nil {
 		return err
 	}
@@ -306,6 +309,7 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 	defer here.end()
 	var err error
 	s.frag, err = dataflow.New(first.Ops, dataflow.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream, Watch: func(more int64) error {
+		s.turn.Step()
 		if more > 0 && !s.stream { // else the rows are passed on as they come
 			if err := here.add(more); err != nil {
 				return err
@@ -410,6 +414,7 @@ func (pr Partitions) scanStream(ctx context.Context, s *PartitionScan, scan *pla
 		if err := r.add(p, b); err != nil {
 			return false, err
 		}
+		s.turn.Check()
 		if r.rows.N < ScanRows && r.rows.Bytes() < ScanBytes {
 			return true, nil
 		}
