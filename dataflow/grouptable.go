@@ -3,7 +3,6 @@ package dataflow
 import (
 	"hash/maphash"
 	"math"
-	"slices"
 
 	"github.com/millrace/millrace/dataflow/expr"
 	"github.com/millrace/millrace/dataflow/number"
@@ -281,6 +280,9 @@ func (t *groupTable) appendKeys(cols []record.Column, lo, hi int) {
 	if !t.varlen {
 		return
 	}
+	if hi-lo > chunkRows {
+		t.makeRoom(cols, lo, hi)
+	}
 	for s := lo; s < hi; s++ {
 		at := t.begin(s)
 		for k := range t.cols {
@@ -298,13 +300,29 @@ func (t *groupTable) appendKeys(cols []record.Column, lo, hi int) {
 	}
 }
 
+// makeRoom grows the columns of variable width for slots [lo, hi) at once.
+func (t *groupTable) makeRoom(cols []record.Column, lo, hi int) {
+	for k := range t.cols {
+		if !t.cols[k].typ.Varlen() {
+			continue
+		}
+		size := 0
+		for s := lo; s < hi; s++ {
+			if !t.isNull(k, s) {
+				size += int(t.words[s*t.stride+t.cols[k].word])
+			}
+		}
+		cols[k].Bytes, cols[k].Offsets = buffer.Grow(cols[k].Bytes, size), buffer.Grow(cols[k].Offsets, hi-lo)
+	}
+}
+
 // appendInts is appendFixed for column k of slots [lo, hi), as long as nothing is NULL. False: something is, and nothing was appended.
 func (t *groupTable) appendInts(c *record.Column, k, lo, hi int) bool {
 	if c.Validity != nil || t.single && t.null >= lo && t.null < hi {
 		return false
 	}
 	n := len(c.Ints)
-	out := slices.Grow(c.Ints, hi-lo)[:n+hi-lo]
+	out := buffer.Grow(c.Ints, hi-lo)[:n+hi-lo]
 	if t.single {
 		for i, w := range t.words[lo:hi] {
 			out[n+i] = int64(w)
@@ -364,7 +382,7 @@ func (t *groupTable) reset() {
 			t.forget(h, s)
 		}
 	default:
-		clear(t.entries)
+		buffer.Clear(t.entries)
 	}
 	t.words, t.hashes, t.ends = t.words[:0], t.hashes[:0], t.ends[:0]
 	if cap(t.bytes) > buffer.KeptBytes && cap(t.bytes) > 16*len(t.bytes) {

@@ -4,7 +4,6 @@ import (
 	"hash/maphash"
 	"math"
 	"math/bits"
-	"slices"
 
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
@@ -133,10 +132,10 @@ func (t *groupTable) rehash(size int) {
 	}
 	// Room for all slots that come until the table grows again: by itself append copies what is large four times as often, to new memory each time.
 	if more := size/2 + 1 - t.n; size >= roomyEntries {
-		t.hashes = slices.Grow(t.hashes, more)
-		t.words = slices.Grow(t.words, more*t.stride)
+		t.hashes = buffer.Grow(t.hashes, more)
+		t.words = buffer.Grow(t.words, more*t.stride)
 		if t.varlen {
-			t.ends = slices.Grow(t.ends, more)
+			t.ends = buffer.Grow(t.ends, more)
 		}
 	}
 }
@@ -368,7 +367,8 @@ func (t *groupTable) sameBytes(s, i int) bool {
 func (t *groupTable) insertVarlen(e, h uint64, row []uint64, i int) error {
 	for k := range t.cols {
 		if c := t.keys[k]; c.Type.Varlen() && !c.Null(i) {
-			t.bytes = append(t.bytes, c.At(i)...)
+			v := c.At(i)
+			t.bytes = append(buffer.Grow(t.bytes, len(v)), v...)
 		}
 	}
 	// Any one column of the keys must fit a column's 32-bit offsets.

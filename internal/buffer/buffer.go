@@ -22,9 +22,7 @@ func Extend[T any](s []T, n int) []T {
 		return s[:n]
 	}
 	if n > cap(s) {
-		grown := make([]T, n, max(n, 2*cap(s)))
-		copy(grown, s)
-		return grown
+		return moved(s, max(n, 2*cap(s)))[:n]
 	}
 	old := len(s)
 	s = s[:n]

@@ -36,7 +36,8 @@ func (p *Pool) Room(b []byte, n int) []byte {
 	if grown == nil {
 		grown = make([]byte, 0, want+want/8) // unlike append it leaves fresh pages untouched
 	}
-	grown = append(grown, b...)
+	grown = grown[:len(b)]
+	copyAll(grown, b)
 	p.Free(b)
 	return grown
 }
