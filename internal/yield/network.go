@@ -4,39 +4,34 @@ import (
 	"errors"
 	"os"
 	"runtime"
+	"runtime/metrics"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 )
 
-// poller has Go look at the network while goroutines that take turns have all processors. A processor does that when it finds nothing to run, and
+// poller has Go look at the network while all processors are busy. A processor does that when it finds nothing to run, and
 // after runtime.Gosched it finds who has called it. So one of them waits instead, for a pipe that it has just written to.
 type poller struct {
-	ran atomic.Int64 // nanoseconds of all turns that have ended since the last look
-
 	mu     sync.Mutex // held by who waits
 	looked time.Time  // may be ahead: nobody waits before
 	pipe   *pipe      // made when it is needed first
-	broken bool       // the system has no pipes that can be waited for
+	sample [1]metrics.Sample
+	broken bool // the system has no pipes that can be waited for
 }
 
 var network poller
 
-// yield counts a turn that has ended, and waits behind the network if that is due; false: it hasn't.
-func (p *poller) yield(now time.Time, ran time.Duration) bool {
-	p.ran.Add(int64(ran))
+// yield waits behind the network if that is due; false: it hasn't.
+func (p *poller) yield(now time.Time) bool {
 	if !p.mu.TryLock() {
 		return false
 	}
 	defer p.mu.Unlock()
-	over := now.Sub(p.looked)
-	if over < slice || p.broken {
+	if now.Sub(p.looked) < slice || p.broken {
 		return false
 	}
-	// A processor that is free waits for the network anyway, and would be woken for nothing.
-	busy := float64(p.ran.Swap(0)) / float64(over)
-	if p.looked = now; busy < float64(runtime.GOMAXPROCS(0))*3/4 {
+	if p.looked = now; !p.allBusy() { // a processor that is free waits for the network anyway, and would be woken for nothing
 		return false
 	}
 	if p.pipe == nil {
@@ -50,6 +45,14 @@ func (p *poller) yield(now time.Time, ran time.Duration) bool {
 	// It has waited until nothing else could run. Where that is seldom, it must not be what it does most of the time.
 	p.looked = now.Add(2 * time.Since(now))
 	return true
+}
+
+// allBusy tells whether each processor runs a goroutine.
+func (p *poller) allBusy() bool {
+	p.sample[0].Name = "/sched/goroutines/running:goroutines"
+	metrics.Read(p.sample[:])
+	running := p.sample[0].Value
+	return running.Kind() == metrics.KindUint64 && running.Uint64() >= uint64(runtime.GOMAXPROCS(0))
 }
 
 type pipe struct {

@@ -24,11 +24,10 @@ func (t *Turn) Check() {
 	if t.began.IsZero() {
 		t.began = now
 	}
-	ran := now.Sub(t.began)
-	if ran < slice {
+	if now.Sub(t.began) < slice {
 		return
 	}
-	if !network.yield(now, ran) {
+	if !network.yield(now) {
 		runtime.Gosched()
 	}
 	t.began = time.Now()

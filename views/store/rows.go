@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/invariants"
+	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
 )
@@ -453,8 +454,10 @@ func (r *rowStore) write(b *storage.Batch) {
 	for _, x := range r.indexes {
 		x.write(b)
 	}
+	var turn yield.Turn
 	for i := range r.pending {
 		r.writeBlock(b, &r.pending[i])
+		turn.Check()
 	}
 	if r.openDirty {
 		block := rowBlock{rows: r.open, size: record.EncodedBytes(r.open)}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -362,7 +363,11 @@ func (s *stateTable) merge(it *storage.Iter, dirty *keyOrder, lo, hi []byte, fn 
 func (s *stateTable) write(b *storage.Batch) {
 	s.orders = nil // they go by the places of entries in dirty, which may have to be written again
 	s.young.sortByKey(s.dirty)
-	for _, i := range s.dirty {
+	var turn yield.Turn
+	for n, i := range s.dirty {
+		if n%256 == 255 {
+			turn.Check()
+		}
 		e := &s.young.entries[i]
 		if e.absent {
 			b.Delete(s.storeKey(s.young.key(i)))
