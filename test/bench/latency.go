@@ -13,7 +13,7 @@ import (
 )
 
 // latency measures the time from a record's Send to its change arriving at a subscriber of a view: at 10,000 records/s, on one node also
-// beside nine more views, and at half of what the nodes take. The producer lingers as it does by default, and once for a millisecond.
+// beside nine more views or heavy work, and at half of what the nodes take. The producer lingers as it does by default, and once for a millisecond.
 func (b *bench) latency() error {
 	for _, replicas := range []int{1, 3} {
 		if b.quick && replicas > 1 {
@@ -27,8 +27,10 @@ func (b *bench) latency() error {
 			err = b.latencyAt(c, latencyLoad{replicas: replicas, rate: 10_000, views: 1}) // before the disk has anything else to do
 		}
 		if replicas == 1 && !b.quick {
-			for _, load := range []latencyLoad{{}, {linger: time.Millisecond}, {unwatched: true}} {
-				if load.replicas, load.rate, load.views = 1, 10_000, 10; err == nil {
+			for _, load := range []latencyLoad{
+				{views: 10}, {views: 10, linger: time.Millisecond}, {views: 10, unwatched: true}, {views: 1, beside: "query"}, {views: 1, beside: "history"},
+			} {
+				if load.replicas, load.rate = 1, 10_000; err == nil {
 					err = b.latencyAt(c, load)
 				}
 			}
@@ -60,13 +62,14 @@ type latencyLoad struct {
 	replicas, rate, views int
 	linger                time.Duration // 0: the client's default
 	unwatched             bool          // nobody subscribes, so there is only the processors' time to tell
+	beside                string        // a kind of heavyWork, or nothing
 }
 
-func (b *bench) latencyAt(c *nodes, load latencyLoad) error {
+func (b *bench) latencyAt(c *nodes, load latencyLoad) (err error) {
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
 	// A sample is a key of its own, so that its row appears when its record is counted.
-	_, err := c.client.Exec(ctx, "CREATE STREAM ticks (sample BIGINT, host TEXT, ms BIGINT, msg TEXT) WITH (format = 'json')")
+	_, err = c.client.Exec(ctx, "CREATE STREAM ticks (sample BIGINT, host TEXT, ms BIGINT, msg TEXT) WITH (format = 'json')")
 	if err != nil {
 		return err
 	}
@@ -80,7 +83,7 @@ func (b *bench) latencyAt(c *nodes, load latencyLoad) error {
 		}
 	}
 	n := load.rate * int(b.length()/time.Second)
-	if !b.quick && !load.unwatched {
+	if !b.quick && !load.unwatched && load.beside == "" {
 		n = max(n, leastSamples*sampleEvery)
 	}
 	sent := make([]time.Time, n/sampleEvery+2)
@@ -105,6 +108,14 @@ func (b *bench) latencyAt(c *nodes, load latencyLoad) error {
 	options := []client.ProducerOption{client.WithCompression(client.NoCompression)}
 	if load.linger > 0 {
 		options, at["linger_ms"] = append(options, client.WithLinger(load.linger)), load.linger.Milliseconds()
+	}
+	if load.beside != "" {
+		var end func() error
+		if end, err = b.beginHeavy(c, load.beside); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, end()) }()
+		at["beside"] = load.beside
 	}
 	p, err := c.client.Producer(ctx, "ticks", options...)
 	if err != nil {

@@ -156,7 +156,7 @@ func (b *bench) report(name string, value float64, unit string, settings map[str
 		return err
 	}
 	var at []string
-	for _, k := range []string{"query", "record_bytes", "payload", "replicas", "compression", "keys", "views", "rate", "linger_ms", "flush", "state_mb", "log_mb", "acked_s", "gone_s"} {
+	for _, k := range []string{"query", "record_bytes", "payload", "replicas", "compression", "keys", "views", "rate", "linger_ms", "beside", "flush", "state_mb", "log_mb", "acked_s", "gone_s"} {
 		if v, ok := settings[k]; ok {
 			at = append(at, fmt.Sprintf("%s=%v", k, v))
 		}
