@@ -36,6 +36,7 @@ type lane struct {
 	credit  int  // bytes taken from the budget and not used yet
 	closed  bool // no more records
 	listed  bool // the pacer has the lane
+	large   bool // the last batch had beatBytes
 	overdue bool // the open batch has lingered long enough, and waits for acknowledgements
 
 	queue   []*batch
@@ -106,6 +107,7 @@ func (l *lane) seal() {
 	l.open, l.overdue = nil, false
 	b.sealed = time.Now()
 	b.count, b.size = b.records.Count(), b.records.Bytes()
+	l.large = b.size >= beatBytes
 	l.p.compressor.add(b)
 	b.seq = l.next
 	l.next++
@@ -149,7 +151,7 @@ func (l *lane) pace(now time.Time, linger time.Duration, nextBeat time.Time) (ti
 // sealAt is when the open batch has lingered long enough. Who gave a record a callback may send the next one only then, and must not wait for the beat.
 func (l *lane) sealAt(linger time.Duration, nextBeat time.Time) time.Time {
 	opened := l.open.opened
-	if len(l.open.callbacks) == 0 {
+	if len(l.open.callbacks) == 0 && !l.large {
 		linger = min(max(linger, min(nextBeat.Sub(opened), beat)), l.p.opts.linger)
 	}
 	return opened.Add(linger)

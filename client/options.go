@@ -89,8 +89,8 @@ func defaultProducerOptions() producerOptions {
 }
 
 // WithLinger sets the longest time that a record waits for others to fill its batch. The default is 5 ms. While
-// acknowledgements come quickly the producer waits less: a millisecond after a pause, or for a record with a callback; else it
-// sends every 4 ms, which costs the nodes half as much. 0 sends at once.
+// acknowledgements come quickly the producer waits less: a millisecond, but 4 ms between small batches whose records
+// have no callback, which costs the nodes a third less. 0 sends at once.
 func WithLinger(d time.Duration) ProducerOption { return func(o *producerOptions) { o.linger = d } }
 
 // WithBatchBytes sets at how many uncompressed bytes a batch is full, 1 KiB to 8 MiB. The default is 512 KiB, or less with a

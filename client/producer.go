@@ -381,9 +381,12 @@ func (p *Producer) linger() time.Duration {
 	return min(max(d, least), p.opts.linger)
 }
 
-// beat is the least time between two rounds of batches that aren't full, while records keep coming and none has a callback. Each round costs the nodes an fsync, and
-// each view over the stream a tick's work, however few records it has.
-const beat = 4 * time.Millisecond
+// beat is the least time between two rounds of small batches, while records keep coming and none has a callback. Each round costs the nodes an fsync, and
+// each view over the stream a tick's work, however few records it has. From beatBytes on the records cost more.
+const (
+	beat      = 4 * time.Millisecond
+	beatBytes = 64 << 10
+)
 
 // acknowledgedIn takes in how long an acknowledgement took.
 func (p *Producer) acknowledgedIn(d time.Duration) {
