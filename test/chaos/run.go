@@ -199,6 +199,7 @@ const finishPatience = 4 * time.Minute
 // finish lets everything heal and judges it, and again after all nodes were killed at once.
 func (s settings) finish(ctx context.Context, c *cluster.Cluster, l *load.Load, found *check.Findings, r *report, out io.Writer) {
 	fmt.Fprintln(out, "nothing disturbs any more")
+	lap := laps(out)
 	if err := c.JoinAll(); err != nil {
 		found.Add("recovery", "%v", err)
 	}
@@ -214,25 +215,31 @@ func (s settings) finish(ctx context.Context, c *cluster.Cluster, l *load.Load, 
 	if why := c.AwaitHealthy(ctx, s.replicas, finishPatience); why != "" {
 		found.Add("recovery", "the cluster isn't healthy %v after the last fault: %s", finishPatience, why)
 	}
+	lap("getting healthy")
 	l.StopProducing()
 	if n := l.Ledger.Open() + l.Kafka.Open(); n > 0 {
 		found.Add("recovery", "%d records are neither acknowledged nor given up", n)
 	}
+	lap("the producers' end")
 	if why := l.AskAll(ctx, finishPatience); why != "" {
 		found.Add("recovery", "%s", why)
 	}
 	if why := l.CheckKept(ctx, finishPatience); why != "" {
 		found.Add("recovery", "%s", why)
 	}
+	lap("asking all nodes")
 	if why := l.AwaitAlerts(ctx, finishPatience); why != "" {
 		found.Add("alert-missing", "after %v %s", finishPatience, why)
 	}
+	lap("the alerts")
 	if why := l.Settle(ctx, finishPatience); why != "" {
 		found.Add("recovery", "after %v %s", finishPatience, why)
 	}
+	lap("the subscriptions")
 	if why := l.AwaitCopied(ctx, finishPatience); why != "" {
 		found.Add("recovery", "after %v %s", finishPatience, why)
 	}
+	lap("Kafka's group and transactions")
 	l.Stop()
 	if why := l.JudgeKafka(ctx, "", finishPatience); why != "" {
 		found.Add("recovery", "%s", why)
@@ -244,6 +251,7 @@ func (s settings) finish(ctx context.Context, c *cluster.Cluster, l *load.Load, 
 	for _, p := range log {
 		r.inLog += len(p)
 	}
+	lap("reading")
 	// Once more, with nothing left in any process's memory.
 	c.KillAll()
 	for _, n := range c.Nodes() {
@@ -273,6 +281,18 @@ func (s settings) finish(ctx context.Context, c *cluster.Cluster, l *load.Load, 
 	r.answers, r.told, r.transactions = l.Answers.Count(), l.Told(), l.Lists.Count()
 	r.late = l.Answers.Judge(log, table)
 	l.Catalog.Judge(time.Minute)
+	lap("the restart and the judges")
+}
+
+// laps returns what is called after each step, and tells of one that took long: that is no violation, but may be a fault.
+func laps(out io.Writer) func(step string) {
+	last := time.Now()
+	return func(step string) {
+		if took := time.Since(last); took > 20*time.Second {
+			fmt.Fprintf(out, "%v for %s\n", took.Round(time.Second), step)
+		}
+		last = time.Now()
+	}
 }
 
 // readAll reads the logs through every node, compares them with what was told of them, and returns them.
