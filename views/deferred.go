@@ -16,6 +16,8 @@ const (
 	deferBytes = 16 << 10          // and so are those with more of a log: what other views have decoded of them wouldn't be there later
 	deferSlots = 16                // views take their turns at so many times, or they would all want the processors at once
 
+	// deferPatience is how long no tick may come before all are woken without one.
+	deferPatience = 250 * time.Millisecond
 	// lookedAtFor is how long a view isn't deferred after it was read: whoever finds it behind has to ask twice.
 	lookedAtFor = 200 * time.Millisecond
 )
@@ -26,6 +28,9 @@ type deferredSources struct {
 	mu    sync.Mutex // before the scheduler's
 	slots [deferSlots][]*source
 	turn  ids.Tick // the last one, in slots since the first tick
+
+	patience time.Duration
+	watched  bool // watch is about to look
 }
 
 // add takes a source whose log has closed a tick after before, unless it is to be woken now.
@@ -44,6 +49,7 @@ func (d *deferredSources) add(s *source, before, closed ids.Tick) bool {
 		s.deferred = true
 		d.slots[v.id%deferSlots] = append(d.slots[v.id%deferSlots], s)
 	}
+	d.watch()
 	return true
 }
 
@@ -69,13 +75,25 @@ func (d *deferredSources) lookAt(v *view) {
 	}
 }
 
-// wakeAll is for when ticks may have stopped.
-func (d *deferredSources) wakeAll() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for slot := range d.slots {
-		d.wake(slot)
+// watch wakes all sources if ticks stop turning the wheel. Called with mu held.
+func (d *deferredSources) watch() {
+	if d.watched {
+		return
 	}
+	d.watched = true
+	turn := d.turn
+	time.AfterFunc(d.patience, func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.watched = false
+		for slot := range d.slots {
+			if d.turn == turn {
+				d.wake(slot)
+			} else if len(d.slots[slot]) > 0 {
+				d.watch()
+			}
+		}
+	})
 }
 
 func (d *deferredSources) wake(slot int) {

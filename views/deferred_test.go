@@ -17,9 +17,10 @@ type deferredRun struct {
 	model *model
 }
 
-func newDeferredRun(t *testing.T, flushEvery time.Duration) *deferredRun {
-	c := newTestCluster(t, 1, 2, func(cfg *Config) { cfg.FlushInterval = flushEvery })
+func newDeferredRun(t *testing.T, patience time.Duration) *deferredRun {
+	c := newTestCluster(t, 1, 2, nil)
 	r := &deferredRun{testCluster: c, rng: rand.New(rand.NewPCG(1, 1)), rt: c.nodes[0].rt}
+	r.rt.deferred.patience = patience
 	r.model = c.createView(100, perKey(), false)
 	r.readAtOnce("the history", deferFor, 3)
 	r.readAtOnce("a tick after a pause", deferFor, 3)

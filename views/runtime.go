@@ -163,6 +163,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source{}, targets: map[targetKey]*target{},
 		inlets: map[ids.NodeID]*inlet{}, held: map[ids.PartitionID]bool{},
 	}
+	rt.deferred.patience = deferPatience
 	rt.KeepChanges(nil)
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
 	rt.ship = newShipper(rt)
@@ -278,7 +279,6 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			now := time.Now()
 			rt.paceFlushes(now.Sub(last))
 			last = now
-			rt.deferred.wakeAll()
 			for _, t := range rt.all.Load().targets {
 				if err := t.house(now, turn%32 == 0); err != nil {
 					rt.failView(t.view, err)
