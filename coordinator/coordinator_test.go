@@ -682,21 +682,38 @@ func TestTicksFollowAppends(t *testing.T) {
 func TestTicksOnDemand(t *testing.T) {
 	t.Parallel()
 	nodes := startThree(t, nil)
-	leader, others := leaderOf(t, nodes)
-	others[0].SetLoad(func() Load { return Load{Subscribed: true} })
+	nodes[0].SetLoad(func() Load { return Load{Subscribed: true} })
+	lastAnswer := func() (at time.Time) {
+		for _, n := range nodes {
+			if l := n.lead.Load(); l != nil {
+				l.mu.Lock()
+				at = l.oracle.answered
+				l.mu.Unlock()
+			}
+		}
+		return at
+	}
+	answered := func(n *testNode) bool {
+		asked := time.Now()
+		n.RequestTick()
+		for !lastAnswer().After(asked) {
+			if time.Since(asked) > time.Second {
+				return false
+			}
+			time.Sleep(time.Millisecond) // between two looks
+		}
+		return true
+	}
 	for _, n := range nodes {
-		eventually(t, "ticks come on demand", n.Coordinator.ticks.onDemand)
-		l := leader.lead.Load()
-		answered := func() time.Time {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			return l.oracle.answered
-		}
-		for range 10 {
-			before := answered()
-			n.RequestTick()
-			eventually(t, "the leader answers", func() bool { return answered().After(before) })
-		}
+		// A change of the cluster's state lets ticks hurry for a moment, and then nobody has to ask.
+		eventually(t, "ten requests in a row are answered on demand", func() bool {
+			for range 10 {
+				if !n.Coordinator.ticks.onDemand() || !answered(n) {
+					return false
+				}
+			}
+			return true
+		})
 		eventually(t, "ticks come without being asked for", func() bool {
 			n.AwaitTicks()
 			return !n.Coordinator.ticks.onDemand()
