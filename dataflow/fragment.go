@@ -213,6 +213,9 @@ func New(ops []plan.Op, env Env) (*Fragment, error) {
 			f.due = append(f.due, due)
 		}
 		if t, ok := op.(timed); ok {
+			if !ops[i].Timed() { // later stages wouldn't wait for its rows
+				return nil, defect("operator %d (%s) goes by the time, and its kind doesn't say so", i, ops[i].Kind)
+			}
 			f.times = append(f.times, t)
 		}
 	}

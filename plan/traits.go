@@ -19,6 +19,7 @@ type kind struct {
 	appends   trait // takes no row back, as long as none of its inputs does
 	marks     trait // looks at the watermark or the horizon
 	gathers   bool  // keeps all rows of a tick until it ends
+	timed     bool  // may put out rows because time has passed
 }
 
 var kinds = map[OpKind]kind{
@@ -38,7 +39,7 @@ var kinds = map[OpKind]kind{
 	OpDistinct:     {least: 1, most: 1, since: 1, appends: always, gathers: true},
 	OpSort:         {least: 1, most: 1, since: 1},
 	OpEmitFinal:    {least: 1, most: 1, since: 1, marks: always},
-	OpReached:      {least: 1, most: 1, since: 4},
+	OpReached:      {least: 1, most: 1, since: 4, timed: true},
 	OpSession:      {least: 1, most: 1, since: 2, marks: always, gathers: true},
 	OpJoin:         {least: 2, most: 2, since: 2, appends: joinAppends, marks: func(op *Op) bool { return op.Join.LeftExpire != nil || op.Join.RightExpire != nil }, gathers: true},
 	OpTemporalJoin: {least: 2, most: 2, since: 2, appends: always, marks: func(op *Op) bool { return op.TemporalJoin.Expire != nil || op.TemporalJoin.LeftTime >= 0 }, gathers: true},
@@ -46,7 +47,7 @@ var kinds = map[OpKind]kind{
 	OpTopN:         {least: 1, most: 1, since: 2, marks: func(op *Op) bool { return op.TopN.Expire != nil }, gathers: true},
 	OpWindow:       {least: 1, most: 1, since: 2, marks: func(op *Op) bool { return op.Window.Expire != nil }, gathers: true},
 	OpUpsert:       {least: 1, most: 1, since: 2},
-	OpAlert:        {least: 1, most: 1, since: 8, gathers: true},
+	OpAlert:        {least: 1, most: 1, since: 8, gathers: true, timed: true},
 	OpRecursive:    {least: 1, since: 9, gathers: true},
 }
 
@@ -66,6 +67,9 @@ func (op *Op) UsesMarks() bool { return kinds[op.Kind].marks.of(op) }
 
 // Gathers tells whether the operator keeps all rows that it gets until the end of the tick.
 func (op *Op) Gathers() bool { return kinds[op.Kind].gathers }
+
+// Timed tells whether the operator may put out rows in a tick in which neither rows come nor the watermark rises.
+func (op *Op) Timed() bool { return kinds[op.Kind].timed }
 
 // HasInputs tells whether the operator can have n inputs.
 func (op *Op) HasInputs(n int) bool {

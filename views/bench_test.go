@@ -336,3 +336,37 @@ func BenchmarkManyViews(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkSmallTicks is what a tick of a few records costs each of ten views that read many such ticks at a time, as those do that nobody looks at.
+func BenchmarkSmallTicks(b *testing.B) {
+	const count, turns, ticksInTurn, records = 10, 200, 20, 50
+	const first, gap = ids.Tick(1000), ids.Tick(5000)
+	l := newMemLogs(benchPartitions)
+	events := make([]event, records)
+	for i := range turns * ticksInTurn {
+		for r := range events {
+			events[r] = event{k: fmt.Sprint("k", r%10), n: int64(i + r), ts: int64(i)}
+		}
+		l.append(ids.PartitionID(i%benchPartitions), first+ids.Tick(i+1)*gap, events)
+	}
+	for range b.N {
+		b.StopTimer()
+		rt, stop := benchNode(b, l, slices.Repeat([]testView{perKey()}, count), 10)
+		closeAll(rt, first, nil)
+		cpu := cpuTime()
+		b.StartTimer()
+		for turn := range turns {
+			tick := first + ids.Tick((turn+1)*ticksInTurn)*gap
+			closeAll(rt, tick, []ticks.Data{{Stream: testStream, Tick: tick}})
+			for i := range count {
+				if _, err := rt.BeginRead(context.Background(), ids.StreamID(100+i), allParts(), tick); err != nil {
+					b.Fatal(err)
+				}
+			}
+		}
+		b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/(count*turns*ticksInTurn), "cpu-ns/tick/view")
+		b.StopTimer()
+		stop()
+		b.StartTimer()
+	}
+}

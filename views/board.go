@@ -2,6 +2,7 @@ package views
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
@@ -13,6 +14,13 @@ type board struct {
 	mu    sync.RWMutex
 	parts []closedPart
 	last  map[ids.StreamID][]ids.Tick // by partition
+
+	// the same for all partitions together
+	closed  ids.Tick
+	slowest int // how many have closed no more than that
+	base    ids.Tick
+	latest  map[ids.StreamID]ids.Tick
+	rises   atomic.Uint64 // of base and latest
 }
 
 type closedPart struct {
@@ -25,7 +33,9 @@ type closedPart struct {
 	base ids.Tick
 }
 
-func newBoard() *board { return &board{last: map[ids.StreamID][]ids.Tick{}} }
+func newBoard() *board {
+	return &board{last: map[ids.StreamID][]ids.Tick{}, latest: map[ids.StreamID]ids.Tick{}}
+}
 
 // resize sets the cluster's number of partitions, which never changes once it is known.
 func (b *board) resize(partitions int) {
@@ -33,6 +43,7 @@ func (b *board) resize(partitions int) {
 	defer b.mu.Unlock()
 	if len(b.parts) < partitions {
 		b.parts = append(b.parts, make([]closedPart, partitions-len(b.parts))...)
+		b.slowest = partitions
 	}
 }
 
@@ -64,7 +75,8 @@ func (b *board) closeHere(c ticks.Closing) (before ids.Tick, first bool) {
 	}
 	p := &b.parts[c.Partition]
 	if c.Epoch != p.epoch || p.here == 0 {
-		p.epoch, p.here, p.base, first = c.Epoch, 0, max(p.base, c.Tick), true
+		p.epoch, p.here, first = c.Epoch, 0, true
+		b.setBase(c.Partition, c.Tick)
 	}
 	before = p.here
 	for _, d := range c.Data {
@@ -73,7 +85,7 @@ func (b *board) closeHere(c ticks.Closing) (before ids.Tick, first bool) {
 	if c.Tick >= p.here {
 		p.here, p.end = c.Tick, c.End
 	}
-	p.closed = max(p.closed, c.Tick)
+	b.setClosed(c.Partition, c.Tick)
 	return before, first
 }
 
@@ -101,6 +113,48 @@ func (b *board) setLast(stream ids.StreamID, p ids.PartitionID, tick ids.Tick) {
 		b.last[stream] = l
 	}
 	l[p] = max(l[p], tick)
+	if tick > b.latest[stream] {
+		b.latest[stream] = tick
+		b.rises.Add(1)
+	}
+}
+
+func (b *board) setBase(p ids.PartitionID, tick ids.Tick) {
+	b.parts[p].base, b.base = max(b.parts[p].base, tick), max(b.base, tick)
+	b.rises.Add(1)
+}
+
+func (b *board) setClosed(p ids.PartitionID, tick ids.Tick) {
+	before := b.parts[p].closed
+	if tick <= before {
+		return
+	}
+	if b.parts[p].closed = tick; before > b.closed {
+		return
+	}
+	if b.slowest--; b.slowest > 0 {
+		return
+	}
+	b.closed = maxTick
+	for i := range b.parts {
+		switch closed := b.parts[i].closed; {
+		case closed < b.closed:
+			b.closed, b.slowest = closed, 1
+		case closed == b.closed:
+			b.slowest++
+		}
+	}
+}
+
+// lastOfAll returns the last tick in which any of the logs may have got records in any partition, and up to which tick that is known.
+func (b *board) lastOfAll(logs []ids.StreamID) (last, closed ids.Tick) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	last = b.base
+	for _, l := range logs {
+		last = max(last, b.latest[l])
+	}
+	return last, b.closed
 }
 
 // closeThere notes what another node's partitions have closed.
@@ -111,14 +165,14 @@ func (b *board) closeThere(tick ids.Tick, parts []uint32, data []lastData) {
 		switch {
 		case int(d.p) >= len(b.parts):
 		case d.stream == 0:
-			b.parts[d.p].base = max(b.parts[d.p].base, d.tick)
+			b.setBase(d.p, d.tick)
 		default:
 			b.setLast(d.stream, d.p, d.tick)
 		}
 	}
 	for _, p := range parts {
 		if int(p) < len(b.parts) {
-			b.parts[p].closed = max(b.parts[p].closed, tick)
+			b.setClosed(ids.PartitionID(p), tick)
 		}
 	}
 }
@@ -189,6 +243,7 @@ func (b *board) forget(keep func(ids.StreamID) bool) {
 	for s := range b.last {
 		if !keep(s) {
 			delete(b.last, s)
+			delete(b.latest, s)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package views
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -33,21 +32,24 @@ type outlet struct {
 	stream internalv1.Exchange_PullServer
 	wake   chan struct{} // buffered
 	reads  atomic.Int64  // feeds of stages' outputs
-	sent   []ids.Tick    // closed ticks, by partition; this and the next are used by the sender alone
-	few    record.Delta  // see part.rows
+
+	// used by the sender alone
+	sent []ids.Tick   // closed ticks, by partition
+	few  record.Delta // see part.rows
 
 	mu      sync.Mutex
 	feeds   map[uint64]*outFeed
+	outputs passing
 	turn    []*outFeed // with something queued, in turn
 	refused []*internalv1.Refused
-	upto    uint64 // the highest feed whose attaching has been dealt with
 }
 
 type outFeed struct {
 	id     uint64
 	reader *reader
 	queue  []outStep
-	passed ids.Tick // that the other node knows of
+	passed ids.Tick // of a stage's output: that the other node was told of
+	silent ids.Tick // and from which on it needn't be; see passing
 }
 
 type outStep struct {
@@ -73,7 +75,7 @@ func (s exchangeServer) Pull(stream internalv1.Exchange_PullServer) error {
 	}
 	o := &outlet{
 		rt: s.rt, stream: stream, wake: make(chan struct{}, 1), feeds: map[uint64]*outFeed{},
-		sent: make([]ids.Tick, s.rt.board.partitions()),
+		outputs: passing{board: s.rt.board, infers: h.InfersSilence}, sent: make([]ids.Tick, s.rt.board.partitions()),
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
@@ -149,9 +151,6 @@ func (o *outlet) apply(req *internalv1.PullRequest) {
 		if err := o.attach(a); err != nil {
 			o.refuse(a.Feed, refusal{reason: err.Error()})
 		}
-		o.mu.Lock()
-		o.upto = max(o.upto, a.Feed)
-		o.mu.Unlock()
 	}
 	if len(req.Attach) > 0 && o.reads.Load() > 0 {
 		o.signal() // what they read may be complete already
@@ -179,6 +178,7 @@ func (o *outlet) forget(id uint64) *outFeed {
 	f := o.feeds[id]
 	if f != nil && f.reader.source.up != nil {
 		o.reads.Add(-1)
+		o.outputs.remove(f)
 	}
 	delete(o.feeds, id)
 	return f
@@ -231,6 +231,7 @@ func (o *outlet) attach(a *internalv1.Attach) error {
 	o.feeds[f.id] = f
 	if s.up != nil {
 		o.reads.Add(1)
+		o.outputs.add(f)
 	}
 	o.mu.Unlock()
 	if old != nil { // its reader would outlive the stream
@@ -283,66 +284,14 @@ func (o *outlet) next() *internalv1.PullResponse {
 		size += n
 	}
 	if o.reads.Load() > 0 {
-		resp.Passed = o.passed(resp.Refused)
+		o.mu.Lock()
+		resp.Passed = o.outputs.news()
+		o.mu.Unlock()
 	}
 	if len(resp.Closed) == 0 && len(resp.Steps) == 0 && len(resp.Refused) == 0 && len(resp.Passed) == 0 {
 		return nil
 	}
 	return resp
-}
-
-// passed tells up to which tick the outputs of stages are complete, if there is news: one entry for the feeds that are
-// furthest, which mostly are all, and one for each other tick. The steps of a feed that it tells of are in the same
-// message, or were in an earlier one.
-func (o *outlet) passed(refused []*internalv1.Refused) []*internalv1.Passed {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	known := map[*target][2]ids.Tick{} // what output says: asked once for each stage, not for each feed
-	byTick := map[ids.Tick][]*outFeed{}
-	var top ids.Tick
-	for _, f := range o.feeds {
-		up := f.reader.source.up
-		if up == nil || f.id > o.upto {
-			continue
-		}
-		out, ok := known[up]
-		if !ok {
-			out[0], out[1] = up.output()
-			known[up] = out
-		}
-		at := f.passed
-		if through := ids.Tick(f.reader.through.Load()); len(f.queue) == 0 && through >= out[1] {
-			at = max(at, out[0])
-		}
-		byTick[at] = append(byTick[at], f)
-		top = max(top, at)
-	}
-	var out []*internalv1.Passed
-	all := &internalv1.Passed{Tick: uint64(top), Upto: o.upto}
-	for _, r := range slices.Concat(refused, o.refused) {
-		all.Except = append(all.Except, r.Feed) // the other node believes that they are there
-	}
-	for at, feeds := range byTick {
-		some := &internalv1.Passed{Tick: uint64(at)}
-		news := false
-		for _, f := range feeds {
-			if news = news || f.passed < at; f.passed < at && at < top {
-				some.Feeds = append(some.Feeds, f.id)
-			}
-			if at < top {
-				all.Except = append(all.Except, f.id)
-			}
-			f.passed = at
-		}
-		switch {
-		case !news:
-		case at == top:
-			out = append(out, all)
-		default:
-			out = append(out, some)
-		}
-	}
-	return out
 }
 
 // pop takes the next step, of each feed in turn.

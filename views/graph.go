@@ -23,7 +23,8 @@ type sourcePlan struct {
 	stage int // of the plan, all of which it is; -1: it is a scan within one, or sends what one puts out
 	owner int // the stage of the plan whose work it does
 
-	log       *logPlan // nil: it reads a stage's output
+	log       *logPlan    // nil: it reads a stage's output
+	from      *targetPlan // that stage
 	upView    ids.StreamID
 	upStage   int        // of this view, when upView is 0
 	columns   []string   // of upView, by name
@@ -74,6 +75,7 @@ type targetPlan struct {
 	own     bool // some of its inputs bring rows of the target's own partition only
 	levels  bool // not all inputs are of one level
 	marks   []markPlan
+	causes  causes
 }
 
 // inputPlan is a leaf of a target stage, or something that only tells it how far event time has come.
@@ -212,7 +214,7 @@ func (g *grapher) scan(ops []plan.Op, at int, x *plan.Exchange, appends bool) (*
 		case up.failed.Load() != nil:
 			return nil, fault.New(fault.Conflict, "view %q reads view %q, which has failed: %s", v.name, up.name, *up.failed.Load())
 		}
-		s.upView, s.columns = up.id, scan.Columns
+		s.from, s.upView, s.columns = up.last(), up.id, scan.Columns
 		if _, err := s.columnsOf(up.codec.Schema()); err != nil {
 			return nil, err
 		}
@@ -249,7 +251,7 @@ func (g *grapher) relay(index int, s *plan.Stage) (*sourcePlan, error) {
 	if g.v.targetOf(from) == nil || !g.v.plan.Stages[from].Exchange.Local {
 		return nil, fault.New(fault.Corrupted, "view %q: stage %d is a relay of rows that move", g.v.name, index)
 	}
-	out := &sourcePlan{view: g.v, upStage: from, leaf: leaf, schema: s.Ops[len(s.Ops)-1].Schema, exchange: s.Exchange, appends: g.appends[index]}
+	out := &sourcePlan{view: g.v, from: g.v.targetOf(from), upStage: from, leaf: leaf, schema: s.Ops[len(s.Ops)-1].Schema, exchange: s.Exchange, appends: g.appends[index]}
 	if s.Exchange.Local {
 		out.exchange = nil
 	}
@@ -328,6 +330,7 @@ func (g *grapher) target(index int, s *plan.Stage, last bool) error {
 		in.source.consumers = append(in.source.consumers, in)
 		t.own = t.own || in.own
 	}
+	t.causes = causesOf(t)
 	v.targets = append(v.targets, t)
 	_, err := dataflow.New(t.ops, dataflow.Env{Mode: dataflow.Live})
 	return err
@@ -339,7 +342,7 @@ func (g *grapher) sourceOf(stage int) *sourcePlan {
 		return s
 	}
 	st := &g.v.plan.Stages[stage]
-	s := &sourcePlan{view: g.v, stage: -1, owner: stage, upStage: stage, schema: st.Ops[len(st.Ops)-1].Schema, exchange: st.Exchange}
+	s := &sourcePlan{view: g.v, stage: -1, owner: stage, from: g.v.targetOf(stage), upStage: stage, schema: st.Ops[len(st.Ops)-1].Schema, exchange: st.Exchange}
 	if s.exchange.Local {
 		s.exchange = nil
 	}

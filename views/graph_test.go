@@ -325,7 +325,7 @@ func (r *graphRun) create() {
 	add(fixed(overCounts(first)))
 	over := r.nextView
 	r.tick()
-	for _, v := range []testView{overRows(first + 3), finals(first + 2), joined(first+1, first+4), overCounts(first), overCounts(over)} {
+	for _, v := range []testView{overRows(first + 3), finals(first + 2), joined(first+1, first+4), overCounts(first), overCounts(over), sameRows(first+9, finals(0))} {
 		if v.name == "over_counts" && v.plan.Stages[0].Ops[0].Scan.Object == uint64(over) {
 			v.plan.Stages[0].Ops[0].Scan.Columns = []string{"n"}
 			v.naive = func(m *model, k ids.Tick) map[string]int64 {

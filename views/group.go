@@ -31,6 +31,7 @@ type group struct {
 	waiters []*waiter
 	missing []lostInput
 	room    []progress.Rows[delivery] // for receive, empty in between
+	asked   bool                      // catchUp was called since the last refresh
 
 	// resting: nothing can happen before a source sends something, so that the frontier needn't follow each closed tick. Whoever
 	// wants to know it calls catchUp first.
@@ -151,92 +152,76 @@ func (g *group) wake(targets []*target) {
 	}
 }
 
-// refresh looks at what the sources' partitions have closed, and how far the stages on this node are whose outputs the
-// group reads, and tells whether the frontier has moved.
-func (g *group) refresh() bool {
-	outputs := g.lookAtOutputs() // before mu: these are other groups'
+// refresh looks at how far the group's sources are.
+func (g *group) refresh() {
 	g.mu.Lock()
 	if g.state.Stopped() {
 		g.mu.Unlock()
-		return false
+		return
 	}
-	g.showBoard()
-	for _, o := range outputs {
-		if g.feeds[o.feed.src].feed == o.feed { // else it was replaced while mu was free
-			g.state.Close(o.feed.src, o.done, o.last)
-		}
-	}
-	e := g.state.Advance()
-	wake := g.follow(e)
-	g.resting.Store(g.mayRest())
+	wake := g.follow(g.advance())
+	// One that is asked with each tick would look twice for it, resting.
+	g.resting.Store(!g.asked && len(g.waiters) == 0 && g.state.Resting())
+	g.asked = false
 	g.mu.Unlock()
 	g.wake(wake)
-	return e.Advanced
 }
 
-// showBoard tells the state what the sources' partitions have closed. Called with mu held.
-func (g *group) showBoard() {
-	b, at := g.rt.board, 0
-	for at < len(g.sources) {
-		end := at + 1
+// advance brings the frontier up to what the sources' partitions have closed, and the stages have put out. Called with mu held.
+func (g *group) advance() progress.Effects[delivery] {
+	for at, end := 0, 0; at < len(g.sources); at = end {
 		for end < len(g.sources) && g.sources[end].input == g.sources[at].input {
 			end++
 		}
-		switch l := g.plan.inputs[g.sources[at].input].source.log; {
-		case l == nil:
-		case l.id == 0:
+		in := g.plan.inputs[g.sources[at].input]
+		switch b, s := g.rt.board, in.source; {
+		case s.log == nil && in.own: // it may be further than other partitions, of which this node may not even hear
+			g.showOutput(at)
+		case s.log == nil:
+			g.showOutputs(s, at, end)
+		case s.log.id == 0:
 			b.showClosed(g.parts[at:end], func(i int, closed ids.Tick) { g.state.Close(at+i, closed, 0) })
 		default:
-			b.show(l.log(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
+			b.show(s.log.log(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
 		}
-		at = end
+	}
+	return g.state.Advance()
+}
+
+// showOutputs tells the state how far the sources from at to end are, which read a stage's output in all partitions. Called with mu held.
+func (g *group) showOutputs(s *sourcePlan, at, end int) {
+	after, through := s.silence(g.rt.board)
+	for i := at; i < end; i++ {
+		if g.state.Complete(i) < after {
+			g.showOutput(i)
+		}
+		if g.state.Complete(i) >= after {
+			g.state.Close(i, through, 0)
+		}
 	}
 }
 
-// mayRest tells whether nobody waits for the frontier, nor anything for a tick that it may reach. Called with mu held.
-func (g *group) mayRest() bool {
-	return !g.plan.derived && len(g.waiters) == 0 && g.state.Resting() &&
-		!slices.ContainsFunc(g.targets, func(t *target) bool { return len(*t.outs.Load()) > 0 })
+// showOutput tells the state how far the stage is whose output a source reads, if it is on this node. Called with mu held, which comes before that of the
+// stage's group.
+func (g *group) showOutput(src int) {
+	if f := g.feeds[src].feed; f != nil && f.reader != nil {
+		done, last := f.reader.source.up.output()
+		g.state.Close(src, done, last)
+	}
 }
 
 // catchUp ends the group's rest, with the frontier where it would be without it. Called with mu held.
 func (g *group) catchUp() {
-	if !g.resting.Swap(false) { // before the board is read: what it gets from here on makes the runtime's loop look at the group again
-		return
+	g.asked = true
+	if g.resting.Swap(false) { // before the sources are looked at: what they do from here on makes the runtime's loop look at the group again
+		g.advance() // which has nobody to wake
 	}
-	g.showBoard()
-	g.state.Advance() // which has nobody to wake
 }
 
 // doneOf is the tick that a target has finished. Called with mu held.
 func (g *group) doneOf(t *target) ids.Tick {
 	g.catchUp()
 	return g.state.DoneOf(t.at)
-}
-
-// outputTick is how far a stage's output on this node is, and which tick was the last one with any.
-type outputTick struct {
-	feed       *feed
-	done, last ids.Tick
-}
-
-// lookAtOutputs asks the stages on this node whose outputs the group reads.
-func (g *group) lookAtOutputs() []outputTick {
-	if !g.plan.derived {
-		return nil
-	}
-	var out []outputTick
-	g.mu.Lock()
-	for i := range g.feeds {
-		if f := g.feeds[i].feed; f != nil && f.reader != nil && f.reader.source.up != nil {
-			out = append(out, outputTick{feed: f})
-		}
-	}
-	g.mu.Unlock()
-	for i := range out {
-		out[i].done, out[i].last = out[i].feed.reader.source.up.output()
-	}
-	return out
 }
 
 // passed notes that a feed's stage has put out nothing more up to a tick than what has come.

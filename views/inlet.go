@@ -150,7 +150,7 @@ func (l *inlet) session(ctx context.Context) error {
 	if err != nil {
 		return fault.FromGRPC(err)
 	}
-	hello := &internalv1.Hello{Version: exchangeVersion, Node: string(l.rt.cfg.NodeID), ClusterId: l.rt.clusterID()}
+	hello := &internalv1.Hello{Version: exchangeVersion, Node: string(l.rt.cfg.NodeID), ClusterId: l.rt.clusterID(), InfersSilence: true}
 	if err := stream.Send(&internalv1.PullRequest{Hello: hello}); err != nil {
 		return fault.FromGRPC(err)
 	}
@@ -338,20 +338,19 @@ func joinParts(old, more []*internalv1.Part) []*internalv1.Part {
 
 // passed takes the news of how far the outputs of the other node's stages are.
 func (l *inlet) passed(p *internalv1.Passed) {
-	except := make(map[uint64]bool, len(p.Except))
-	for _, id := range p.Except {
-		except[id] = true
-	}
+	feeds := make([]*feed, 0, len(p.Feeds))
 	l.mu.Lock()
-	feeds := make([]*feed, 0, len(l.feeds))
 	for _, id := range p.Feeds {
 		if f := l.feeds[id]; f != nil {
 			feeds = append(feeds, f)
 		}
 	}
-	for id, f := range l.feeds {
-		if len(p.Feeds) == 0 && id <= p.Upto && !except[id] && f.input().source.log == nil {
-			feeds = append(feeds, f)
+	if len(p.Feeds) == 0 { // as nodes say it that don't know Hello's infers_silence
+		slices.Sort(p.Except)
+		for id, f := range l.feeds {
+			if _, left := slices.BinarySearch(p.Except, id); !left && id <= p.Upto && f.input().source.log == nil {
+				feeds = append(feeds, f)
+			}
 		}
 	}
 	l.mu.Unlock()

@@ -304,7 +304,11 @@ func (s *source) pick(d *record.Delta) (*record.Delta, error) {
 
 // lookAtOutput lets the source run if there is something new for it in the output that it reads.
 func (s *source) lookAtOutput() {
-	if s.up.lastOut.Load() > s.behind.Load() || s.waiting.Load() {
+	waiting := s.waiting.Load()
+	if waiting {
+		s.rt.waiting.Store(true)
+	}
+	if waiting || s.up.lastOut.Load() > s.behind.Load() {
 		s.rt.sched.wake(s)
 	}
 }
@@ -320,5 +324,7 @@ func (s *source) noteBehind() {
 		waiting = waiting || sc.pos.Through < s.view.created
 	}
 	s.behind.Store(uint64(low))
-	s.waiting.Store(waiting)
+	if s.waiting.Store(waiting); waiting {
+		s.rt.waiting.Store(true)
+	}
 }

@@ -62,6 +62,7 @@ type Runtime struct {
 	toRecover chan struct{} // a target lacks state
 	toRelease chan struct{} // another replica has made state durable
 	ailing    atomic.Bool   // reap has something to do
+	waiting   atomic.Bool   // a source may wait for a stage to reach a tick, which that does without a word
 	reopen    atomic.Bool   // feeds are to be opened anew
 	hurry     atomic.Bool   // what is being worked on is given up: the node has waited for it
 
@@ -243,6 +244,7 @@ func (rt *Runtime) save() error {
 
 // loop looks at the board when there is news. It waits for no tick that is being worked on.
 func (rt *Runtime) loop(ctx context.Context) {
+	var roused time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -257,9 +259,13 @@ func (rt *Runtime) loop(ctx context.Context) {
 					g.refresh()
 				}
 			}
-			rt.followOutputs(inv)
+			rouse := time.Since(roused) >= derivedRest
+			if rouse {
+				roused = time.Now()
+			}
+			rt.followOutputs(inv, rouse)
 		case <-rt.out:
-			rt.followOutputs(rt.all.Load())
+			rt.followOutputs(rt.all.Load(), false)
 		}
 	}
 }
@@ -303,16 +309,24 @@ func (rt *Runtime) wakeRelease() {
 	}
 }
 
-// followOutputs lets the groups that read outputs of stages see how far those are, each after those that it reads.
-func (rt *Runtime) followOutputs(inv *inventory) {
+// derivedRest is for how long a group that reads outputs rests at a time. It stays where it was while an earlier stage works on a tick, and would
+// seem to be behind for all of its rest.
+const derivedRest = 250 * time.Millisecond
+
+// followOutputs lets the groups that read outputs of stages see how far those are, each after those that it reads; with rouse those too that rest.
+func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
 	if len(inv.derived)+len(inv.outputs) == 0 {
 		return
 	}
 	for _, g := range inv.derived {
-		g.refresh()
+		if rouse || !g.resting.Load() {
+			g.refresh()
+		}
 	}
-	for _, s := range inv.outputs {
-		s.lookAtOutput()
+	if rt.waiting.Swap(false) || rouse { // else it is enough that targets tell their readers
+		for _, s := range inv.outputs {
+			s.lookAtOutput()
+		}
 	}
 	for _, o := range *rt.outlets.Load() {
 		if o.reads.Load() > 0 {

@@ -98,10 +98,12 @@ func (x *PullRequest) GetDurable() []*Durable {
 }
 
 type Hello struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the exchange's protocol
-	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`        // who reads: a member id
-	ClusterId     string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Version   uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the exchange's protocol
+	Node      string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`        // who reads: a member id
+	ClusterId string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// It needs no Passed for the ticks in which nothing can come of a stage, as its logs have got nothing.
+	InfersSilence bool `protobuf:"varint,4,opt,name=infers_silence,json=infersSilence,proto3" json:"infers_silence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +157,13 @@ func (x *Hello) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *Hello) GetInfersSilence() bool {
+	if x != nil {
+		return x.InfersSilence
+	}
+	return false
 }
 
 // Attach asks for the rows that a view's source makes of one partition's log, or of the output of a stage in that
@@ -1308,12 +1317,13 @@ const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"\x06attach\x18\x02 \x03(\v2\x1c.millrace.internal.v1.AttachR\x06attach\x12\x16\n" +
 	"\x06detach\x18\x03 \x03(\x04R\x06detach\x124\n" +
 	"\x06credit\x18\x04 \x03(\v2\x1c.millrace.internal.v1.CreditR\x06credit\x127\n" +
-	"\adurable\x18\x05 \x03(\v2\x1d.millrace.internal.v1.DurableR\adurable\"T\n" +
+	"\adurable\x18\x05 \x03(\v2\x1d.millrace.internal.v1.DurableR\adurable\"{\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x03 \x01(\tR\tclusterId\"\x81\x03\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12%\n" +
+	"\x0einfers_silence\x18\x04 \x01(\bR\rinfersSilence\"\x81\x03\n" +
 	"\x06Attach\x12\x12\n" +
 	"\x04feed\x18\x01 \x01(\x04R\x04feed\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x16\n" +

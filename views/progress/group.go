@@ -445,6 +445,9 @@ func (g *Group[R]) Broken() bool { return g.broken }
 // Done is the tick up to which everything is here.
 func (g *Group[R]) Done() ids.Tick { return g.front.Done }
 
+// Complete is the tick up to which everything of one source is here.
+func (g *Group[R]) Complete(source int) ids.Tick { return g.front.Sources[source].Complete() }
+
 // Arrivals counts the steps that have come, so that idle targets know when to store their positions anew.
 func (g *Group[R]) Arrivals() uint64 { return g.arrivals }
 

@@ -1,0 +1,49 @@
+package views
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
+)
+
+// A stage puts out nothing while its logs get nothing, and every node hears when they last did. So who has all of its output up to then has all of
+// it as far as ticks are closed, without a word from the stage: views without new records cost nothing for each tick, however many stages they have.
+
+// causes is all that can make a stage, or one before it, put out rows. It is immutable.
+type causes struct {
+	logs    []ids.StreamID
+	created ids.Tick // of the youngest of their views
+	idle    ids.Tick // so long after the last record a watermark may still rise, as partitions become idle
+	timed   bool     // the time alone changes rows
+}
+
+// causesOf returns those of a stage whose inputs and marks are known.
+func causesOf(t *targetPlan) causes {
+	c := causes{created: t.view.created, timed: slices.ContainsFunc(t.ops, func(op plan.Op) bool { return op.Timed() })}
+	for _, in := range t.inputs {
+		if l := in.source.log; l != nil {
+			c.logs = append(c.logs, l.log())
+			continue
+		}
+		up := &in.source.from.causes
+		c.logs = append(c.logs, up.logs...)
+		c.created, c.idle, c.timed = max(c.created, up.created), max(c.idle, up.idle), c.timed || up.timed
+	}
+	for _, m := range t.marks {
+		c.idle = max(c.idle, ids.Tick(m.stream.stream.IdleUs))
+	}
+	slices.Sort(c.logs)
+	c.logs = slices.Compact(c.logs)
+	return c
+}
+
+// silence returns ticks between which the output that a source reads has no rows in any partition: above after, and up to through. It may be empty.
+func (s *sourcePlan) silence(b *board) (after, through ids.Tick) {
+	c := &s.from.causes
+	if c.timed {
+		return maxTick, 0
+	}
+	last, closed := b.lastOfAll(c.logs)
+	return max(last, c.created, s.view.created) + c.idle, closed
+}
