@@ -210,6 +210,9 @@ func (f *alertFollower) Progress(tick ids.Tick) error {
 	return f.wait(tick)
 }
 
+// Patience implements patient.
+func (f *alertFollower) Patience() time.Duration { return alertPace / 2 }
+
 // wait lets some ticks come together, unless the alert is behind.
 func (f *alertFollower) wait(tick ids.Tick) error {
 	if f.rows.n.TickAge(tick) < 2*alertPace {

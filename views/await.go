@@ -102,7 +102,6 @@ func (rt *Runtime) prefer(v *view) (done func()) {
 	all := rt.withInputs(v)
 	for _, v := range all {
 		rt.sched.await(&v.tasks)
-		rt.deferred.lookAt(v)
 	}
 	return func() {
 		for _, v := range all {
@@ -126,6 +125,9 @@ func (rt *Runtime) withInputs(v *view) []*view {
 
 // await is awaitAll for one target.
 func (t *target) await(ctx context.Context, tick ids.Tick) (ids.Tick, error) {
+	if t.done() < tick {
+		defer t.rt.watch(t.view)()
+	}
 	return t.group.await(ctx, []*target{t}, tick)
 }
 

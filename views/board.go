@@ -20,6 +20,7 @@ type board struct {
 	slowest int // how many have closed no more than that
 	base    ids.Tick
 	latest  map[ids.StreamID]ids.Tick
+	top     atomic.Uint64 // see highest
 	rises   atomic.Uint64 // of base and latest
 }
 
@@ -129,6 +130,7 @@ func (b *board) setClosed(p ids.PartitionID, tick ids.Tick) {
 	if tick <= before {
 		return
 	}
+	b.top.Store(max(b.top.Load(), uint64(tick)))
 	if b.parts[p].closed = tick; before > b.closed {
 		return
 	}
@@ -145,6 +147,9 @@ func (b *board) setClosed(p ids.PartitionID, tick ids.Tick) {
 		}
 	}
 }
+
+// highest is the highest tick that any partition has closed.
+func (b *board) highest() ids.Tick { return ids.Tick(b.top.Load()) }
 
 // lastOfAll returns the last tick in which any of the logs may have got records in any partition, and up to which tick that is known.
 func (b *board) lastOfAll(logs []ids.StreamID) (last, closed ids.Tick) {

@@ -592,6 +592,8 @@ func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
 			delete(rt.inlets, node)
 		}
 	}
+	inlets := slices.Collect(maps.Values(rt.inlets))
+	rt.pulling.Store(&inlets)
 }
 
 func (rt *Runtime) openFeed(g *group, src int, node ids.NodeID, epoch ids.Epoch) {

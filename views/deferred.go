@@ -18,8 +18,6 @@ const (
 
 	// deferPatience is how long no tick may come before all are woken without one.
 	deferPatience = 250 * time.Millisecond
-	// lookedAtFor is how long a view isn't deferred after it was read: whoever finds it behind has to ask twice.
-	lookedAtFor = 200 * time.Millisecond
 )
 
 // deferredSources are the sources that have closed ticks to read, and weren't woken for them. They wait in a timing wheel that ticks turn, so
@@ -41,7 +39,7 @@ func (d *deferredSources) add(s *source, before, closed ids.Tick) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	v := s.view
-	if v.tasks.awaited.Load() > 0 || time.Since(v.lookedAt) < lookedAtFor { // with mu: who begins to wait finds the source here
+	if v.watchers.any() { // with mu: who begins to wait finds the source here
 		return false
 	}
 	v.deferredTo = max(v.deferredTo, closed)
@@ -65,11 +63,10 @@ func (d *deferredSources) advance(closed ids.Tick) {
 	d.turn = max(d.turn, turn)
 }
 
-// lookAt wakes the sources of a view, with those that have the same turn, and lets it have ticks as they come for a while.
-func (d *deferredSources) lookAt(v *view) {
+// wakeView wakes the sources of a view, with those that have the same turn.
+func (d *deferredSources) wakeView(v *view) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	v.lookedAt = time.Now()
 	if slot := int(v.id % deferSlots); slices.ContainsFunc(d.slots[slot], func(s *source) bool { return s.view == v }) {
 		d.wake(slot)
 	}

@@ -86,7 +86,7 @@ func TestDeferredReader(t *testing.T) {
 	r := newDeferredRun(t, time.Hour)
 	r.deferred()
 	r.check(100, perKey(), r.model, r.tick)
-	defer r.rt.prefer(r.rt.all.Load().views[100])()
+	defer r.rt.watch(r.rt.all.Load().views[100])()
 	r.readAtOnce("a tick that somebody waits for", 1000, 3)
 }
 

@@ -49,7 +49,7 @@ type outFeed struct {
 	reader *reader
 	queue  []outStep
 	passed ids.Tick // of a stage's output: that the other node was told of
-	silent ids.Tick // and from which on it needn't be; see passing
+	owed   ids.Tick // and up to which it has to be; see passing
 }
 
 type outStep struct {
@@ -75,7 +75,7 @@ func (s exchangeServer) Pull(stream internalv1.Exchange_PullServer) error {
 	}
 	o := &outlet{
 		rt: s.rt, stream: stream, wake: make(chan struct{}, 1), feeds: map[uint64]*outFeed{},
-		outputs: passing{board: s.rt.board, infers: h.InfersSilence}, sent: make([]ids.Tick, s.rt.board.partitions()),
+		outputs: passing{rt: s.rt, infers: h.InfersSilence}, sent: make([]ids.Tick, s.rt.board.partitions()),
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
@@ -158,6 +158,11 @@ func (o *outlet) apply(req *internalv1.PullRequest) {
 	for _, c := range req.Credit {
 		if f := o.feed(c.Feed); f != nil {
 			f.reader.release(int64(min(c.Bytes, uint64(max(f.reader.outstanding.Load(), 0)))))
+		}
+	}
+	for _, id := range req.Watched {
+		if v := o.rt.all.Load().views[ids.StreamID(id)]; v != nil {
+			o.rt.watchHere(v)()
 		}
 	}
 	for _, d := range req.Durable {

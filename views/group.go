@@ -33,9 +33,9 @@ type group struct {
 	room    []progress.Rows[delivery] // for receive, empty in between
 	asked   bool                      // catchUp was called since the last refresh
 
-	// resting: nothing can happen before a source sends something, so that the frontier needn't follow each closed tick. Whoever
-	// wants to know it calls catchUp first.
-	resting atomic.Bool
+	// restsUntil: nothing can happen below this tick before a source sends something, so that the frontier needn't follow each closed one; 0: it
+	// doesn't rest. Whoever wants to know the frontier calls catchUp first.
+	restsUntil atomic.Uint64
 
 	narrowed bool // it has lost targets since its feeds were opened; guarded by the runtime's mu
 
@@ -125,7 +125,7 @@ func (g *group) receive(f *feed, st *step, cost int64) {
 	}
 }
 
-// follow does what an event asks for, and returns the targets to wake, for which mu must be free: a worker begins by locking it.
+// follow does what an event asks for, and returns the targets to wake, for which mu had better be free: a worker begins by locking it.
 // Called with mu held.
 func (g *group) follow(e progress.Effects[delivery]) (wake []*target) {
 	for _, c := range e.Credit {
@@ -160,12 +160,21 @@ func (g *group) refresh() {
 		return
 	}
 	wake := g.follow(g.advance())
-	// One that is asked with each tick would look twice for it, resting.
-	g.resting.Store(!g.asked && len(g.waiters) == 0 && g.state.Resting())
+	until := ids.Tick(0)
+	if !g.asked { // one that is asked with each tick would look twice for it, resting
+		until = g.state.RestsUntil()
+	}
+	for _, w := range g.waiters {
+		until = min(until, w.tick)
+	}
+	g.restsUntil.Store(uint64(until))
 	g.asked = false
 	g.mu.Unlock()
 	g.wake(wake)
 }
+
+// rests tells whether the group needn't be refreshed as long as no partition has closed more than a tick.
+func (g *group) rests(closed ids.Tick) bool { return ids.Tick(g.restsUntil.Load()) > closed }
 
 // advance brings the frontier up to what the sources' partitions have closed, and the stages have put out. Called with mu held.
 func (g *group) advance() progress.Effects[delivery] {
@@ -190,13 +199,13 @@ func (g *group) advance() progress.Effects[delivery] {
 
 // showOutputs tells the state how far the sources from at to end are, which read a stage's output in all partitions. Called with mu held.
 func (g *group) showOutputs(s *sourcePlan, at, end int) {
-	after, through := s.silence(g.rt.board)
+	silent := s.silence(g.rt.board)
 	for i := at; i < end; i++ {
-		if g.state.Complete(i) < after {
+		if g.state.Complete(i) < silent.after {
 			g.showOutput(i)
 		}
-		if g.state.Complete(i) >= after {
-			g.state.Close(i, through, 0)
+		if g.state.Complete(i) >= silent.after {
+			g.state.Close(i, silent.through, 0)
 		}
 	}
 }
@@ -213,8 +222,8 @@ func (g *group) showOutput(src int) {
 // catchUp ends the group's rest, with the frontier where it would be without it. Called with mu held.
 func (g *group) catchUp() {
 	g.asked = true
-	if g.resting.Swap(false) { // before the sources are looked at: what they do from here on makes the runtime's loop look at the group again
-		g.advance() // which has nobody to wake
+	if g.restsUntil.Swap(0) != 0 { // before the sources are looked at: what they do from here on makes the runtime's loop look at the group again
+		g.wake(g.follow(g.advance()))
 	}
 }
 

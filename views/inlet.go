@@ -38,8 +38,9 @@ type inlet struct {
 	detach []uint64
 	owing  []*feed // with credit to send
 	dur    []*internalv1.Durable
-	again  []*feed // refused for now; attached anew after a pause
-	moving int     // feeds being opened anew, which are in no list meanwhile
+	watch  []uint64 // views
+	again  []*feed  // refused for now; attached anew after a pause
+	moving int      // feeds being opened anew, which are in no list meanwhile
 	pause  time.Duration
 	alarm  *time.Timer
 }
@@ -104,6 +105,16 @@ func (l *inlet) durable(f *feed, offset ids.Offset) {
 	l.mu.Lock()
 	if l.up && l.feeds[f.id] == f {
 		l.dur = append(l.dur, &internalv1.Durable{Feed: f.id, Offset: uint64(offset)})
+	}
+	l.mu.Unlock()
+	l.signal()
+}
+
+// watched says that somebody watches a view here.
+func (l *inlet) watched(view ids.StreamID) {
+	l.mu.Lock()
+	if l.up && !slices.Contains(l.watch, uint64(view)) {
+		l.watch = append(l.watch, uint64(view))
 	}
 	l.mu.Unlock()
 	l.signal()
@@ -198,7 +209,7 @@ func (l *inlet) down() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.up = false
-	l.attach, l.detach, l.owing, l.dur = nil, nil, nil, nil
+	l.attach, l.detach, l.owing, l.dur, l.watch = nil, nil, nil, nil, nil
 	for _, f := range l.again {
 		l.feeds[f.id] = f
 	}
@@ -243,15 +254,15 @@ func (l *inlet) request() *internalv1.PullRequest {
 		return req
 	}
 	owing := l.owing
-	req.Detach, req.Durable = l.detach, l.dur
-	l.attach, l.detach, l.owing, l.dur = nil, nil, nil, nil
+	req.Detach, req.Durable, req.Watched = l.detach, l.dur, l.watch
+	l.attach, l.detach, l.owing, l.dur, l.watch = nil, nil, nil, nil, nil
 	l.mu.Unlock()
 	for _, f := range owing {
 		if n := f.owed.Swap(0); n > 0 {
 			req.Credit = append(req.Credit, &internalv1.Credit{Feed: f.id, Bytes: uint64(n)})
 		}
 	}
-	if len(req.Attach) == 0 && len(req.Detach) == 0 && len(req.Credit) == 0 && len(req.Durable) == 0 {
+	if len(req.Attach)+len(req.Detach)+len(req.Credit)+len(req.Durable)+len(req.Watched) == 0 {
 		return nil
 	}
 	return req

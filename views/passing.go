@@ -8,20 +8,29 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// tellAllEvery is how often another node is told how far all outputs are: it may have heard of records of which this one hasn't, and wait.
-const tellAllEvery = 250 * time.Millisecond
+const (
+	// tellAllEvery is how often another node is told how far all outputs are: it may have heard of records of which this one hasn't, and wait.
+	tellAllEvery = 250 * time.Millisecond
+	// unwatchedGap is how far apart the ticks without records are that it is told of, for a view that goes by the time and that nobody watches.
+	unwatchedGap = ids.Tick(50_000)
+)
 
 // passing tells another node up to which ticks the outputs of stages that it reads are complete, unless it can tell by itself (silence.go). The
 // outlet's mu guards it.
 type passing struct {
-	board  *board
+	rt     *Runtime
 	infers bool // see Hello
 
 	feeds   map[*sourcePlan][]*outFeed
-	due     []*outFeed // those that weren't told as far as they have to, as of rises
-	rises   uint64     // of the board
-	stale   bool       // feeds have come or gone since
+	due     []*outFeed // those that weren't told as far as they are owed
+	asOf    owing      // zero: feeds have come or gone since
 	toldAll time.Time
+}
+
+// owing is what it depends on how far feeds have to be told.
+type owing struct {
+	rises, watchings uint64   // of the board, and of the runtime
+	unwatched        ids.Tick // a multiple of unwatchedGap
 }
 
 func (p *passing) add(f *outFeed) {
@@ -29,7 +38,7 @@ func (p *passing) add(f *outFeed) {
 		p.feeds = map[*sourcePlan][]*outFeed{}
 	}
 	s := f.reader.source.plan
-	p.feeds[s], p.stale = append(p.feeds[s], f), true
+	p.feeds[s], p.asOf = append(p.feeds[s], f), owing{}
 }
 
 func (p *passing) remove(f *outFeed) {
@@ -37,14 +46,15 @@ func (p *passing) remove(f *outFeed) {
 	if p.feeds[s] = slices.DeleteFunc(p.feeds[s], func(o *outFeed) bool { return o == f }); len(p.feeds[s]) == 0 {
 		delete(p.feeds, s)
 	}
-	p.due, p.stale = nil, true
+	p.due, p.asOf = nil, owing{}
 }
 
 // news returns what there is to tell. The steps of a feed that it tells of have left its queue.
 func (p *passing) news() (out []*internalv1.Passed) {
 	all := time.Since(p.toldAll) >= tellAllEvery
-	if rises := p.board.rises.Load(); all || p.stale || rises != p.rises {
-		p.rises, p.stale = rises, false
+	b := p.rt.board
+	if now := (owing{b.rises.Load(), p.rt.watchings.Load(), b.highest() / unwatchedGap * unwatchedGap}); all || now != p.asOf {
+		p.asOf = now
 		p.findDue(all)
 	}
 	p.due = slices.DeleteFunc(p.due, func(f *outFeed) bool {
@@ -57,7 +67,7 @@ func (p *passing) news() (out []*internalv1.Passed) {
 			}
 			out[i].Feeds = append(out[i].Feeds, f.id)
 		}
-		return f.passed >= f.silent
+		return f.passed >= f.owed
 	})
 	return out
 }
@@ -68,12 +78,15 @@ func (p *passing) findDue(all bool) {
 	}
 	p.due = p.due[:0]
 	for s, feeds := range p.feeds {
-		silent := maxTick
+		owed := maxTick
 		if p.infers {
-			silent, _ = s.silence(p.board)
+			silent := s.silence(p.rt.board)
+			if owed = silent.after; owed > silent.last && !s.view.watchers.any() {
+				owed = min(owed, max(silent.last, p.asOf.unwatched))
+			}
 		}
 		for _, f := range feeds {
-			if f.silent = silent; all || f.passed < silent {
+			if f.owed = owed; all || f.passed < owed {
 				p.due = append(p.due, f)
 			}
 		}

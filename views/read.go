@@ -72,7 +72,7 @@ func (rt *Runtime) BeginRead(ctx context.Context, view ids.StreamID, parts []ids
 	if err != nil || len(targets) == 0 {
 		return nil, err
 	}
-	defer rt.prefer(targets[0].view)()
+	defer rt.watch(targets[0].view)()
 	if _, err := awaitAll(ctx, targets, max(minTick, targets[0].view.created)); err != nil {
 		return nil, err
 	}

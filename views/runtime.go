@@ -79,12 +79,14 @@ type Runtime struct {
 	locals  atomic.Int64 // targets
 	redone  atomic.Int64 // targets that were computed again from their inputs
 
+	watchings atomic.Uint64                             // how often a view has become watched
 	archiving atomic.Int64                              // backups that take what there is; see HoldBack
 	taken     atomic.Pointer[map[ids.StreamID]ids.Tick] // see KeepChanges
 
 	// What the loops and readers look at. None of it is changed in place: Configure makes it anew.
 	all     atomic.Pointer[inventory]
 	outlets atomic.Pointer[[]*outlet]
+	pulling atomic.Pointer[[]*inlet]
 	lacks   atomic.Pointer[[]*lack]
 
 	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
@@ -171,6 +173,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	rt.decoded = newDecodedBatches(cfg.DecodedBytes)
 	rt.all.Store(&inventory{})
 	rt.outlets.Store(&[]*outlet{})
+	rt.pulling.Store(&[]*inlet{})
 	rt.lacks.Store(&[]*lack{})
 	return rt, nil
 }
@@ -253,9 +256,9 @@ func (rt *Runtime) loop(ctx context.Context) {
 			if rt.ailing.Swap(false) {
 				rt.reap()
 			}
-			inv := rt.all.Load()
+			inv, closed := rt.all.Load(), rt.board.highest()
 			for _, g := range inv.groups {
-				if !g.plan.derived && !g.resting.Load() {
+				if !g.plan.derived && !g.rests(closed) {
 					g.refresh()
 				}
 			}
@@ -318,8 +321,9 @@ func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
 	if len(inv.derived)+len(inv.outputs) == 0 {
 		return
 	}
+	closed := rt.board.highest()
 	for _, g := range inv.derived {
-		if rouse || !g.resting.Load() {
+		if rouse || !g.rests(closed) {
 			g.refresh()
 		}
 	}

@@ -38,12 +38,18 @@ func causesOf(t *targetPlan) causes {
 	return c
 }
 
-// silence returns ticks between which the output that a source reads has no rows in any partition: above after, and up to through. It may be empty.
-func (s *sourcePlan) silence(b *board) (after, through ids.Tick) {
+// silence is what the board tells of the output that a source reads, in all partitions.
+type silence struct {
+	last           ids.Tick // of the logs' records
+	after, through ids.Tick // there are no rows above after and up to through, which may be less
+}
+
+func (s *sourcePlan) silence(b *board) silence {
 	c := &s.from.causes
-	if c.timed {
-		return maxTick, 0
-	}
 	last, closed := b.lastOfAll(c.logs)
-	return max(last, c.created, s.view.created) + c.idle, closed
+	last = max(last, c.created, s.view.created)
+	if c.timed {
+		return silence{last, maxTick, closed}
+	}
+	return silence{last, last + c.idle, closed}
 }

@@ -111,6 +111,26 @@ func TestSilenceIsTold(t *testing.T) {
 	}
 }
 
+// TestWatchedElsewhere: who reads one partition needs no further tick, though the other nodes have no reader of their own.
+func TestWatchedElsewhere(t *testing.T) {
+	c, v := newTestCluster(t, 3, 5, nil), reachedCounts()
+	c.tick = 100 * unwatchedGap
+	m := c.createView(100, v, false)
+	c.emptyTicks(1, 10, 100, v, m)
+	for range 3 {
+		for _, n := range c.nodes {
+			eventually(t, "nobody watches", func() bool { return !n.rt.all.Load().views[100].watchers.any() })
+		}
+		c.closeTick(c.tick+10, []int{0, 1, 2, 3, 4})
+		eventually(t, "the tick can be read", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), watchedFor)
+			defer cancel()
+			_, err := c.primary(0).rt.BeginRead(ctx, 100, []ids.PartitionID{0}, c.tick)
+			return err == nil
+		})
+	}
+}
+
 // sameRows is a view with the rows of another one, in other partitions.
 func sameRows(over ids.StreamID, of testView) testView {
 	s := of.plan.Output

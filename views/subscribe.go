@@ -21,6 +21,12 @@ const subscribeBytes = 128 << 10
 //
 // Errors: as BeginRead; NotFound with reason TICK_NOT_RETAINED; those of fn.
 func (rt *Runtime) Subscribe(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, after ids.Tick, fn func(tick ids.Tick, rows *record.Delta) error) error {
+	return rt.SubscribeEvery(ctx, view, parts, after, 0, fn)
+}
+
+// SubscribeEvery is Subscribe for who isn't in a hurry: it hands over what there is when the view has passed a multiple of gap, which spares the work for
+// each tick. 0: at once.
+func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, after, gap ids.Tick, fn func(tick ids.Tick, rows *record.Delta) error) error {
 	targets, err := rt.findAll(view, parts)
 	if err != nil {
 		return err
@@ -29,7 +35,12 @@ func (rt *Runtime) Subscribe(ctx context.Context, view ids.StreamID, parts []ids
 		return fault.New(fault.Invalid, "a subscription to no partition of view %d", view)
 	}
 	v := targets[0].view
-	defer rt.prefer(v)()
+	if gap > 0 {
+		defer rt.prefer(v)()
+	} else {
+		gap = 1
+		defer rt.watch(v)()
+	}
 	if after < v.created {
 		if _, err := awaitAll(ctx, targets, v.created); err != nil {
 			return err
@@ -39,7 +50,7 @@ func (rt *Runtime) Subscribe(ctx context.Context, view ids.StreamID, parts []ids
 	}
 	for {
 		// Ticks without a change count too: who merges nodes waits for the slowest.
-		upto, err := awaitAll(ctx, targets, after+1)
+		upto, err := awaitAll(ctx, targets, after-after%gap+gap)
 		if err != nil {
 			return err
 		}

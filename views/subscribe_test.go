@@ -64,4 +64,38 @@ func TestSubscribePartitions(t *testing.T) {
 	}
 }
 
+// TestSubscribeEvery: who isn't in a hurry gets every change, once for each gap.
+func TestSubscribeEvery(t *testing.T) {
+	const gap = 100_000
+	c := newTestCluster(t, 1, 2, nil)
+	m := c.createView(100, perKey(), false)
+	first := c.tick
+	end := first - first%gap + 5*gap
+	rows, done, rounds := map[string]int64{}, first, 0
+	ended := make(chan error, 1)
+	go func() {
+		ended <- c.nodes[0].rt.SubscribeEvery(t.Context(), 100, []ids.PartitionID{0, 1}, first, gap, func(tick ids.Tick, d *record.Delta) error {
+			if d != nil {
+				addRows(rows, d)
+				return nil
+			}
+			if done, rounds = tick, rounds+1; done >= end {
+				return errSeen
+			}
+			return nil
+		})
+	}()
+	for rng := rand.New(rand.NewPCG(1, 1)); c.tick < end; {
+		c.fill(rng, 1, 3)
+		c.check(100, perKey(), m, c.tick)
+	}
+	if err := <-ended; !errors.Is(err, errSeen) {
+		t.Fatal(err)
+	}
+	maps.DeleteFunc(rows, func(_ string, n int64) bool { return n == 0 })
+	if want := perKey().naive(m, done); !maps.Equal(rows, want) || rounds > 5 {
+		t.Errorf("after %d rounds, of 5 at most, it has\n%s\nwant\n%s", rounds, show(rows), show(want))
+	}
+}
+
 var errSeen = errors.New("seen")

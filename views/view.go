@@ -3,7 +3,6 @@ package views
 import (
 	"bytes"
 	"sync/atomic"
-	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -36,9 +35,9 @@ type view struct {
 
 	tasks viewTasks // that wait
 
-	// guarded by the mu of the runtime's deferredSources
-	lookedAt   time.Time // when somebody began to read it last
-	deferredTo ids.Tick  // see Runtime.Deferred
+	watchers watchers
+
+	deferredTo ids.Tick // see Runtime.Deferred; guarded by the mu of the runtime's deferredSources
 
 	errors, late, busy atomic.Int64 // counted here since the view runs in this process; busy: nanoseconds of workers
 }

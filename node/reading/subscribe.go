@@ -39,6 +39,9 @@ type subscriber interface {
 // widening is a subscriber that takes rows with more columns behind those that it was told, once the view has them.
 type widening interface{ Widens() }
 
+// patient is a subscriber of a view that needs changes only so often.
+type patient interface{ Patience() time.Duration }
+
 // Follower hands out changes as they come, of views and of logs: SUBSCRIBE, sinks and alerts' receivers follow through it.
 type Follower struct{ n *reading }
 
@@ -56,6 +59,10 @@ func (fo Follower) Subscribe(ctx context.Context, view *sql.Object, after, asOf,
 // Follow is subscribe for the node's own purposes: it counts as no reader, for whose sake ticks would come often.
 func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, minTick ids.Tick, to subscriber) error {
 	_, widens := to.(widening)
+	var gap ids.Tick
+	if p, ok := to.(patient); ok {
+		gap = ids.Tick(p.Patience().Microseconds())
+	}
 	columns := view.Columns
 	to = &scaledChanges{to, columns}
 	ctx, cancel := fo.n.whileServing(ctx)
@@ -91,7 +98,7 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 	}
 	out := &wholeTicks{to: to, columns: columns, widens: widens, done: after, every: fo.n.cfg.SubscribeProgress, told: told}
 	for {
-		err := fo.subscribeOnce(ctx, view, out)
+		err := fo.subscribeOnce(ctx, view, gap, out)
 		if ctx.Err() != nil {
 			return fo.ended(ctx, view)
 		}
@@ -165,7 +172,7 @@ func ScanAll(view *sql.Object) *plan.Plan {
 }
 
 // subscribeOnce merges the changes of all nodes until one breaks.
-func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, out *wholeTicks) error {
+func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, gap ids.Tick, out *wholeTicks) error {
 	c := fo.n.catalog()
 	if id := ids.StreamID(view.ID); c.Views[id] == nil && c.Streams[id] == nil {
 		return fault.SQL(fault.NotFound, "42P01", "view %q was dropped", view.Name)
@@ -179,7 +186,7 @@ func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, out *who
 	}
 	if parts := nodes[fo.n.id]; len(nodes) == 1 && parts != nil { // nothing to merge
 		return fo.n.guarded(func() error {
-			return fo.changesHere(ctx, ids.StreamID(view.ID), logColumns(view), parts, out.done, out.take)
+			return fo.changesHere(ctx, ids.StreamID(view.ID), logColumns(view), parts, out.done, gap, out.take)
 		})()
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -189,9 +196,9 @@ func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, out *who
 		inputs = append(inputs, ch)
 		g.Go(fo.n.guarded(func() error {
 			if node == fo.n.id {
-				return fo.changesHere(ctx, ids.StreamID(view.ID), logColumns(view), parts, out.done, func(c change) error { return put(ctx, ch, c) })
+				return fo.changesHere(ctx, ids.StreamID(view.ID), logColumns(view), parts, out.done, gap, func(c change) error { return put(ctx, ch, c) })
 			}
-			return fo.changesThere(ctx, node, view, parts, out.done, ch)
+			return fo.changesThere(ctx, node, view, parts, out.done, gap, ch)
 		}))
 	}
 	g.Go(fo.n.guarded(func() error { return merge(ctx, inputs, out.done, out.take) }))
@@ -207,12 +214,12 @@ func put(ctx context.Context, ch chan<- change, c change) error {
 	}
 }
 
-func (fo Follower) changesThere(ctx context.Context, node ids.NodeID, view *sql.Object, parts []ids.PartitionID, after ids.Tick, ch chan<- change) error {
+func (fo Follower) changesThere(ctx context.Context, node ids.NodeID, view *sql.Object, parts []ids.PartitionID, after, gap ids.Tick, ch chan<- change) error {
 	client, err := fo.n.gateway.QueryClient(node)
 	if err != nil {
 		return err
 	}
-	stream, err := client.Changes(ctx, &internalv1.ChangesRequest{View: view.ID, Partitions: partitionNumbers(parts), AfterTick: uint64(after), Columns: logColumns(view)})
+	stream, err := client.Changes(ctx, &internalv1.ChangesRequest{View: view.ID, Partitions: partitionNumbers(parts), AfterTick: uint64(after), Gap: uint64(gap), Columns: logColumns(view)})
 	if err != nil {
 		return fault.FromGRPC(err)
 	}
@@ -250,7 +257,7 @@ func (fo Follower) Serve(req *internalv1.ChangesRequest, stream internalv1.Query
 	if err != nil {
 		return err
 	}
-	return fo.changesHere(stream.Context(), ids.StreamID(req.View), req.Columns, parts, ids.Tick(req.AfterTick), func(c change) error {
+	return fo.changesHere(stream.Context(), ids.StreamID(req.View), req.Columns, parts, ids.Tick(req.AfterTick), ids.Tick(req.Gap), func(c change) error {
 		if c.rows == nil {
 			return stream.Send(&internalv1.ChangesResponse{Tick: uint64(c.tick)})
 		}
@@ -261,9 +268,9 @@ func (fo Follower) Serve(req *internalv1.ChangesRequest, stream internalv1.Query
 }
 
 // changesHere takes the changes of partitions whose primary is here, in tick order. columns are those of a stream's records, if it is one.
-func (fo Follower) changesHere(ctx context.Context, view ids.StreamID, columns []string, parts []ids.PartitionID, after ids.Tick, take func(change) error) error {
+func (fo Follower) changesHere(ctx context.Context, view ids.StreamID, columns []string, parts []ids.PartitionID, after, gap ids.Tick, take func(change) error) error {
 	if len(columns) == 0 {
-		return notServedYet(fo.n.runtime.Subscribe(ctx, view, parts, after, func(tick ids.Tick, rows *record.Delta) error {
+		return notServedYet(fo.n.runtime.SubscribeEvery(ctx, view, parts, after, gap, func(tick ids.Tick, rows *record.Delta) error {
 			if last, ok := fo.n.LastReadable(view); ok && tick > last {
 				return wasReplaced(fo.n.catalog().Views[view].GetName())
 			}

@@ -187,7 +187,7 @@ func (fo Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.
 	defer release()
 	out := &wholeTicks{to: &scaledChanges{to, stream.Columns}, done: after, every: fo.n.cfg.SubscribeProgress}
 	for {
-		err := fo.subscribeOnce(ctx, stream, out)
+		err := fo.subscribeOnce(ctx, stream, 0, out)
 		switch {
 		case fo.n.serving.Err() != nil:
 			return Stopping()

@@ -28,6 +28,7 @@ type PullRequest struct {
 	Detach        []uint64               `protobuf:"varint,3,rep,packed,name=detach,proto3" json:"detach,omitempty"` // feeds
 	Credit        []*Credit              `protobuf:"bytes,4,rep,name=credit,proto3" json:"credit,omitempty"`
 	Durable       []*Durable             `protobuf:"bytes,5,rep,name=durable,proto3" json:"durable,omitempty"`
+	Watched       []uint64               `protobuf:"varint,6,rep,packed,name=watched,proto3" json:"watched,omitempty"` // views that somebody reads there: for a while their ticks are wanted as they come
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,6 +94,13 @@ func (x *PullRequest) GetCredit() []*Credit {
 func (x *PullRequest) GetDurable() []*Durable {
 	if x != nil {
 		return x.Durable
+	}
+	return nil
+}
+
+func (x *PullRequest) GetWatched() []uint64 {
+	if x != nil {
+		return x.Watched
 	}
 	return nil
 }
@@ -1311,13 +1319,14 @@ var File_millrace_internal_v1_exchange_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"\n" +
-	"#millrace/internal/v1/exchange.proto\x12\x14millrace.internal.v1\"\xfd\x01\n" +
+	"#millrace/internal/v1/exchange.proto\x12\x14millrace.internal.v1\"\x97\x02\n" +
 	"\vPullRequest\x121\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1b.millrace.internal.v1.HelloR\x05hello\x124\n" +
 	"\x06attach\x18\x02 \x03(\v2\x1c.millrace.internal.v1.AttachR\x06attach\x12\x16\n" +
 	"\x06detach\x18\x03 \x03(\x04R\x06detach\x124\n" +
 	"\x06credit\x18\x04 \x03(\v2\x1c.millrace.internal.v1.CreditR\x06credit\x127\n" +
-	"\adurable\x18\x05 \x03(\v2\x1d.millrace.internal.v1.DurableR\adurable\"{\n" +
+	"\adurable\x18\x05 \x03(\v2\x1d.millrace.internal.v1.DurableR\adurable\x12\x18\n" +
+	"\awatched\x18\x06 \x03(\x04R\awatched\"{\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +

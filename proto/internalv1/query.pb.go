@@ -485,6 +485,7 @@ type ChangesRequest struct {
 	AfterTick  uint64                 `protobuf:"varint,3,opt,name=after_tick,json=afterTick,proto3" json:"after_tick,omitempty"`
 	// Of a stream, by its id in view: the columns of the records that come, as changes, each followed by its partition and offset.
 	Columns       []string `protobuf:"bytes,4,rep,name=columns,proto3" json:"columns,omitempty"`
+	Gap           uint64   `protobuf:"varint,5,opt,name=gap,proto3" json:"gap,omitempty"` // of a view: it is enough to answer when it has passed a multiple of so many ticks; 0: at once
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -545,6 +546,13 @@ func (x *ChangesRequest) GetColumns() []string {
 		return x.Columns
 	}
 	return nil
+}
+
+func (x *ChangesRequest) GetGap() uint64 {
+	if x != nil {
+		return x.Gap
+	}
+	return 0
 }
 
 type ChangesResponse struct {
@@ -2264,7 +2272,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aop_rows\x18\x02 \x03(\x04R\x06opRows\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
 	"\x05moved\x18\x04 \x03(\rR\x05moved\x12\x15\n" +
-	"\x06as_now\x18\x05 \x01(\bR\x05asNow\"}\n" +
+	"\x06as_now\x18\x05 \x01(\bR\x05asNow\"\x8f\x01\n" +
 	"\x0eChangesRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x1e\n" +
 	"\n" +
@@ -2272,7 +2280,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"partitions\x12\x1d\n" +
 	"\n" +
 	"after_tick\x18\x03 \x01(\x04R\tafterTick\x12\x18\n" +
-	"\acolumns\x18\x04 \x03(\tR\acolumns\"m\n" +
+	"\acolumns\x18\x04 \x03(\tR\acolumns\x12\x10\n" +
+	"\x03gap\x18\x05 \x01(\x04R\x03gap\"m\n" +
 	"\x0fChangesResponse\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04tick\x18\x02 \x01(\x04R\x04tick\x12\x14\n" +

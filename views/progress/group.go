@@ -417,23 +417,28 @@ func (g *Group[R]) Remove(t *Target[R]) {
 	g.targets = slices.DeleteFunc(slices.Clone(g.targets), func(o *Target[R]) bool { return o == t })
 }
 
-// Resting tells whether nothing can come of a higher frontier until a source sends something: Advance then wakes nobody and gives no
-// credit back, however much later it is called.
-func (g *Group[R]) Resting() bool {
+// RestsUntil returns the tick below which nothing can come of a higher frontier, unless a source sends something: Advance wakes nobody and gives no
+// credit back, however much later it is called. 0: the group has something to do.
+func (g *Group[R]) RestsUntil() ids.Tick {
 	if g.front.Done < g.shape.Created {
-		return false
+		return 0
 	}
 	for i := range g.sources {
 		if len(g.sources[i].pending) > 0 {
-			return false
+			return 0
 		}
 	}
+	until, holds := MaxTick, false
 	for _, t := range g.targets {
-		if t.working || t.Blocked || t.Building != 0 || t.NextTick != MaxTick || t.NextDue != DueNever || len(t.queue) > 0 || t.Done < g.shape.Created {
-			return false
+		if t.working || t.Blocked || t.Building != 0 || len(t.queue) > 0 || t.Done < g.shape.Created || g.due(t) {
+			return 0
 		}
+		until, holds = min(until, t.NextTick), holds || t.NextDue != DueNever
 	}
-	return true
+	if holds && g.events != nil {
+		until = g.events.nextIdle(until)
+	}
+	return until
 }
 
 // Stopped tells whether the group has ended.

@@ -81,12 +81,7 @@ func (c *Clock) Observe(source int, p Position) {
 // Step goes on to tick, as watermark.step does, and appends the rises on the way.
 func (c *Clock) Step(tick ids.Tick, out []MarkStep) []MarkStep {
 	for c.now < tick {
-		at := tick
-		for _, w := range c.streams {
-			if t, ok := w.nextIdle(at); ok {
-				at = t
-			}
-		}
+		at := c.nextIdle(tick)
 		c.now = at
 		for _, w := range c.streams {
 			w.now = at
@@ -98,6 +93,16 @@ func (c *Clock) Step(tick ids.Tick, out []MarkStep) []MarkStep {
 		}
 	}
 	return out
+}
+
+// nextIdle returns the next tick at which a partition becomes idle, or limit if that comes first.
+func (c *Clock) nextIdle(limit ids.Tick) ids.Tick {
+	for _, w := range c.streams {
+		if t, ok := w.nextIdle(limit); ok {
+			limit = t
+		}
+	}
+	return limit
 }
 
 func (c *Clock) least() dataflow.Marks {

@@ -175,10 +175,10 @@ func (s *sim) moveAway(t *simTarget) {
 
 // tellClosed brings the news of what a source's partition has closed.
 func (s *sim) tellClosed(in *simInput) {
-	resting := s.group.Resting()
+	until := s.group.RestsUntil()
 	s.group.Close(in.index, in.closed, in.last())
 	e := s.group.Advance()
-	if resting && len(e.Wake)+len(e.Credit) > 0 {
+	if s.group.Done() < until && len(e.Wake)+len(e.Credit) > 0 {
 		s.fail("rest", "a group that rested has somebody to wake when source %d closes tick %d", in.index, in.closed)
 	}
 	s.follow(e)
