@@ -1,14 +1,25 @@
 package record
 
-import "github.com/millrace/millrace/internal/buffer"
+import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/buffer"
+)
 
 // Slice returns rows [lo, hi) of c without copying them; lo is a multiple of 8, as bitmaps are cut between whole bytes. A column that
 // wasn't filled since nobody reads it stays empty.
-func (c *Column) Slice(lo, hi int) Column {
+func (c *Column) Slice(lo, hi int) (out Column) {
+	c.sliceTo(&out, lo, hi)
+	return out
+}
+
+// sliceTo is Slice without copies of the Column itself, which cost more than all else for a few rows. out isn't c.
+func (c *Column) sliceTo(out *Column, lo, hi int) {
+	*out = Column{Type: c.Type}
 	if c.N < hi {
-		return Column{Type: c.Type}
+		return
 	}
-	out := Column{Type: c.Type, N: hi - lo}
+	out.N = hi - lo
 	if c.Validity != nil {
 		out.Validity = c.Validity[lo>>3 : (hi+7)>>3]
 	}
@@ -24,7 +35,6 @@ func (c *Column) Slice(lo, hi int) Column {
 	case LayoutBytes:
 		out.Offsets, out.Bytes = c.Offsets[lo:hi+1:hi+1], c.Bytes
 	}
-	return out
 }
 
 // Slice sets d to rows [lo, hi) of src without copying them; lo is a multiple of 8.
@@ -33,9 +43,9 @@ func (d *Delta) Slice(src *Delta, lo, hi int) {
 	if src.Weights != nil {
 		d.Weights = src.Weights[lo:hi:hi]
 	}
-	d.Cols = d.Cols[:0]
+	d.Cols = slices.Grow(d.Cols[:0], len(src.Cols))[:len(src.Cols)]
 	for i := range src.Cols {
-		d.Cols = append(d.Cols, src.Cols[i].Slice(lo, hi))
+		src.Cols[i].sliceTo(&d.Cols[i], lo, hi)
 	}
 }
 

@@ -96,6 +96,9 @@ func (rt *Runtime) paceFlushes(since time.Duration) {
 	rt.unhurry.Store(int64(wait))
 }
 
+// recentTicks is for how long stored output deltas stay in memory for readers and subscribers, who are seldom further behind. Stages may be.
+const recentTicks = ids.Tick(3_000_000)
+
 // batchSlack is room in a batch for what isn't counted: the positions, and what belongs to few entries.
 const batchSlack = 16 << 10
 
@@ -127,6 +130,9 @@ func (t *target) flush() error {
 	}
 	t.data.Written(t.rt.tight())
 	t.countTables()
+	if len(*t.outs.Load()) == 0 && t.applied > recentTicks {
+		t.data.ForgetOlderDeltas(t.applied - recentTicks)
+	}
 	t.data.ForgetDeltas(t.rt.share(t.rt.cfg.RecentBytes))
 	t.rt.dirty.Add(int64(-t.accounted))
 	t.accounted, t.dirtyFrom, t.flushTook = 0, time.Time{}, time.Since(began)

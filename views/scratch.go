@@ -48,8 +48,12 @@ func (s *source) dropScratch() {
 type tickRoom struct {
 	rt   *Runtime
 	held int64
+	told int64 // of held, what the runtime counts
 	turn yield.Turn
 }
+
+// leastHeld is from how many bytes on a tick counts: for small ones the workers would contend for the sum all the time.
+const leastHeld = 4 << 10
 
 // take counts more bytes. Once all that is being worked on takes more than TickBytes, a view fails that has much of it.
 func (r *tickRoom) take(v *view, more int64) error {
@@ -57,11 +61,12 @@ func (r *tickRoom) take(v *view, more int64) error {
 		return fault.New(fault.Canceled, "the node is stopping")
 	}
 	r.turn.Step()
-	if more == 0 {
+	most := r.rt.cfg.TickBytes
+	if r.held += more; more == 0 || r.held < min(leastHeld, most/8) {
 		return nil
 	}
-	r.held += more
-	if most := r.rt.cfg.TickBytes; r.rt.inHand.Add(more) > most && r.held > most/8 {
+	more, r.told = r.held-r.told, r.held
+	if r.rt.inHand.Add(more) > most && r.held > most/8 {
 		return fault.SQL(fault.Exhausted, "54000", "one tick makes too many rows of view %q: the node has %d MiB for them (a part of --memory); "+
 			"join or expand fewer rows, or aggregate them in the same view", v.name, most>>20)
 	}
@@ -70,8 +75,10 @@ func (r *tickRoom) take(v *view, more int64) error {
 
 // free is called when the tick has ended, or been given up.
 func (r *tickRoom) free() {
-	r.rt.inHand.Add(-r.held)
-	r.held = 0
+	if r.told != 0 {
+		r.rt.inHand.Add(-r.told)
+	}
+	r.held, r.told = 0, 0
 	r.turn.End()
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/big"
 	"math/bits"
+	"strconv"
 )
 
 // Int128 is a two's complement number. Sums of bigints can't overflow it: that takes 2^64 rows.
@@ -122,13 +123,16 @@ func div128(hi, lo, d uint64) (qhi, qlo, rem uint64) {
 
 // appendUint128 appends hi:lo in decimal.
 func appendUint128(dst []byte, hi, lo uint64) []byte {
+	if hi == 0 {
+		return strconv.AppendUint(dst, lo, 10)
+	}
 	var buf [40]byte
 	i := len(buf)
-	for hi != 0 || lo != 0 || i == len(buf) {
+	for hi != 0 || lo != 0 {
 		var part uint64
 		hi, lo, part = div128(hi, lo, 1e19)
 		last := hi == 0 && lo == 0
-		for d := 0; d < 19 && (!last || part != 0 || d == 0); d++ {
+		for d := 0; d < 19 && (!last || part != 0); d++ {
 			i--
 			buf[i] = byte('0' + part%10)
 			part /= 10

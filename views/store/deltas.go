@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"sort"
+	"unsafe"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -44,7 +45,7 @@ type deltaLog struct {
 }
 
 // recentOverhead is what a delta in memory takes besides its bytes.
-const recentOverhead = 48
+const recentOverhead = int(unsafe.Sizeof(TickDelta{}))
 
 // deltaBlock stands for the stored blocks with one last tick, which go together.
 type deltaBlock struct {
@@ -276,6 +277,13 @@ func (l *deltaLog) forget(limit int) {
 	}
 	if n > 0 {
 		l.drop(n)
+	}
+}
+
+// forgetOlder frees the deltas in memory that are stored, up to a tick. The last of them stays: it tells that the store has nothing between it and the next.
+func (l *deltaLog) forgetOlder(tick ids.Tick) {
+	if n := sort.Search(l.stored, func(i int) bool { return l.recent[i].Tick > tick }); n > 1 {
+		l.drop(n - 1)
 	}
 }
 

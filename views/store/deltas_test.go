@@ -45,6 +45,8 @@ func TestDeltaLog(t *testing.T) {
 				all = append(all, tick)
 			case k == 5:
 				flush()
+			case k == 6 && rng.IntN(2) == 0:
+				l.forgetOlder(tick - min(tick, ids.Tick(rng.IntN(50))))
 			case k == 6:
 				l.forget(rng.IntN(500))
 			case k == 7 && rng.IntN(5) == 0:

@@ -253,6 +253,9 @@ func (p *Partition) ForgetState() { p.state.forget() }
 // ForgetDeltas frees the oldest output deltas in memory that are stored, when all take more than limit bytes.
 func (p *Partition) ForgetDeltas(limit int) { p.deltas.forget(limit) }
 
+// ForgetOlderDeltas frees the output deltas in memory that are stored, up to a tick.
+func (p *Partition) ForgetOlderDeltas(tick ids.Tick) { p.deltas.forgetOlder(tick) }
+
 // DirtyBytes is what isn't stored yet of state, rows and indexes.
 func (p *Partition) DirtyBytes() int { return p.state.dirtyBytes + p.rows.dirtyBytes() }
 
