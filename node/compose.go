@@ -321,7 +321,7 @@ func (n *Node) load() coordinator.Load {
 		}
 		out.Progress = append(out.Progress, p)
 	}
-	for _, r := range n.host.Status() {
+	for _, r := range n.host.Unsettled() {
 		if r.Held {
 			out.Held = append(out.Held, coordinator.Held{Partition: r.Partition, Committed: uint64(r.Commit), Reason: r.Err.Error()})
 		}

@@ -15,22 +15,38 @@ func (h *Host) Status() []ReplicaStatus {
 	h.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
-		r := hd.r
-		s := ReplicaStatus{
-			Partition: r.id, Role: r.role, Epoch: r.epoch(), Last: r.end, Commit: r.commit, EndBytes: r.totals(), Err: r.cause,
-		}
-		s.Held = r.hard.held
-		if r.role == RolePrimary {
-			s.Open, s.Closed, s.Refuses = r.primary.open, r.primary.closed, r.refusal() != nil
-			for _, p := range r.primary.peers {
-				if !p.inSync {
-					s.Learners = append(s.Learners, LearnerStatus{Node: p.node, Done: r.copyDone(p), Total: int64(r.endBytes - r.hard.baseBytes)})
-				}
-			}
-		}
+		s := hd.r.status()
+		s.EndBytes = hd.r.totals()
 		out = append(out, s)
 	})
 	return out
+}
+
+// Unsettled is Status of the replicas that are held, refuse appends or have learners, without EndBytes: it may be asked with each tick, however many
+// streams there are.
+func (h *Host) Unsettled() []ReplicaStatus {
+	var out []ReplicaStatus
+	h.all(func(hd *hosted) {
+		hd.mu.Lock()
+		defer hd.mu.Unlock()
+		if s := hd.r.status(); s.Held || s.Refuses || len(s.Learners) > 0 {
+			out = append(out, s)
+		}
+	})
+	return out
+}
+
+func (r *replica) status() ReplicaStatus {
+	s := ReplicaStatus{Partition: r.id, Role: r.role, Epoch: r.epoch(), Last: r.end, Commit: r.commit, Err: r.cause, Held: r.hard.held}
+	if r.role == RolePrimary {
+		s.Open, s.Closed, s.Refuses = r.primary.open, r.primary.closed, r.refusal() != nil
+		for _, p := range r.primary.peers {
+			if !p.inSync {
+				s.Learners = append(s.Learners, LearnerStatus{Node: p.node, Done: r.copyDone(p), Total: int64(r.endBytes - r.hard.baseBytes)})
+			}
+		}
+	}
+	return s
 }
 
 // copyDone is how many bytes of the log a learner has.
