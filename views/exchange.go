@@ -50,6 +50,7 @@ type outFeed struct {
 	queue  []outStep
 	passed ids.Tick // of a stage's output: that the other node was told of
 	owed   ids.Tick // and up to which it has to be; see passing
+	due    bool
 }
 
 type outStep struct {

@@ -10,9 +10,9 @@ import (
 
 const (
 	// tellAllEvery is how often another node is told how far all outputs are: it may have heard of records of which this one hasn't, and wait.
-	tellAllEvery = 250 * time.Millisecond
+	tellAllEvery = time.Second
 	// unwatchedGap is how far apart the ticks without records are that it is told of, for a view that goes by the time and that nobody watches.
-	unwatchedGap = ids.Tick(50_000)
+	unwatchedGap = ids.Tick(100_000)
 )
 
 // passing tells another node up to which ticks the outputs of stages that it reads are complete, unless it can tell by itself (silence.go). The
@@ -22,15 +22,24 @@ type passing struct {
 	infers bool // see Hello
 
 	feeds   map[*sourcePlan][]*outFeed
+	logs    []causeLog // of the feeds; nil: some have come or gone
 	due     []*outFeed // those that weren't told as far as they are owed
-	asOf    owing      // zero: feeds have come or gone since
+	rises   uint64     // of the board, when logs were looked at
+	asOf    owing
 	toldAll time.Time
 }
 
-// owing is what it depends on how far feeds have to be told.
+// causeLog is a log with the sources whose output it may change.
+type causeLog struct {
+	id      ids.StreamID
+	last    ids.Tick // with records, as far as the feeds are owed
+	sources []*sourcePlan
+}
+
+// owing is on what else it depends how far feeds have to be told.
 type owing struct {
-	rises, watchings uint64   // of the board, and of the runtime
-	unwatched        ids.Tick // a multiple of unwatchedGap
+	watchings uint64   // of the runtime
+	unwatched ids.Tick // a multiple of unwatchedGap
 }
 
 func (p *passing) add(f *outFeed) {
@@ -38,7 +47,7 @@ func (p *passing) add(f *outFeed) {
 		p.feeds = map[*sourcePlan][]*outFeed{}
 	}
 	s := f.reader.source.plan
-	p.feeds[s], p.asOf = append(p.feeds[s], f), owing{}
+	p.feeds[s], p.logs = append(p.feeds[s], f), nil
 }
 
 func (p *passing) remove(f *outFeed) {
@@ -46,18 +55,16 @@ func (p *passing) remove(f *outFeed) {
 	if p.feeds[s] = slices.DeleteFunc(p.feeds[s], func(o *outFeed) bool { return o == f }); len(p.feeds[s]) == 0 {
 		delete(p.feeds, s)
 	}
-	p.due, p.asOf = nil, owing{}
+	f.due, p.logs = false, nil
 }
 
 // news returns what there is to tell. The steps of a feed that it tells of have left its queue.
 func (p *passing) news() (out []*internalv1.Passed) {
-	all := time.Since(p.toldAll) >= tellAllEvery
-	b := p.rt.board
-	if now := (owing{b.rises.Load(), p.rt.watchings.Load(), b.highest() / unwatchedGap * unwatchedGap}); all || now != p.asOf {
-		p.asOf = now
-		p.findDue(all)
-	}
+	p.findDue()
 	p.due = slices.DeleteFunc(p.due, func(f *outFeed) bool {
+		if !f.due { // it was removed
+			return true
+		}
 		done, last := f.reader.source.up.output()
 		if done > f.passed && len(f.queue) == 0 && ids.Tick(f.reader.through.Load()) >= last {
 			f.passed = done
@@ -67,28 +74,70 @@ func (p *passing) news() (out []*internalv1.Passed) {
 			}
 			out[i].Feeds = append(out[i].Feeds, f.id)
 		}
-		return f.passed >= f.owed
+		f.due = f.passed < f.owed
+		return !f.due
 	})
 	return out
 }
 
-func (p *passing) findDue(all bool) {
+// findDue looks at the feeds that may be owed more than before: with most ticks only at those whose logs have got records.
+func (p *passing) findDue() {
+	b := p.rt.board
+	rises, now := b.rises.Load(), owing{p.rt.watchings.Load(), b.highest() / unwatchedGap * unwatchedGap}
+	all := time.Since(p.toldAll) >= tellAllEvery
 	if all {
 		p.toldAll = time.Now()
 	}
-	p.due = p.due[:0]
-	for s, feeds := range p.feeds {
-		owed := maxTick
-		if p.infers {
-			silent := s.silence(p.rt.board)
-			if owed = silent.after; owed > silent.last && !s.view.watchers.any() {
-				owed = min(owed, max(silent.last, p.asOf.unwatched))
-			}
+	if all || now != p.asOf || p.logs == nil {
+		p.asOf = now
+		for s := range p.feeds {
+			p.owe(s, all)
 		}
-		for _, f := range feeds {
-			if f.owed = owed; all || f.passed < owed {
-				p.due = append(p.due, f)
+	}
+	if p.logs == nil {
+		p.logs = causeLogs(p.feeds)
+	}
+	if rises == p.rises {
+		return
+	}
+	p.rises = rises
+	for i := range p.logs {
+		l := &p.logs[i]
+		if last, _ := b.lastOfAll([]ids.StreamID{l.id}); last > l.last {
+			l.last = last
+			for _, s := range l.sources {
+				p.owe(s, false)
 			}
 		}
 	}
+}
+
+// owe notes how far the feeds of a source have to be told; with once, they are told once more in any case.
+func (p *passing) owe(s *sourcePlan, once bool) {
+	owed := maxTick
+	if p.infers {
+		silent := s.silence(p.rt.board)
+		if owed = silent.after; owed > silent.last && !s.view.watchers.any() {
+			owed = min(owed, max(silent.last, p.asOf.unwatched))
+		}
+	}
+	for _, f := range p.feeds[s] {
+		if f.owed = owed; !f.due && (once || f.passed < owed) {
+			f.due, p.due = true, append(p.due, f)
+		}
+	}
+}
+
+func causeLogs(feeds map[*sourcePlan][]*outFeed) []causeLog {
+	logs, at := []causeLog{}, map[ids.StreamID]int{}
+	for s := range feeds {
+		for _, id := range s.from.causes.logs {
+			i, ok := at[id]
+			if !ok {
+				i, at[id], logs = len(logs), len(logs), append(logs, causeLog{id: id})
+			}
+			logs[i].sources = append(logs[i].sources, s)
+		}
+	}
+	return logs
 }

@@ -314,7 +314,7 @@ func (rt *Runtime) wakeRelease() {
 
 // derivedRest is for how long a group that reads outputs rests at a time. It stays where it was while an earlier stage works on a tick, and would
 // seem to be behind for all of its rest.
-const derivedRest = 250 * time.Millisecond
+const derivedRest = time.Second
 
 // followOutputs lets the groups that read outputs of stages see how far those are, each after those that it reads; with rouse those too that rest.
 func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
