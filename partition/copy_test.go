@@ -47,3 +47,20 @@ func TestCopiesThroughBrokenStreams(t *testing.T) {
 		return true
 	})
 }
+
+// TestCopyOfRemovedBatches: a copy gets an entry for each batch that retention has removed from one stream while another still has older ones. Their log
+// is deleted once, not once for each.
+func TestCopyOfRemovedBatches(t *testing.T) {
+	r := &replica{cat: &catalog{}, streams: map[ids.StreamID]*streamLog{}}
+	ranges := 0
+	for i := range 100 {
+		for _, m := range r.noteEntry(&entry{header: header{stream: 1, base: ids.Offset(i), count: 1, lsn: LSN(i + 1)}, gone: i >= 3}) {
+			if m.hi != nil {
+				ranges++
+			}
+		}
+	}
+	if st := r.streams[1]; ranges != 2 || st.start != 100 {
+		t.Errorf("%d ranges are deleted, and the log starts at %d; want those of batches and of transactions, and 100", ranges, st.start)
+	}
+}

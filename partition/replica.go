@@ -314,6 +314,7 @@ func (r *replica) noteEntry(e *entry) []mutation {
 	if e.gone && e.end() <= st.start {
 		return nil // a reset has told already that the stream starts later
 	}
+	empty := st.start >= st.next
 	st.next, st.nextBytes, st.highest = e.end(), e.streamBytes+uint64(e.payloadLen), max(st.highest, e.highest)
 	if !e.gone {
 		if st.firstLSN == 0 {
@@ -325,11 +326,13 @@ func (r *replica) noteEntry(e *entry) []mutation {
 	st.start, st.startBytes, st.firstLSN, st.since = st.next, st.nextBytes, 0, 0
 	st.committed, st.committedBytes = st.next, st.nextBytes
 	fact := streamFact{st.start, st.startBytes, st.next, st.nextBytes, e.tick, e.timeMicros}
-	return []mutation{
-		{key: logKey(r.id, e.stream, 0), hi: logKey(r.id, e.stream, st.start)},
-		{key: endedKey(r.id, e.stream, 0), hi: endedKey(r.id, e.stream, st.start)},
-		{key: streamKey(r.id, e.stream), value: fact.append(nil)},
+	muts := []mutation{{key: streamKey(r.id, e.stream), value: fact.append(nil)}}
+	if empty { // as for all but the first of them: n ranges within each other cost every reader of the store n² until they are flushed
+		return muts
 	}
+	return append(muts,
+		mutation{key: logKey(r.id, e.stream, 0), hi: logKey(r.id, e.stream, st.start)},
+		mutation{key: endedKey(r.id, e.stream, 0), hi: endedKey(r.id, e.stream, st.start)})
 }
 
 // advance moves the commit LSN up to `to` and completes what waited for it.
