@@ -1,6 +1,7 @@
 package views
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -32,7 +33,13 @@ type closedPart struct {
 	// base is how far any stream may have got records that nobody told of: those of earlier epochs, or before this
 	// node was started.
 	base ids.Tick
+	// recent has all of the board's last ticks in this partition that are above forgotten, so that news needn't look at thousands of streams.
+	recent    []lastData
+	forgotten ids.Tick
 }
+
+// recentMost is how many of them are kept; half of them go at a time.
+const recentMost = 64
 
 func newBoard() *board {
 	return &board{last: map[ids.StreamID][]ids.Tick{}, latest: map[ids.StreamID]ids.Tick{}}
@@ -113,7 +120,18 @@ func (b *board) setLast(stream ids.StreamID, p ids.PartitionID, tick ids.Tick) {
 		l = make([]ids.Tick, len(b.parts))
 		b.last[stream] = l
 	}
-	l[p] = max(l[p], tick)
+	if tick <= l[p] {
+		return
+	}
+	l[p] = tick
+	part := &b.parts[p]
+	if len(part.recent) == recentMost {
+		for _, d := range part.recent[:recentMost/2] {
+			part.forgotten = max(part.forgotten, d.tick)
+		}
+		part.recent = slices.Delete(part.recent, 0, recentMost/2)
+	}
+	part.recent = append(part.recent, lastData{p, stream, tick})
 	if tick > b.latest[stream] {
 		b.latest[stream] = tick
 		b.rises.Add(1)
@@ -207,15 +225,32 @@ func (b *board) news(parts []ids.PartitionID, sent []ids.Tick, say func(tick ids
 			if base := b.parts[q].base; base > sent[q] {
 				data = append(data, lastData{q, 0, base})
 			}
-			for stream, l := range b.last {
-				if l[q] > sent[q] {
-					data = append(data, lastData{q, stream, l[q]})
-				}
-			}
+			data = b.appendLast(data, q, sent[q])
 			sent[q] = tick
 		}
 		say(tick, same, data)
 	}
+}
+
+// appendLast appends the streams that have got records in a partition after a tick.
+func (b *board) appendLast(data []lastData, p ids.PartitionID, after ids.Tick) []lastData {
+	if part := &b.parts[p]; after >= part.forgotten {
+		for _, d := range part.recent {
+			if d.tick <= after {
+				continue
+			}
+			if l := b.last[d.stream]; l != nil && l[p] == d.tick {
+				data = append(data, d)
+			}
+		}
+		return data
+	}
+	for stream, l := range b.last {
+		if l[p] > after {
+			data = append(data, lastData{p, stream, l[p]})
+		}
+	}
+	return data
 }
 
 // show calls fn for each of parts with the closed tick and the last one with data of a stream.

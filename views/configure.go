@@ -520,7 +520,7 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 	inv := &inventory{
 		clusterID: st.ClusterId, next: ids.StreamID(st.NextObjectId), groups: slices.Clone(rt.groups), views: maps.Clone(rt.views), find: maps.Clone(rt.targets),
 		sources:  maps.Clone(rt.sources),
-		byStream: map[ids.StreamID][]logSources{},
+		byStream: map[ids.StreamID][][]*source{},
 	}
 	for p := range here {
 		inv.primaries = append(inv.primaries, p)
@@ -549,12 +549,10 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 		stream := s.plan.log.log()
 		parts := inv.byStream[stream]
 		if parts == nil {
-			parts = make([]logSources, st.PartitionCount)
+			parts = make([][]*source, st.PartitionCount)
 			inv.byStream[stream] = parts
 		}
-		l := &parts[k.p]
-		l.all = append(l.all, s)
-		l.created = max(l.created, s.view.created)
+		parts[k.p], inv.youngest = append(parts[k.p], s), max(inv.youngest, s.view.created)
 	}
 	rt.feeds.Store(int64(feeds))
 	rt.locals.Store(int64(len(inv.targets)))

@@ -137,13 +137,8 @@ type inventory struct {
 	outputs   []*source // that read outputs here
 	find      map[targetKey]*target
 	sources   map[sourceKey]*source
-	byStream  map[ids.StreamID][]logSources // by partition
-}
-
-// logSources are the sources that read a stream's log in a partition.
-type logSources struct {
-	all     []*source
-	created ids.Tick // of the youngest of their views
+	byStream  map[ids.StreamID][][]*source // that read a stream's log, by partition
+	youngest  ids.Tick                     // the highest created_tick of their views
 }
 
 // New returns a runtime without views. It does nothing before Run.
@@ -365,18 +360,15 @@ func (rt *Runtime) wakeReap() {
 func (rt *Runtime) OnClosed(c ticks.Closing) {
 	before, first := rt.board.closeHere(c)
 	inv := rt.all.Load()
-	for stream, parts := range inv.byStream {
-		l := &parts[c.Partition]
-		if len(l.all) == 0 {
-			continue
+	if first || before < inv.youngest { // there may be histories, and records that nobody told of
+		for stream, parts := range inv.byStream {
+			news := first || slices.ContainsFunc(c.Data, func(d ticks.Data) bool { return d.Stream == stream })
+			rt.wakeSources(parts[c.Partition], before, c.Tick, news)
 		}
-		news := first || slices.ContainsFunc(c.Data, func(d ticks.Data) bool { return d.Stream == stream })
-		if !news && before >= l.created {
-			continue
-		}
-		for _, s := range l.all {
-			if before < s.view.created || news && !rt.deferred.add(s, before, c.Tick) {
-				rt.sched.wake(s)
+	} else {
+		for _, d := range c.Data {
+			if parts := inv.byStream[d.Stream]; parts != nil {
+				rt.wakeSources(parts[c.Partition], before, c.Tick, true)
 			}
 		}
 	}
@@ -384,6 +376,15 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 	rt.lookAtBoard()
 	for _, o := range *rt.outlets.Load() {
 		o.signal()
+	}
+}
+
+// wakeSources wakes those of a log that have something to read now that it has closed a tick after before, with news if it has got records.
+func (rt *Runtime) wakeSources(sources []*source, before, closed ids.Tick, news bool) {
+	for _, s := range sources {
+		if before < s.view.created || news && !rt.deferred.add(s, before, closed) {
+			rt.sched.wake(s)
+		}
 	}
 }
 
