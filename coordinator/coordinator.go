@@ -384,6 +384,16 @@ func (c *Coordinator) awaited() bool {
 	return at != 0 && int64(time.Since(c.began))-at < int64(awaitFor)
 }
 
+// ReportSoon has the leader hear of this node's load before the next tick. That may be a quarter of a second away, and would hold all that
+// a burst brings until then: more than views may have room for.
+func (c *Coordinator) ReportSoon() {
+	if l := c.lead.Load(); l != nil {
+		signal(l.beat)
+		return
+	}
+	signal(c.report)
+}
+
 // RequestTick asks for a tick soon: a batch came in quiet times. It costs next to nothing while ticks come often.
 func (c *Coordinator) RequestTick() {
 	if l := c.lead.Load(); l != nil {

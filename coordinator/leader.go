@@ -367,10 +367,11 @@ func (l *leadership) take(id ids.NodeID, r *internalv1.NodeReport) {
 		all.lively, all.asks = all.lively || n.lively, all.asks && n.asks
 		all.busy, all.commit, all.rate = max(all.busy, n.busy), max(all.commit, n.commit), max(all.rate, n.rate)
 	}
-	if was := l.oracle.work; all.lively && !was.lively || was.asks && !all.asks {
+	was, lazy := l.oracle.work, l.oracle.lazy(now)
+	l.oracle.work = all
+	if all.lively && !was.lively || was.asks && !all.asks || lazy && all.rate > 2*was.rate {
 		signal(l.beat) // the next tick may be due
 	}
-	l.oracle.work = all
 }
 
 // goesOn tells whether other systems get what becomes of records: by a sink, or as the log of a view's changes that Kafka's clients read.

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -149,5 +150,39 @@ func TestUnseenTicks(t *testing.T) {
 			return unseen != 0
 		})
 		eventually(t, "the next tick comes", func() bool { last, _ := n.LastTick(); return last > unseen })
+	}
+}
+
+// TestBurstEndsLazyTick: while little is appended ticks take their time; a burst on any node doesn't wait for that.
+func TestBurstEndsLazyTick(t *testing.T) {
+	t.Parallel()
+	leader, others := leaderOf(t, startThree(t, nil))
+	last := func() (issued time.Time, lazy bool) {
+		l := leader.lead.Load()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.oracle.issued, l.newest.lazy
+	}
+	for _, n := range []*testNode{leader, others[0]} {
+		var appends, bytes atomic.Uint64
+		n.SetLoad(func() Load { return Load{Appends: appends.Add(1), AppendBytes: bytes.Load()} })
+		// A loaded machine may delay any one of them.
+		for try := 0; ; try++ {
+			var before, next time.Time
+			eventually(t, "ticks are lazy", func() (lazy bool) { before, lazy = last(); return lazy })
+			eventually(t, "a tick comes", func() bool {
+				if next, _ = last(); next.Equal(before) {
+					bytes.Add(4 << 20)
+					n.ReportSoon()
+				}
+				return next.After(before)
+			})
+			if next.Sub(before) < leader.cfg.Ticks.Lazy/4 {
+				break
+			}
+			if try == 30 {
+				t.Fatalf("the tick has waited for %v", next.Sub(before))
+			}
+		}
 	}
 }

@@ -196,6 +196,7 @@ func (n *Node) newHost() (*partition.Host, error) {
 	cfg.CacheBytes, cfg.CompactMemory = n.budget.Batches, min(cfg.CompactMemory, n.budget.Batches)
 	cfg.GroupBytes, cfg.CopyWindow = int(min(int64(cfg.GroupBytes), n.budget.InFlight)), min(cfg.CopyWindow, n.budget.Backlog)
 	cfg.CopyLimit = n.copyLimit(cfg.MaxBatchBytes)
+	cfg.MuchAppended = n.coord.ReportSoon
 	cfg.CompactBytes, cfg.CompactDelay = n.cfg.CompactBytes, views.DefaultConfig().RetainTicks
 	cfg.Vital = n.vital
 	cfg.Unresolved = func(p ids.PartitionID, id uint64) {

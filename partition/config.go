@@ -65,6 +65,8 @@ type Config struct {
 	// be MaxBatchBytes at least. Nil: no limit.
 	CopyLimit *rate.Limiter
 
+	// MuchAppended, if set, is called with each muchBytes that are appended here, and a replica's lock. It must not block.
+	MuchAppended func()
 	// RetentionInterval is how often old batches are removed.
 	RetentionInterval time.Duration
 	// CompactBytes is the size of a table's log in a partition, in bytes, from which on it is compacted by key; of a compacted topic's log it
@@ -176,3 +178,5 @@ type Coordinator interface {
 	// RequestTick asks for a tick soon: a batch came in quiet times. It must not block.
 	RequestTick()
 }
+
+const muchBytes = 4 << 20

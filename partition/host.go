@@ -397,7 +397,9 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(AppendResult, er
 		return
 	}
 	h.counts.appends.Add(1)
-	h.counts.appendBytes.Add(size)
+	if total := h.counts.appendBytes.Add(size); total/muchBytes != (total-size)/muchBytes && h.cfg.MuchAppended != nil {
+		h.cfg.MuchAppended()
+	}
 	hd.r.append(h.now(), q)
 	h.settle(hd, &out)
 	hd.mu.Unlock()
