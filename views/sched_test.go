@@ -97,11 +97,18 @@ func TestDelay(t *testing.T) {
 	})
 }
 
+// workAlone does all that waits with one worker, so that there is one order: run starts one more than it has processors, for views that are awaited.
+func workAlone(s *scheduler) {
+	s.size = 1
+	s.looking = true // nor does another come in its place on a slow machine
+	w := &worker{}
+	s.workers[w] = struct{}{}
+	s.work(w)
+}
+
 // TestViewByView: what the sources of a view have read is in its targets before another view is read; a view with more to read waits for its next turn.
 func TestViewByView(t *testing.T) {
 	s := newScheduler()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
 	var order []string
 	all := make([]viewTasks, 3)
 	left := 0
@@ -111,9 +118,8 @@ func TestViewByView(t *testing.T) {
 			if then != nil {
 				then()
 			}
-			if left--; left == 0 {
-				stop()
-			}
+			left--
+			s.closed = left == 0
 		}}
 		f.together, f.ends = &all[view], ends
 		left++
@@ -127,7 +133,7 @@ func TestViewByView(t *testing.T) {
 		again := add(view, "c", false, nil)
 		s.wake(add(view, "b", false, func() { s.wake(again); s.wake(target) }))
 	}
-	s.run(ctx, 1)
+	workAlone(s)
 	if got, want := strings.Join(order, " "), "a0 b0 t0 a1 b1 t1 a2 b2 t2 c0 c1 c2"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
@@ -136,22 +142,19 @@ func TestViewByView(t *testing.T) {
 // TestAwaitedViews: views that somebody waits for have every other turn, and no more.
 func TestAwaitedViews(t *testing.T) {
 	s := newScheduler()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
 	const names = "abcdXY"
 	order := ""
 	for _, name := range names {
 		f := &funcTask{fn: func() {
-			if order += string(name); len(order) == len(names) {
-				stop()
-			}
+			order += string(name)
+			s.closed = len(order) == len(names)
 		}}
 		if f.together = new(viewTasks); name < 'a' {
 			f.together.awaited.Add(1)
 		}
 		s.wake(f)
 	}
-	if s.run(ctx, 1); order != "XaYbcd" {
+	if workAlone(s); order != "XaYbcd" {
 		t.Errorf("the turns are %s", order)
 	}
 }
