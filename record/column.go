@@ -351,12 +351,15 @@ func (d *Delta) Appears(i int) int64 {
 	return 0
 }
 
-// Bytes is about what the rows take in memory.
+// Bytes is about what the rows take in memory. Of a Slice, whose columns have all texts of the delta that it is cut from, only its own count.
 func (d *Delta) Bytes() int64 {
 	n := 8 * len(d.Weights)
 	for i := range d.Cols {
 		c := &d.Cols[i]
-		n += len(c.Validity) + len(c.Bools) + 8*len(c.Ints) + 8*len(c.Floats) + 16*len(c.Intervals) + 4*len(c.Offsets) + len(c.Bytes)
+		n += len(c.Validity) + len(c.Bools) + 8*len(c.Ints) + 8*len(c.Floats) + 16*len(c.Intervals) + 4*len(c.Offsets)
+		if last := len(c.Offsets) - 1; last > 0 {
+			n += int(c.Offsets[last] - c.Offsets[0])
+		}
 	}
 	return int64(n)
 }
