@@ -146,6 +146,15 @@ func (r *replica) trim(s ids.StreamID, start ids.Offset, at place, since ids.Str
 	if st == nil || r.role == RoleFailed || start <= st.start || start > st.committed {
 		return
 	}
+	// Each deletion begins where the last one has ended: n ranges within each other cost every reader of the store n² until they are flushed.
+	var deletes []mutation
+	if at.base > st.deletedTo {
+		deletes = []mutation{
+			{key: logKey(r.id, s, st.deletedTo), hi: logKey(r.id, s, at.base)},
+			{key: endedKey(r.id, s, st.deletedTo), hi: endedKey(r.id, s, at.base)},
+		}
+		st.deletedTo = at.base
+	}
 	st.start, st.startBytes, st.firstLSN, st.since = start, at.bytes, at.lsn, since
 	if at.lsn == 0 && st.next > st.committed { // what isn't committed yet comes first now
 		for lsn := r.commit + 1; lsn <= r.end; lsn++ {
@@ -162,12 +171,7 @@ func (r *replica) trim(s ids.StreamID, start ids.Offset, at place, since ids.Str
 	}
 	st.recent = slices.Delete(st.recent, 0, n)
 	fact := streamFact{start, at.bytes, st.committed, st.committedBytes, st.lastTick, st.lastTime}
-	r.write(
-		mutation{key: logKey(r.id, s, 0), hi: logKey(r.id, s, at.base)},
-		mutation{key: endedKey(r.id, s, 0), hi: endedKey(r.id, s, start)},
-		mutation{key: streamKey(r.id, s), value: fact.append(nil)},
-		r.trimmedMut(s, st),
-	)
+	r.write(append(deletes, mutation{key: streamKey(r.id, s), value: fact.append(nil)}, r.trimmedMut(s, st))...)
 	r.startsChanged()
 }
 
@@ -217,11 +221,11 @@ func (r *replica) trimIndex() {
 	if first <= r.hard.first || r.role == RoleFailed {
 		return
 	}
+	deletes := []mutation{{key: indexKey(r.id, r.hard.first), hi: indexKey(r.id, first)}} // not from 0: see trim
 	r.hard.first = first
-	epoch := r.hist.trim(first)
-	r.write(
-		mutation{key: indexKey(r.id, 0), hi: indexKey(r.id, first)},
-		mutation{key: epochKey(r.id, 0), hi: epochKey(r.id, epoch)},
-		r.stateMut(),
-	)
+	terms := len(r.hist.starts)
+	if epoch := r.hist.trim(first); len(r.hist.starts) < terms {
+		deletes = append(deletes, mutation{key: epochKey(r.id, 0), hi: epochKey(r.id, epoch)})
+	}
+	r.write(append(deletes, r.stateMut())...)
 }

@@ -106,6 +106,7 @@ type streamLog struct {
 	highest, committedHighest             int64         // timestamps of the records up to next, and up to committed, in milliseconds
 	open                                  []transaction // those that haven't ended, or whose end isn't committed, by first offset
 	clean                                 cleaning      // of a compacted topic, as the primary says
+	deletedTo                             ids.Offset    // this process has deleted the batches below; see trim
 	firstLSN                              LSN           // of the first batch that is there; 0: none is
 	since                                 ids.StreamID  // objects from this id on were made after start last moved; 0: not known
 	recent                                []*entry      // the last committed batches, for readers

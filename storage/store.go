@@ -51,6 +51,8 @@ type Store struct {
 	arrays   func(block []byte) []arrays.Array // see Options
 	roomy    sync.Pool                         // of *pebble.Batch; see roomyBatch
 
+	rangeDeletes atomic.Int64 // counter; of a log store
+
 	commits     atomic.Int64
 	commitBytes atomic.Int64
 }
@@ -246,6 +248,7 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 		b.err = classify(err, "commit to the %s store in %s", s.kind, s.dir)
 		return b.err
 	}
+	s.flushRanges(len(b.ranges))
 	s.reclaim.note(b.ranges)
 	if b.ranges = nil; b.replaces {
 		s.reclaim.poke()
@@ -253,6 +256,19 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 	s.commits.Add(1)
 	s.commitBytes.Add(size)
 	return nil
+}
+
+// rangesInMemory bounds the range deletes in a log store's tables in memory: after each one the next reader sorts them all anew, and a client can have a thousand made in a second.
+const rangesInMemory = 2048
+
+// flushRanges counts n range deletes that were committed, and begins a flush with each rangesInMemory.
+func (s *Store) flushRanges(n int) {
+	if n == 0 {
+		return
+	}
+	if total := s.rangeDeletes.Add(int64(n)); total/rangesInMemory != (total-int64(n))/rangesInMemory {
+		_, _ = s.db.AsyncFlush() // it fails only in a store that is read-only
+	}
 }
 
 // Prepare does the part of Commit that concerns values which lie in files of their own: it writes them to the disk. So who commits one

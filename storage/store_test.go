@@ -626,6 +626,27 @@ func TestReclaimSparesTheLog(t *testing.T) {
 	}
 }
 
+// TestManyRangeDeletes: they are flushed before readers pay much for them, though they take next to no memory.
+func TestManyRangeDeletes(t *testing.T) {
+	o := small(vfs.NewMem())
+	o.MemTableBytes = 16 << 20
+	s, err := OpenLog("data", o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mustClose(t, s)
+	before := s.Metrics().Flushes
+	for i := range 2 * rangesInMemory {
+		b := s.NewBatch()
+		b.DeleteRange(fmt.Appendf(nil, "k%05d", i), fmt.Appendf(nil, "k%05d", i+1))
+		if err := s.Commit(b, false); err != nil {
+			t.Fatal(err)
+		}
+		b.Close()
+	}
+	waitFor(t, func() bool { return s.Metrics().Flushes > before })
+}
+
 func TestMergeRanges(t *testing.T) {
 	for _, c := range []struct {
 		in, want string

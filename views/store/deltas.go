@@ -35,8 +35,9 @@ type deltaLog struct {
 	dirty  int         // of these, of the deltas that aren't stored
 	placed int         // bytes of the deltas that aren't stored, but lie in the store
 	blocks []deltaBlock
-	disk   int64 // bytes of blocks
-	late   int64 // of these, of blocks that stay only as somebody still needs them
+	gone   ids.Tick // the blocks with a last tick below it were deleted since the log was loaded
+	disk   int64    // bytes of blocks
+	late   int64    // of these, of blocks that stay only as somebody still needs them
 
 	// between write and written
 	added   deltaBlock
@@ -137,7 +138,8 @@ func (l *deltaLog) write(b *storage.Batch, done, retain ids.Tick, maxBytes int64
 		l.late += block.bytes
 	}
 	if l.dropped > 0 {
-		b.DeleteRange(l.prefix, l.bound(l.blocks[l.dropped-1].last+1))
+		// Not from the first key each time: n ranges within each other cost every reader of the store n² until they are flushed.
+		b.DeleteRange(l.bound(l.gone), l.bound(l.blocks[l.dropped-1].last+1))
 	}
 }
 
@@ -217,7 +219,7 @@ func (l *deltaLog) written() {
 		l.disk += l.added.bytes
 	}
 	for _, b := range l.blocks[:l.dropped] {
-		l.disk -= b.bytes
+		l.disk, l.gone = l.disk-b.bytes, b.last
 	}
 	l.blocks = slices.Delete(l.blocks, 0, l.dropped)
 	n := 0
