@@ -141,6 +141,41 @@ func TestSortDropsWhatTheLimitCuts(t *testing.T) {
 	}
 }
 
+// TestSortOfWideRows: the first few of many wide rows take little memory, in whatever order they come, and equal ones count each.
+func TestSortOfWideRows(t *testing.T) {
+	const rows, limit, copies, wide = 20 * chunkRows, 100, 2, 2000
+	s := record.Schema{{Name: "v", Type: record.BigInt}, {Name: "txt", Type: record.Text}}
+	ops := []plan.Op{scanOp(s), {Kind: plan.OpSort, Inputs: []int{0}, Schema: s, Sort: &plan.Sort{Keys: []plan.SortKey{{Col: 0}}, Limit: limit}}}
+	for name, order := range map[string]func(i int) int{
+		"rising":  func(i int) int { return i },
+		"falling": func(i int) int { return rows - 1 - i },
+		"mixed":   func(i int) int { return i * 7919 % rows },
+	} {
+		held := int64(0)
+		f := mustNew(t, ops, Env{Mode: expr.AdHoc, Watch: func(more int64) error { held += more; return nil }})
+		for at := 0; at < rows; at += chunkRows {
+			d := record.NewDelta(s, chunkRows)
+			for ; d.N < chunkRows; d.N++ {
+				d.Cols[0].AppendInt(int64(order(at+d.N) / copies))
+				d.Cols[1].AppendBytes(make([]byte, wide))
+			}
+			mustPush(t, f, 0, d)
+		}
+		out, n := mustEnd(t, f, 1, NoWatermark), 0
+		for i := range out.N {
+			for range out.Weight(i) {
+				if got := out.Cols[0].Ints[i]; got != int64(n/copies) {
+					t.Fatalf("%s: row %d is %d", name, n, got)
+				}
+				n++
+			}
+		}
+		if n != limit || held > 2*chunkRows*wide {
+			t.Errorf("%s: %d rows, for which %d bytes were held", name, n, held)
+		}
+	}
+}
+
 // TestEmitFinalReleasesManyRows checks windows with more rows than are handled at once.
 func TestEmitFinalReleasesManyRows(t *testing.T) {
 	s := record.Schema{{Name: "window_end", Type: record.TimestampTZ}, {Name: "v", Type: record.BigInt}}

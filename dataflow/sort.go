@@ -22,6 +22,11 @@ type sorter struct {
 	all           *record.Delta
 	runs          *sortRuns // nil: all is sorted in memory
 	held          int64     // bytes that Env.Watch was told of
+
+	cutoff    *record.Delta // one row: those gathered up to it fill the limit; nil: none were dropped
+	takenBack bool          // a weight was negative
+	passed    []int32
+	part      record.Delta
 }
 
 func newSort(b *builder) (operator, error) {
@@ -45,44 +50,63 @@ func newSort(b *builder) (operator, error) {
 	return out, nil
 }
 
-// maxUnpruned is the number of distinct rows that a sort with a limit gathers before it drops those beyond the limit.
-const maxUnpruned = 1 << 16
+// A sort with a limit gathers so many distinct rows, or bytes of them, before it drops those beyond the limit; and half as many again as it keeps, at least.
+const (
+	maxUnpruned      = 4096
+	maxUnprunedBytes = 1 << 20
+)
 
 func (s *sorter) push(in *record.Delta) error {
 	if s.limit == 0 {
 		return nil
 	}
-	if err := s.merge.add(in); err != nil {
+	if slices.ContainsFunc(in.Weights, func(w int64) bool { return w < 0 }) {
+		// Rows beyond the limit come back if those before them are taken back. The operators of a query give what they have at the end, so this is for others.
+		if s.takenBack = true; s.cutoff != nil {
+			return defect("a sort has dropped rows, and others are taken back")
+		}
+	}
+	if err := s.merge.add(s.beforeCutoff(in)); err != nil {
 		return err
 	}
 	if err := s.account(); err != nil {
 		return err
 	}
-	keep := s.limit + s.offset
-	if s.limit < 0 || keep < 0 || keep > math.MaxInt32 || int64(s.merge.table.n) < max(maxUnpruned, 2*keep) {
+	keep, n := s.limit+s.offset, int64(s.merge.table.n)
+	if s.limit < 0 || keep < 0 || keep > math.MaxInt32 || s.takenBack || n <= keep+keep/2 || n < maxUnpruned && s.merge.bytes() < maxUnprunedBytes {
 		return nil
 	}
-	// Rows beyond the limit can only come back if those before them are taken back.
-	for _, w := range s.merge.weights {
-		if w < 0 {
-			return nil
+	return s.prune(keep)
+}
+
+// beforeCutoff returns the rows that may still be among the first.
+func (s *sorter) beforeCutoff(in *record.Delta) *record.Delta {
+	if s.cutoff == nil {
+		return in
+	}
+	s.passed = s.passed[:0]
+	for i := range in.N {
+		if s.compare(in, i, s.cutoff, 0) < 0 {
+			s.passed = append(s.passed, int32(i))
 		}
 	}
-	order := s.sort()
-	rest := record.NewDelta(s.out.schema, 0)
-	rest.Weights = []int64{}
-	for _, i := range order {
-		if keep <= 0 {
-			break
-		}
-		rest.AppendRow(s.all, int(i), s.all.Weights[i])
-		keep -= s.all.Weights[i]
+	if len(s.passed) == in.N {
+		return in
 	}
-	s.all = record.NewDelta(s.out.schema, 0)
-	var part record.Delta
-	for lo := 0; lo < rest.N; lo += chunkRows {
-		part.Slice(rest, lo, min(lo+chunkRows, rest.N))
-		if err := s.merge.add(&part); err != nil {
+	s.part.Gather(in, s.passed, nil)
+	return &s.part
+}
+
+// prune drops all but the first keep rows, of which more are gathered.
+func (s *sorter) prune(keep int64) error {
+	order, n := s.sort(), 0
+	for ; keep > 0; n++ {
+		keep -= s.all.Weights[order[n]]
+	}
+	s.cutoff = s.all.Gathered(order[n-1 : n])
+	for rows := range slices.Chunk(order[:n], chunkRows) {
+		s.part.Gather(s.all, rows, nil)
+		if err := s.merge.add(&s.part); err != nil {
 			return err
 		}
 	}
@@ -208,7 +232,7 @@ func (s *sorter) endTick(ids.Tick, Marks) error {
 	if err != nil && !errors.Is(err, errEnough) {
 		return err
 	}
-	s.all, s.held = record.NewDelta(s.out.schema, 0), 0
+	s.all, s.held, s.cutoff, s.takenBack = record.NewDelta(s.out.schema, 0), 0, nil, false
 	return s.out.emit(out)
 }
 
