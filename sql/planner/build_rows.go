@@ -511,7 +511,11 @@ func (p *planner) sorted(s *stream, order []tree.SortColumn, limit, offset int64
 
 // over appends window functions.
 func (p *planner) over(r *tree.Rel, need tree.IDSet) *stream {
-	o := r.Over
+	o := *r.Over
+	// What nothing uses isn't computed, so it can't fail either.
+	if o.Funcs = slices.DeleteFunc(slices.Clone(o.Funcs), func(f *tree.OverCall) bool { return !need[f.ID] }); len(o.Funcs) == 0 {
+		return p.build(r.In[0], need)
+	}
 	below := maps.Clone(need)
 	below.AddAll(o.Keys)
 	below.AddAll(tree.OrderIDs(o.Order))
