@@ -277,11 +277,16 @@ func (c *nodes) poll(ctx context.Context, statement, name, column string, value 
 			return err
 		}
 		defer rows.Close()
-		at := rows.Columns().Index(column)
+		at, state, cause := rows.Columns().Index(column), rows.Columns().Index("state"), rows.Columns().Index("last_error")
 		for rows.Next() {
-			if v := rows.Values(); string(v[0].Bytes) == name && at >= 0 {
-				last = v[at].Int
+			v := rows.Values()
+			if string(v[0].Bytes) != name || at < 0 {
+				continue
 			}
+			if state >= 0 && cause >= 0 && string(v[state].Bytes) == "failed" {
+				return fmt.Errorf("%s has failed: %s", name, v[cause].Bytes)
+			}
+			last = v[at].Int
 		}
 		return rows.Err()
 	}
