@@ -33,7 +33,7 @@ const (
 // Load is what a node tells about its work; the counters only grow while the process lives.
 type Load struct {
 	Appends        uint64            // batches taken
-	AppendBytes    uint64            // their payloads
+	AppendBytes    uint64            // their records, unpacked
 	PendingAppends uint64            // taken and not yet committed
 	PendingBytes   uint64            // of these
 	CommitTime     time.Duration     // recent time from append to commit

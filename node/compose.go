@@ -197,6 +197,7 @@ func (n *Node) newHost() (*partition.Host, error) {
 	cfg.GroupBytes, cfg.CopyWindow = int(min(int64(cfg.GroupBytes), n.budget.InFlight)), min(cfg.CopyWindow, n.budget.Backlog)
 	cfg.CopyLimit = n.copyLimit(cfg.MaxBatchBytes)
 	cfg.MuchAppended = n.coord.ReportSoon
+	cfg.TickBytes, cfg.Viewed = n.budget.Tick(), func(stream ids.StreamID) bool { return n.runtime.Reads(stream) }
 	cfg.CompactBytes, cfg.CompactDelay = n.cfg.CompactBytes, views.DefaultConfig().RetainTicks
 	cfg.Vital = n.vital
 	cfg.Unresolved = func(p ids.PartitionID, id uint64) {

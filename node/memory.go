@@ -77,6 +77,10 @@ func (b *Budget) parts() int64 {
 	return 2*b.InFlight + b.Ingest + b.Batches + b.Dirty + b.State + b.Exchange + b.Decoded + b.Scratch + b.Changes + b.Backlog
 }
 
+// Tick is how much a node takes for one tick of the records that views read. A view may fail once one of its partitions holds a sixteenth of the heap: this is
+// half of that, so that it doesn't though all records have one key, and the operators keep them twice.
+func (b *Budget) Tick() int64 { return b.Heap / 32 }
+
 // leastInFlight is the least room for appends: the largest batch, and a little.
 const leastInFlight = 10 << 20
 

@@ -166,7 +166,7 @@ type LearnerStatus struct {
 // Load is how busy the log is. Counters run since the process began.
 type Load struct {
 	Appends        uint64        // counter: batches taken
-	AppendBytes    uint64        // counter: their payloads
+	AppendBytes    uint64        // counter: their records, unpacked
 	Refused        uint64        // counter: appends refused, for whatever reason
 	Groups         uint64        // counter: commits of the log writer
 	PendingAppends int64         // taken, not yet committed

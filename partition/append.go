@@ -11,6 +11,7 @@ import (
 type appendReq struct {
 	header
 	payload  []byte
+	unpacked int64 // bytes of its records
 	seen     ids.Tick
 	since    ids.Tick       // see AppendRequest.UnchangedSince
 	keys     []uint64       // see AppendRequest.Keys

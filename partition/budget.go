@@ -38,6 +38,20 @@ type patience struct {
 	gone <-chan struct{} // may be nil
 }
 
+// until waits for ready to be closed, and tells whether it was.
+func (p patience) until(ctx context.Context, ready <-chan struct{}) bool {
+	timer := time.NewTimer(p.most)
+	defer timer.Stop()
+	select {
+	case <-ready:
+		return true
+	case <-timer.C:
+	case <-p.gone:
+	case <-ctx.Done():
+	}
+	return false
+}
+
 // acquire takes n bytes for a partition. Exhausted when there is no room within wait.
 func (b *budget) acquire(ctx context.Context, hd *hosted, n int64, wait patience) error {
 	b.mu.Lock()
@@ -50,14 +64,8 @@ func (b *budget) acquire(ctx context.Context, hd *hosted, n int64, wait patience
 	b.waiting = append(b.waiting, w)
 	b.admit() // others may wait only for another partition
 	b.mu.Unlock()
-	timer := time.NewTimer(wait.most)
-	defer timer.Stop()
-	select {
-	case <-w.ready:
+	if wait.until(ctx, w.ready) {
 		return nil
-	case <-timer.C:
-	case <-wait.gone:
-	case <-ctx.Done():
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -35,6 +35,10 @@ type Config struct {
 	InFlightBytes int64
 	// PartitionBytes bounds the share of one partition, in bytes.
 	PartitionBytes int64
+	// TickBytes bounds the records that this node's primaries take for one tick, unpacked, of the streams that Viewed tells of: views hold all of a tick in memory.
+	TickBytes int64
+	// Viewed tells whether views read a stream's log. It must not block. Nil: none does.
+	Viewed func(stream ids.StreamID) bool
 	// AppendWait is how long Append blocks for room in these bounds before it refuses with Exhausted.
 	AppendWait time.Duration
 	// HoldWait is how long an append may wait for its partition to open (a new primary's first tick, a tick as high as
@@ -90,6 +94,7 @@ func DefaultConfig() Config {
 	return Config{
 		InFlightBytes:     64 << 20,
 		PartitionBytes:    16 << 20,
+		TickBytes:         64 << 20,
 		AppendWait:        500 * time.Millisecond,
 		HoldWait:          time.Second,
 		MaxBatchBytes:     9 << 20,
@@ -123,6 +128,8 @@ func (c *Config) Validate() error {
 		return bad("InFlightBytes", "at least MaxBatchBytes")
 	case c.PartitionBytes < int64(c.MaxBatchBytes):
 		return bad("PartitionBytes", "at least MaxBatchBytes")
+	case c.TickBytes <= 0:
+		return bad("TickBytes", "positive")
 	case c.AppendWait < 0:
 		return bad("AppendWait", "0 or more")
 	case c.HoldWait <= 0:

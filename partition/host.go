@@ -33,6 +33,7 @@ type Host struct {
 	clock   clusterClock
 	writer  *logWriter
 	flight  budget
+	inTick  tickBudget
 	closed  closings
 	links   links
 	caller  caller
@@ -109,6 +110,7 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	}
 	h.stopCtx, h.stop = context.WithCancel(context.Background())
 	h.flight = budget{limit: cfg.InFlightBytes, partitionLimit: cfg.PartitionBytes}
+	h.inTick.limit = cfg.TickBytes
 	h.writer = newLogWriter(store, cfg.GroupBytes, int(2*cfg.InFlightBytes))
 	h.writer.written, h.writer.refused, h.writer.broken = h.written, h.writesRefused, h.writesBroken
 	h.closed.notify = make(chan struct{}, 1)
@@ -313,7 +315,7 @@ func (h *Host) noteCommit(d time.Duration) {
 
 // Append takes a batch for a partition whose primary is here and calls done once, from any goroutine: with where it is
 // once it is committed, or with the error for which it was refused. done must not block. Append itself may block for
-// Config.AppendWait while too much is in flight.
+// Config.AppendWait while too much is in flight, and as long while the open tick is full.
 //
 // Errors: NotPrimary; Unavailable (too few in-sync replicas, no tick yet); Exhausted with a delay, also while the disk is
 // nearly full (DISK_FULL), or for good when it is full; NotFound UNKNOWN_STREAM; Conflict OUT_OF_SEQUENCE, UNKNOWN_PRODUCER or DUPLICATE_SEQUENCE; Invalid,
@@ -333,7 +335,7 @@ func (h *Host) Append(req AppendRequest, done func(AppendResult, error)) {
 				stream: req.Stream, base: req.Base, count: b.Count, producer: b.ProducerId, sequence: b.Sequence, compression: b.Compression,
 				uncompressed: b.UncompressedBytes, payloadLen: uint32(len(b.Payload)), payloadCRC: b.Crc32C,
 			},
-			payload: b.Payload, schema: b.Schema, seen: req.SeenTick, since: req.UnchangedSince, made: req.Generated,
+			payload: b.Payload, unpacked: int64(b.UncompressedBytes), schema: b.Schema, seen: req.SeenTick, since: req.UnchangedSince, made: req.Generated,
 			keys: req.Keys, claims: req.Claims, ends: req.Ends, prepares: req.Prepares, urgent: req.Urgent,
 			done: h.counts.counted(req.Stream, len(b.Payload), done),
 		}
@@ -378,7 +380,7 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(AppendResult, er
 	case q.urgent:
 		h.flight.force(hd, size)
 	default:
-		err = h.flight.acquire(h.stopCtx, hd, size, wait)
+		err = h.awaitRoom(hd, q, wait)
 	}
 	q.wall = h.clock.stamp(h.cfg.Now().UnixMicro())
 	if err != nil {
@@ -397,13 +399,34 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(AppendResult, er
 		return
 	}
 	h.counts.appends.Add(1)
-	if total := h.counts.appendBytes.Add(size); total/muchBytes != (total-size)/muchBytes && h.cfg.MuchAppended != nil {
+	if total := h.counts.appendBytes.Add(q.unpacked); total/muchBytes != (total-q.unpacked)/muchBytes && h.cfg.MuchAppended != nil {
 		h.cfg.MuchAppended()
 	}
 	hd.r.append(h.now(), q)
 	h.settle(hd, &out)
 	hd.mu.Unlock()
 	h.finish(&out)
+}
+
+// awaitRoom waits until an append has room in a tick, and among the bytes in flight.
+func (h *Host) awaitRoom(hd *hosted, q *appendReq, wait patience) error {
+	if h.fillsTick(hd, q) {
+		if err := h.inTick.acquire(h.stopCtx, q.unpacked, wait); err != nil {
+			return err
+		}
+	}
+	return h.flight.acquire(h.stopCtx, hd, int64(len(q.payload)), wait)
+}
+
+// fillsTick tells whether an append counts against Config.TickBytes. Not those of transactions, which views get with the marker whenever they came; nor those that will
+// be refused: during a failover clients send them again and again.
+func (h *Host) fillsTick(hd *hosted, q *appendReq) bool {
+	if q.flags != 0 || h.cfg.Viewed == nil || !h.cfg.Viewed(q.stream) {
+		return false
+	}
+	hd.mu.Lock()
+	defer hd.mu.Unlock()
+	return hd.r.refusal() == nil
 }
 
 // vitalBytes bounds the batches of Config.Vital.
@@ -574,6 +597,7 @@ func (h *Host) tick(e earlyTick, out *outcome) {
 		}
 		hd.mu.Unlock()
 	}
+	h.inTick.next()
 }
 
 // OnClosed registers fn, which is called for each tick that a partition whose primary is here closes, in order for each

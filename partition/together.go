@@ -152,7 +152,7 @@ func (t *together) append() {
 		}
 		r.primary.together = r.end
 		h.counts.appends.Add(1)
-		h.counts.appendBytes.Add(int64(len(q.payload)))
+		h.counts.appendBytes.Add(int64(q.uncompressed))
 	}
 	h.writer.enqueueTogether(t.hosts)
 	var out outcome

@@ -1,6 +1,7 @@
 package test
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -178,6 +179,36 @@ func TestTooManyRows(t *testing.T) {
 	s.stop() // the pairs are given up
 	if took := time.Since(began); took > stepTimeout {
 		t.Errorf("it took %v to stop", took)
+	}
+}
+
+// TestBulkLoadInLittleMemory sends records that unpack to much, far faster than views work on them. No tick has more of them than views have room for.
+func TestBulkLoadInLittleMemory(t *testing.T) {
+	t.Parallel()
+	const records = 12_000
+	s := serve(t, "n1", "--memory", "256MiB")
+	sql(t, s.grpc, `CREATE STREAM notes (i BIGINT, txt TEXT) WITH (format = 'json');
+		CREATE MATERIALIZED VIEW newest AS SELECT i, txt FROM (SELECT *, row_number() OVER (PARTITION BY i % 100 ORDER BY i DESC) AS place FROM notes) AS ranked WHERE place = 1;
+		CREATE MATERIALIZED VIEW texts AS SELECT i % 100 AS g, count(DISTINCT txt) AS n FROM notes GROUP BY 1;
+		CREATE MATERIALIZED VIEW copied AS SELECT i, txt FROM notes`)
+	var lines bytes.Buffer
+	for i := range records {
+		fmt.Fprintf(&lines, `{"i":%d,"txt":"%d%s"}`+"\n", i, i, strings.Repeat("x", 10_000))
+	}
+	if r := cli(t, &lines, "send", "notes", "--addr", s.grpc); r.code != 0 {
+		t.Fatal(r.err)
+	}
+	for query, want := range map[string]int{
+		"SELECT min(i) AS n FROM newest":   records - 100,
+		"SELECT sum(n) AS n FROM texts":    records,
+		"SELECT count(*) AS n FROM copied": records,
+	} {
+		eventuallyWithin(t, 5*stepTimeout, func() string {
+			if got := fmt.Sprint(one(t, s.grpc, query)["n"]); got != strconv.Itoa(want) {
+				return fmt.Sprintf("%s: %s, want %d", query, got, want)
+			}
+			return ""
+		})
 	}
 }
 

@@ -576,6 +576,9 @@ func (rt *Runtime) Taken(stream ids.StreamID) (ids.Tick, bool) {
 	return low, true
 }
 
+// Reads tells whether a view reads a stream's log in a partition here.
+func (rt *Runtime) Reads(stream ids.StreamID) bool { return rt.all.Load().byStream[stream] != nil }
+
 // LowWater returns the offset below which no view needs the log of a stream in a partition whose primary is here; the highest there is
 // if none reads it. Objects whose id is `next` or higher aren't known here yet. Where this node isn't the primary it knows nothing and
 // returns 0.

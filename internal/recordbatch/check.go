@@ -42,6 +42,7 @@ func Check(body []byte, keyed bool, limit int) (Head, error) {
 		}
 		return h, err
 	}
+	h.Unpacked = len(it.rest)
 	h.MaxTimestamp = max(noTimestamp, it.skim(keyed))
 	for it.Next() {
 		if keyed && it.Key == nil {

@@ -51,6 +51,8 @@ type Head struct {
 	ProducerEpoch   int16
 	BaseSequence    int32
 	Count           int32 // records in it, less than offsets after compaction
+
+	Unpacked int // bytes of the records; Check alone knows them
 }
 
 // Transactional tells whether the records belong to a transaction.

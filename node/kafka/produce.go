@@ -209,7 +209,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 		return err
 	}
 	at, stream := t.place(int(part.index))
-	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, CRC: crc, Wait: p.wait, Gone: ctx.Done()}
+	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, CRC: crc, Unpacked: head.Unpacked, Wait: p.wait, Gone: ctx.Done()}
 	if head.Transactional() {
 		leave, err := p.s.joinTransaction(ctx, p.version, p.transactional, t, part.index, head)
 		if err != nil {
