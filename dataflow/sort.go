@@ -110,6 +110,7 @@ func (s *sorter) prune(keep int64) error {
 			return err
 		}
 	}
+	s.all, s.part = record.NewDelta(s.out.schema, 0), record.Delta{} // Env.Watch isn't told of these
 	return nil
 }
 

@@ -23,7 +23,7 @@ import (
 const (
 	memoryBudget = 256 << 20
 	memoryOver   = 10 // times the budget is what the state has to take
-	memoryKeys   = 100_000
+	memoryKeys   = 110_000
 	memoryEvents = 500_000
 	memoryPoints = 2_000
 	memorySample = 100 * time.Millisecond
@@ -295,7 +295,7 @@ func (m *memoryRun) aggregates() (int64, error) {
 	return 6, nil
 }
 
-// ordered runs statements with ORDER BY; those whose rows don't fit into the memory of a statement are refused.
+// ordered runs statements with ORDER BY, which sorts on the disk what doesn't fit into the memory of a statement; others that need more than that are refused.
 func (m *memoryRun) ordered() (int64, error) {
 	next := m.d.base()
 	for row, err := range rowsOf(m.ctx, m.c, "SELECT k, i, ltxt, rtxt FROM joined ORDER BY i DESC LIMIT 1000") {
@@ -321,13 +321,36 @@ func (m *memoryRun) ordered() (int64, error) {
 	if m.quick {
 		return checked, nil
 	}
-	for _, statement := range []string{"SELECT * FROM joined ORDER BY rtxt, i", "SELECT ltxt, count(*) FROM joined GROUP BY ltxt", "SELECT DISTINCT txt FROM topped",
+	n, err := m.sortedOnDisk()
+	if checked += n; err != nil {
+		return checked, err
+	}
+	for _, statement := range []string{"SELECT ltxt, count(*) FROM joined GROUP BY ltxt", "SELECT DISTINCT txt FROM topped",
 		"SELECT a.i FROM joined a JOIN topped b ON a.ltxt = b.txt"} {
 		if err := refused(m.ctx, m.c, statement); err != nil {
 			return checked, err
 		}
 	}
 	return checked, nil
+}
+
+// sortedOnDisk reads the largest view in an order that it doesn't have.
+func (m *memoryRun) sortedOnDisk() (n int64, err error) {
+	last := ""
+	for row, err := range rowsOf(m.ctx, m.c, "SELECT * FROM joined ORDER BY ltxt") {
+		if err != nil {
+			return 0, err
+		}
+		if _, err := joinedRow(m.d, row); err != nil || string(row[2].Bytes) <= last {
+			return 0, fmt.Errorf("%.20q comes after %.20q: %w", row[2].Bytes, last, err)
+		}
+		last = string(row[2].Bytes)
+		n++
+	}
+	if n != m.d.base() {
+		return 0, fmt.Errorf("%d rows are sorted, not %d", n, m.d.base())
+	}
+	return n, nil
 }
 
 // refused runs a statement that needs more memory than it may have.
