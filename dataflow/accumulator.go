@@ -36,6 +36,8 @@ type accumulator interface {
 	result(f plan.AggFunc, s int, out *record.Column) error
 	// reset forgets all slots.
 	reset()
+	// memory is what all slots take; see held.go.
+	memory() int64
 }
 
 // newAccumulator returns the accumulator of an aggregate that keeps no values. Indexed is for min and max when rows may

@@ -1,22 +1,74 @@
 package dataflow
 
-// sized is an accumulator whose slots take more than a few words each.
-type sized interface {
-	// memory is what it takes, in bytes, about.
-	memory() int64
-}
+import "unsafe"
 
-// slotBytes is about what a slot of another accumulator takes.
-const slotBytes = 24
+// What a tick's groups take in memory, in bytes, about. A history is ended in pieces by it, and a statement refused: what isn't counted grows without a bound.
 
-// memory implements sized.
 func (t *groupTable) memory() int64 {
 	return int64(8*(cap(t.entries)+cap(t.hashes)+cap(t.words)+cap(t.ends)) + cap(t.bytes))
 }
 
-// memory implements sized.
+// bytesOf is what a slice takes, without what its elements point to.
+func bytesOf[T any](s []T) int64 {
+	var one T
+	return int64(cap(s)) * int64(unsafe.Sizeof(one))
+}
+
+// listSamples is how many lists bytesOfLists looks at: it is called for each chunk of rows.
+const listSamples = 32
+
+// bytesOfLists is what a list for each slot takes.
+func bytesOfLists[T any](lists [][]T) int64 {
+	step, sampled := len(lists)/listSamples+1, int64(0)
+	for i := 0; i < len(lists); i += step {
+		sampled += bytesOf(lists[i])
+	}
+	return bytesOf(lists) + sampled*int64(step)
+}
+
+func (c *rowCount) memory() int64       { return 0 }
+func (c *valueCount) memory() int64     { return bytesOf(c.n) }
+func (b *boolCount) memory() int64      { return bytesOf(b.n) + bytesOf(b.trues) }
+func (b *bitCount) memory() int64       { return bytesOf(b.counts) }
+func (a *intSum) memory() int64         { return bytesOf(a.sums) + bytesOf(a.n) }
+func (a *floatSum) memory() int64       { return a.sums.Memory() + bytesOf(a.n) }
+func (v *variance) memory() int64       { return v.values.memory() + v.squares.memory() }
+func (d *distinctSketch) memory() int64 { return bytesOfLists(d.regs) }
+func (q *quantileSketch) memory() int64 { return bytesOfLists(q.slots) }
+
+func (a *intervalSum) memory() int64 {
+	return bytesOf(a.months) + bytesOf(a.days) + bytesOf(a.micros) + bytesOf(a.n)
+}
+
+func (a *numericSum) memory() int64 {
+	return bytesOf(a.first) + int64(len(a.more))*4*int64(unsafe.Sizeof(numericPart{}))
+}
+
+func (m *moments) memory() int64 {
+	n := bytesOf(m.n)
+	for k := range m.sums {
+		n += m.sums[k].Memory()
+	}
+	return n
+}
+
 func (e *extremes) memory() int64 {
-	return int64(cap(e.seen) + 8*cap(e.ints) + 8*cap(e.floats) + 16*cap(e.spans) + 16*cap(e.spots) + cap(e.bytes))
+	return bytesOf(e.seen) + bytesOf(e.ints) + bytesOf(e.floats) + bytesOf(e.spans) + bytesOf(e.spots) + bytesOf(e.bytes)
+}
+
+func (x *indexedExtremes) memory() int64 {
+	return x.extremes.memory() + x.changes.memory() + bytesOf(x.weights) + bytesOf(x.touched)
+}
+
+func (m *multiset) memory() int64 {
+	return m.changes.memory() + bytesOf(m.passed) + bytesOf(m.weights) + bytesOf(m.seen) + bytesOf(m.arrived) + bytesOf(m.lists) + bytesOf(m.size) + bytesOf(m.totals)
+}
+
+func (v *valueAgg) memory() int64 {
+	if v.inner == nil {
+		return 0
+	}
+	return v.inner.memory()
 }
 
 // account tells Env.Watch how much more the tick's groups take.
@@ -24,16 +76,9 @@ func (a *aggregate) account() error {
 	if a.out.watch == nil {
 		return nil
 	}
-	size := a.table.memory() + int64(8*cap(a.rows))
+	size := a.table.memory() + bytesOf(a.rows)
 	for _, acc := range a.accs {
-		if s, ok := acc.(sized); ok {
-			size += s.memory()
-		} else {
-			size += int64(a.table.n) * slotBytes
-		}
-	}
-	for _, m := range a.sets {
-		size += m.changes.memory() + int64(8*(cap(m.passed)+cap(m.weights))+cap(m.seen)+cap(m.arrived))
+		size += acc.memory()
 	}
 	if more := size - a.held; more > 0 {
 		a.held = size

@@ -70,6 +70,7 @@ type targetPlan struct {
 	inputs  []*inputPlan // those that must be done first in the history come first
 	schema  record.Schema
 	appends bool // no row of its output is ever taken back
+	upserts bool // it makes a table's rows of its log
 	codec   *store.Codec
 	derived bool // it reads the output of a stage, so that a piece of its history can't be told from another
 	own     bool // some of its inputs bring rows of the target's own partition only
@@ -288,6 +289,7 @@ func (g *grapher) target(index int, s *plan.Stage, last bool) error {
 	if last {
 		t.codec = v.codec
 	}
+	t.upserts = slices.ContainsFunc(s.Ops, func(op plan.Op) bool { return op.Kind == plan.OpUpsert })
 	levels := levelsOf(s.Ops)
 	marks := false
 	for i := range s.Ops {

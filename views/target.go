@@ -260,6 +260,10 @@ func (t *target) push(items []item) error {
 			t.rowsIn[from] += int64(d.N)
 			t.pushed += workBytes(d, d.N)
 			err = t.frag.Push(in.leaf, d)
+			// An upsert doesn't tell what it gathers: a table must not fail for a large transaction. Its history must end in pieces all the same.
+			if err == nil && t.plan.upserts && t.applied < t.view.created {
+				err = t.watch(d.Bytes())
+			}
 		}
 		if err != nil {
 			return err

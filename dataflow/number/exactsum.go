@@ -34,6 +34,11 @@ type FloatSums struct {
 	lazy    int
 }
 
+// Memory is what the sums take, in bytes, about.
+func (f *FloatSums) Memory() int64 {
+	return int64(2*cap(f.base) + 8*cap(f.near) + 4*cap(f.far) + 8*sumLimbs*cap(f.full))
+}
+
 const (
 	countNaN = iota
 	countPosInf
