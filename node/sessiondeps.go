@@ -19,6 +19,7 @@ func (n *Node) sessionDeps() session.Deps {
 		Limits: session.Limits{
 			Certs: n.cfg.Certs, Connectors: n.cfg.Connectors, MaxMessageBytes: n.cfg.MaxMessageBytes, MaxRecordBytes: n.cfg.MaxRecordBytes,
 			MaxConnections: n.cfg.MaxPGConnections, MaxStatementBytes: n.cfg.MaxStatementBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
+			TransactionBytes: max(n.budget.Total/10, n.cfg.QueryMemoryBytes),
 		},
 		Coord: n.coord, Gateway: n.gateway, Reads: n.reads, Follower: n.follower, Queries: n.queries, Commits: n.commits, Kafka: n.kafka,
 		Written: &n.written, Serving: n.serving, WhileServing: n.door.whileServing, Tasks: &n.tasks, Active: &n.active,

@@ -212,6 +212,32 @@ func TestBulkLoadInLittleMemory(t *testing.T) {
 	}
 }
 
+// TestTransactionInLittleMemory: views get all of a transaction at once. One that would fail them is refused, and the largest that is taken doesn't.
+func TestTransactionInLittleMemory(t *testing.T) {
+	t.Parallel()
+	s := serve(t, "n1", "--memory", "256MiB")
+	sql(t, s.grpc, `CREATE TABLE t (i BIGINT PRIMARY KEY, txt TEXT);
+		CREATE MATERIALIZED VIEW pairs AS SELECT a.i, a.txt AS own, b.txt FROM t a JOIN t b ON a.i / 2 = b.i`)
+	const each = 2_000 // rows of 4 KB
+	transaction := func(statements int) string {
+		text := "BEGIN;"
+		for n := range statements {
+			text += fmt.Sprintf("INSERT INTO t SELECT i, repeat(md5(i::text), 125) FROM generate_series(%d, %d) AS i;", n*each, (n+1)*each-1)
+		}
+		return text + "COMMIT"
+	}
+	if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", transaction(7)); !strings.Contains(r.err, "more than 25 MiB of changes") {
+		t.Fatalf("%+v", r)
+	}
+	sql(t, s.grpc, transaction(3))
+	eventuallyWithin(t, 3*stepTimeout, func() string {
+		if got := fmt.Sprint(one(t, s.grpc, "SELECT count(*) AS n FROM pairs")["n"]); got != strconv.Itoa(3*each) {
+			return got + " pairs"
+		}
+		return ""
+	})
+}
+
 // TestAppendRefusal sends more at once than a connection may, by calls of their own: the refusal says why and when to come back.
 func TestAppendRefusal(t *testing.T) {
 	t.Parallel()

@@ -33,6 +33,7 @@ type Limits struct {
 	MaxStatementBytes int           // of a text
 	MaxStaleness      time.Duration // of what is read, unless the session says otherwise
 	StatementTimeout  time.Duration // for which a statement waits for others
+	TransactionBytes  int64         // of changes that the node has room for: views get them all in one tick
 }
 
 // Deps is what sessions need of their node.

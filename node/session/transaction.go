@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// pendingBytes bounds the records that a transaction holds until it commits, in bytes.
+// pendingBytes bounds the records that a transaction holds until it commits, in bytes; Limits.TransactionBytes may be less.
 const pendingBytes = 64 << 20
 
 // appendRows and appendBytes bound one append of a statement that writes many records.
@@ -269,10 +269,15 @@ func (s *Session) write(ctx context.Context, stream *millracev1.Stream, records 
 
 // hold counts what the transaction holds until COMMIT.
 func (s *Session) hold(size int) error {
-	if s.tx.bytes += int64(size); s.tx.bytes > pendingBytes {
-		return fault.SQL(fault.Exhausted, "53200", "the transaction holds more than %d MiB of changes until it commits; commit more often, or use autocommit", pendingBytes>>20)
+	most := min(pendingBytes, s.n.Limits.TransactionBytes)
+	if s.tx.bytes += int64(size); s.tx.bytes <= most {
+		return nil
 	}
-	return nil
+	help := "commit more often, or use autocommit"
+	if most < pendingBytes {
+		help = "commit more often, use autocommit, or give the node more --memory"
+	}
+	return fault.SQL(fault.Exhausted, "53200", "the transaction holds more than %d MiB of changes until it commits; %s", most>>20, help)
 }
 
 // AppendRecords appends in pieces that are small enough for a message, one after the other, so that they stay in order.
