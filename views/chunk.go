@@ -189,7 +189,7 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 		before := eventTime{sc.dec.HasEventTime, sc.dec.MaxEventTime}
 		if batch := s.rt.decoded.get(s.p, s.plan.log, before, b); batch != nil && s.findColumns(batch) {
 			sc.dec.HasEventTime, sc.dec.MaxEventTime = batch.after.has, batch.after.micros
-			return batch.rawSize, c.share(batch)
+			return batch.cost, c.share(batch)
 		}
 	}
 	raw, err := b.Raw(s.desk.buf[:0])
@@ -203,13 +203,14 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 	if err := sc.dec.Decode(raw, b.meta(s.p), sc.in, nil); err != nil {
 		return 0, err
 	}
-	if s.plan.log.stream.Source != nil {
-		return max(madeBytes(sc.in)-before, int(b.Count)), nil
-	}
-	return len(raw), nil
+	return batchCost(b, raw, madeBytes(sc.in)-before), nil
 }
 
-// madeBytes is what a delta's rows take, which stands for the records that a stream with a source doesn't have.
+// batchCost is what a batch counts against ChunkBytes, of which so many bytes of rows were made. Its own size doesn't tell: Kafka's clients have compressed it, and a
+// stream with a source has no records.
+func batchCost(b *LogBatch, raw []byte, made int) int { return max(len(raw), made, int(b.Count)) }
+
+// madeBytes is what a delta's rows take.
 func madeBytes(d *record.Delta) int {
 	n := 8 * d.N * len(d.Cols)
 	for i := range d.Cols {

@@ -80,7 +80,7 @@ type decodedBatch struct {
 	failed  bool
 	columns *columnSet
 	rows    *record.Delta
-	rawSize int
+	cost    int // see batchCost
 	before  eventTime
 	after   eventTime
 }
@@ -245,9 +245,7 @@ func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *logPlan, b
 		s.decodes = nil // it may lack a new schema
 		return err
 	}
-	if batch.rows, batch.rawSize = rows, len(raw); l.stream.Source != nil {
-		batch.rawSize = madeBytes(rows)
-	}
+	batch.rows, batch.cost = rows, batchCost(b, raw, madeBytes(rows))
 	batch.after = eventTime{s.dec.HasEventTime, s.dec.MaxEventTime}
 	return nil
 }

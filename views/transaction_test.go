@@ -4,6 +4,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -220,5 +221,32 @@ func TestAlias(t *testing.T) {
 	}
 	if low, _ := c.primary(0).rt.LowWater(testStream, 0); low == math.MaxUint64 {
 		t.Error("nobody seems to read the topic's log")
+	}
+}
+
+// TestCompressedBatches: a chunk ends by what Kafka's batches unpack to, which may be a thousand times their size.
+func TestCompressedBatches(t *testing.T) {
+	const batches, wide = 50, 5000
+	c := newTestCluster(t, 1, 1, func(cfg *Config) { cfg.ChunkBytes = 4 * wide })
+	rng := rand.New(rand.NewPCG(1, 1))
+	c.change(func(st *internalv1.ClusterState) {
+		st.Streams = []*internalv1.StreamDef{{Stream: streamDef(), CreatedTick: uint64(streamCreated)}}
+	})
+	for range batches {
+		events := randomEvents(rng, c.tick, int(recordbatch.Zstd)) // send takes the codec from their number
+		for i := range events {
+			events[i].k, events[i].bad = strings.Repeat("x", wide), false
+		}
+		c.send(0, c.tick+1, 0, events)
+	}
+	c.fill(rng, 1, 3)
+	v := perKey()
+	model := c.createView(100, v, false)
+	c.fill(rng, 1, 3)
+	c.check(100, v, model, c.tick)
+	c.logs.mu.Lock()
+	defer c.logs.mu.Unlock()
+	if c.logs.reads < batches {
+		t.Errorf("%d batches, each as large as a chunk, were read in %d", batches, c.logs.reads)
 	}
 }

@@ -151,7 +151,7 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 		} else if rows.N > 0 {
 			*found = append(*found, change{b.Tick, rows})
 		}
-		bytes += len(b.Payload)
+		bytes += max(len(b.Payload), int(rows.Bytes())) // the payload may be compressed
 		return bytes < logBytes, nil
 	})
 	if err != nil && !errors.Is(err, own) {
