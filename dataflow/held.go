@@ -8,10 +8,10 @@ func (t *groupTable) memory() int64 {
 	return int64(8*(cap(t.entries)+cap(t.hashes)+cap(t.words)+cap(t.ends)) + cap(t.bytes))
 }
 
-// bytesOf is what a slice takes, without what its elements point to.
+// bytesOf is what a slice's elements take, without what they point to.
 func bytesOf[T any](s []T) int64 {
 	var one T
-	return int64(cap(s)) * int64(unsafe.Sizeof(one))
+	return int64(len(s)) * int64(unsafe.Sizeof(one))
 }
 
 // listSamples is how many lists bytesOfLists looks at: it is called for each chunk of rows.
@@ -71,15 +71,21 @@ func (v *valueAgg) memory() int64 {
 	return v.inner.memory()
 }
 
+// slotMemory is what the groups take without their keys.
+func (a *aggregate) slotMemory() int64 {
+	size := bytesOf(a.rows)
+	for _, acc := range a.accs {
+		size += acc.memory()
+	}
+	return size
+}
+
 // account tells Env.Watch how much more the tick's groups take.
 func (a *aggregate) account() error {
 	if a.out.watch == nil {
 		return nil
 	}
-	size := a.table.memory() + bytesOf(a.rows)
-	for _, acc := range a.accs {
-		size += acc.memory()
-	}
+	size := a.table.memory() + a.slotMemory()
 	if more := size - a.held; more > 0 {
 		a.held = size
 		return needed(a.name, a.out.hold(more))

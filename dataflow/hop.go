@@ -63,6 +63,7 @@ func (h *hop) push(in *record.Delta) error {
 		marks = &in.Cols[h.watermark]
 	}
 	h.clear()
+	size := 0 // of the rows that are gathered; see textBytes
 	// Neighbours are often of the same pane, and then in the same windows.
 	pane, first, last, paneEnd := int64(0), int64(0), int64(0), int64(math.MinInt64)
 	for i := range in.N {
@@ -92,12 +93,14 @@ func (h *hop) push(in *record.Delta) error {
 			h.add(i, pane, open)
 			continue
 		}
+		each := textBytes(in, i, h.need)
 		for end := open; end <= last; end += h.windows.slide {
 			h.add(i, h.windows.start(end), end)
-			if len(h.rows) == chunkRows {
+			if size += each; len(h.rows) == chunkRows || size >= chunkBytes {
 				if err := h.flush(in); err != nil {
 					return err
 				}
+				size = 0
 			}
 		}
 	}

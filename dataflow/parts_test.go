@@ -1,6 +1,8 @@
 package dataflow
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -121,6 +123,61 @@ func TestLargePairs(t *testing.T) {
 	}
 	if rows != pairs || most > expr.MaxPartBytes {
 		t.Errorf("%d pairs, %d bytes were together", rows, most)
+	}
+}
+
+// TestLargeRepeats: operators that repeat a large row, or order many, pass a few on at a time; a window function tells what its results take.
+func TestLargeRepeats(t *testing.T) {
+	const rows, size = 100, 1 << 20
+	s := record.Schema{{Name: "v", Type: record.Text}, {Name: "at", Type: record.TimestampTZ}}
+	with := func(types ...record.Type) record.Schema {
+		out := slices.Clone(s)
+		for i, typ := range types {
+			out = append(out, record.Field{Name: fmt.Sprint("c", i), Type: typ})
+		}
+		return out
+	}
+	input := func(n, large int) *record.Delta {
+		d := record.NewDelta(s, n)
+		for ; d.N < n; d.N++ {
+			d.Cols[0].AppendBytes(make([]byte, size*min(1, max(0, large-d.N))))
+			d.Cols[1].AppendInt(int64(d.N))
+		}
+		return d
+	}
+	for _, c := range []struct {
+		op plan.Op
+		in int
+	}{
+		{plan.Op{Kind: plan.OpUnnest, Schema: with(record.BigInt), Unnest: &plan.Unnest{Func: "generate_series", Args: []plan.Expr{constant64(1), constant64(rows)}}}, 1},
+		{plan.Op{Kind: plan.OpHop, Schema: with(record.TimestampTZ, record.TimestampTZ), Hop: &plan.Hop{Time: 1, Watermark: -1, Size: rows, Slide: 1}}, 1},
+		{plan.Op{Kind: plan.OpSort, Schema: s, Sort: &plan.Sort{Keys: []plan.SortKey{{Col: 1}}, Limit: -1}}, rows},
+	} {
+		c.op.Inputs = []int{0}
+		most, got := 0, 0
+		f := mustNew(t, []plan.Op{scanOp(s), c.op}, Env{Mode: expr.AdHoc})
+		f.links[1].to = []port{portFunc(func(d *record.Delta) error {
+			most, got = max(most, len(d.Cols[0].Bytes)), got+d.N
+			return nil
+		})}
+		mustPush(t, f, 0, input(c.in, c.in))
+		if mustEnd(t, f, 1, NoWatermark); got != rows || most > chunkBytes {
+			t.Errorf("%s: %d rows, %d bytes were together", c.op.Kind, got, most)
+		}
+	}
+
+	first := plan.WindowFunc{Name: "first_value", Args: []int{0}, Type: record.Text, Frame: plan.Frame{Start: plan.FrameBound{Unbounded: true}}}
+	window := plan.Op{Kind: plan.OpWindow, Inputs: []int{0}, Schema: with(record.Text), Window: &plan.Window{Order: []plan.SortKey{{Col: 1}}, Funcs: []plan.WindowFunc{first}}}
+	held := int64(0)
+	f := mustNew(t, []plan.Op{scanOp(s), window}, Env{Mode: expr.AdHoc, Watch: func(more int64) error {
+		if held += more; held > 2*chunkBytes {
+			return errTooMuch
+		}
+		return nil
+	}})
+	mustPush(t, f, 0, input(rows, 1))
+	if _, err := f.EndTick(1, NoMarks); !errors.Is(err, errTooMuch) || held > 4*chunkBytes {
+		t.Errorf("%d bytes were made before the error %v", held, err)
 	}
 }
 

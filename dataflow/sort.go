@@ -204,7 +204,7 @@ var errEnough = errors.New("enough rows")
 func (s *sorter) endTick(ids.Tick, Marks) error {
 	out := record.NewDelta(s.out.schema, 0)
 	out.Weights = []int64{}
-	skip, left := s.offset, s.limit
+	skip, left, size := s.offset, s.limit, 0
 	err := s.inOrder(func(d *record.Delta, i int, w int64) error {
 		if w > 0 {
 			n := min(skip, w)
@@ -217,13 +217,14 @@ func (s *sorter) endTick(ids.Tick, Marks) error {
 		}
 		if w != 0 {
 			out.AppendRow(d, i, w)
+			size += textBytes(d, i, nil)
 		}
-		if out.N == chunkRows {
+		if out.N == chunkRows || size >= chunkBytes {
 			if err := s.out.emit(out); err != nil {
 				return err
 			}
 			out.Reset()
-			out.Weights = []int64{}
+			out.Weights, size = []int64{}, 0
 		}
 		if s.runs != nil && len(s.runs.done) > 0 && s.limit >= 0 && left == 0 {
 			return errEnough // what is left is on a disk

@@ -58,12 +58,7 @@ func (r *sortRuns) write() (*runWriter, error) {
 
 func (w *runWriter) add(d *record.Delta, i int, weight int64) error {
 	w.rows.AppendRow(d, i, weight)
-	w.size += 16 // so that narrow rows make no endless block
-	for c := range d.Cols {
-		if o := d.Cols[c].Offsets; d.Cols[c].Type.Varlen() {
-			w.size += int64(o[i+1] - o[i])
-		}
-	}
+	w.size += 16 + int64(textBytes(d, i, nil)) // so that narrow rows make no endless block
 	if w.size < runBlockBytes && w.rows.N < chunkRows {
 		return nil
 	}

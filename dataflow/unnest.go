@@ -22,6 +22,8 @@ type unnest struct {
 	width   int     // columns of the input
 	rows    []int32 // of in, one for each element gathered
 	weights []int64
+	each    int // bytes of the row that is being repeated; see textBytes
+	size    int // the same of rows
 	buf     record.Delta
 	more    error // what emit returned
 }
@@ -64,6 +66,7 @@ func (u *unnest) push(in *record.Delta) error {
 // row gathers the elements of row i.
 func (u *unnest) row(i int) error {
 	n := int64(0)
+	u.each = textBytes(u.in, i, u.out.need)
 	err := u.series.Each(i, func() bool {
 		n++
 		u.more = u.gathered(i)
@@ -92,7 +95,7 @@ func (u *unnest) gathered(i int) error {
 	if u.in.Weights != nil {
 		u.weights = append(u.weights, u.in.Weights[i])
 	}
-	if len(u.rows) < chunkRows && len(u.series.Elements[0].Bytes) < buffer.KeptBytes {
+	if u.size += u.each; len(u.rows) < chunkRows && u.size < chunkBytes && len(u.series.Elements[0].Bytes) < buffer.KeptBytes {
 		return nil
 	}
 	return u.flush()
@@ -118,7 +121,7 @@ func (u *unnest) flush() error {
 		u.buf.Weights = u.weights
 	}
 	err := u.out.emit(&u.buf)
-	u.rows, u.weights = u.rows[:0], u.weights[:0]
+	u.rows, u.weights, u.size = u.rows[:0], u.weights[:0], 0
 	for c := range u.series.Elements {
 		u.series.Elements[c].Reset()
 	}

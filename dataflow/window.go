@@ -113,6 +113,9 @@ func resultColumns(b *builder) []record.Column {
 func (w *window) push(in *record.Delta) error { return w.merge.add(in) }
 
 func (w *window) endTick(_ ids.Tick, marks Marks) error {
+	for i := range w.funcs {
+		w.funcs[i].held = 0
+	}
 	if w.merge.table.n > 0 {
 		if err := w.apply(); err != nil {
 			return err

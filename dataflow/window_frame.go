@@ -25,8 +25,10 @@ type windowFunc struct {
 	running int        // after, of an aggregate: which one of the prefixes' sums it is
 	input   record.Delta
 	slots   []int32
-	numbers int           // the column that has the number instead; -1: it is a constant
-	filled  filledPlaces  // of IGNORE NULLS
+	numbers int          // the column that has the number instead; -1: it is a constant
+	filled  filledPlaces // of IGNORE NULLS
+	out     *link
+	held    int64         // bytes of results that Env.Watch was told of in the tick
 	head    record.Column // after, first_value and nth_value: the value, if it is of a row before the part
 }
 
@@ -36,7 +38,7 @@ var (
 )
 
 func newWindowFunc(b *builder, p *plan.WindowFunc, out record.Type) (f windowFunc, err error) {
-	f = windowFunc{plan: p, order: b.op.Window.Order, errs: b.errs, number: 1, numbers: p.Number - 1, after: b.op.Window.Reach(p) == plan.ReachAfter}
+	f = windowFunc{plan: p, order: b.op.Window.Order, errs: b.errs, out: b.out, number: 1, numbers: p.Number - 1, after: b.op.Window.Reach(p) == plan.ReachAfter}
 	if p.Type != out {
 		return f, defect("operator %d writes %s as %s", b.index, p.Type, out)
 	}
@@ -184,9 +186,28 @@ func (f *windowFunc) compute(p *placedRows, from, to int, out *record.Column, we
 			f.ntile(i-first, n, out, weight)
 		default:
 			f.value(p, i, out, weight)
+			if err := f.account(out); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// account tells Env.Watch of results, and sums of frames, that take much: each row may get the same long text, or an array of all the others.
+func (f *windowFunc) account(results *record.Column) error {
+	if !results.Type.Varlen() || results.Type == record.Numeric {
+		return nil
+	}
+	more := int64(len(results.Bytes)) - f.held
+	if f.agg != nil {
+		more += f.agg.slotMemory()
+	}
+	if more < chunkBytes {
+		return nil
+	}
+	f.held += more
+	return needed(keepers[plan.OpWindow], f.out.hold(more))
 }
 
 func (f *windowFunc) ntile(i, n int, out *record.Column, weight int64) {
@@ -410,6 +431,9 @@ func (f *windowFunc) aggregate(p *placedRows, from, to int, out *record.Column, 
 		if lo = min(lo, next); lo > turned {
 			for s := next - 2; s >= lo; s-- {
 				a.addSlot(s, s+1)
+				if err := f.account(out); err != nil {
+					return err
+				}
 			}
 			turned = next
 			a.clearSlot(sum, top)
@@ -432,6 +456,9 @@ func (f *windowFunc) aggregate(p *placedRows, from, to int, out *record.Column, 
 			return err
 		}
 		out.AppendFrom(&a.buf.Cols[0], 0)
+		if err := f.account(out); err != nil {
+			return err
+		}
 	}
 	return nil
 }

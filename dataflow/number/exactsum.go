@@ -36,7 +36,7 @@ type FloatSums struct {
 
 // Memory is what the sums take, in bytes, about.
 func (f *FloatSums) Memory() int64 {
-	return int64(2*cap(f.base) + 8*cap(f.near) + 4*cap(f.far) + 8*sumLimbs*cap(f.full))
+	return int64(2*len(f.base) + 8*len(f.near) + 4*len(f.far) + 8*sumLimbs*len(f.full))
 }
 
 const (
