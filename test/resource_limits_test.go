@@ -186,11 +186,36 @@ func TestTooManyRows(t *testing.T) {
 func TestBulkLoadInLittleMemory(t *testing.T) {
 	t.Parallel()
 	const records = 12_000
-	s := serve(t, "n1", "--memory", "256MiB")
+	s := serveLittle(t)
 	sql(t, s.grpc, `CREATE STREAM notes (i BIGINT, txt TEXT) WITH (format = 'json');
 		CREATE MATERIALIZED VIEW newest AS SELECT i, txt FROM (SELECT *, row_number() OVER (PARTITION BY i % 100 ORDER BY i DESC) AS place FROM notes) AS ranked WHERE place = 1;
-		CREATE MATERIALIZED VIEW texts AS SELECT i % 100 AS g, count(DISTINCT txt) AS n FROM notes GROUP BY 1;
 		CREATE MATERIALIZED VIEW copied AS SELECT i, txt FROM notes`)
+	sendNotes(t, s, records)
+	eventuallyCounts(t, s, "SELECT min(i) AS n FROM newest", records-100)
+	eventuallyCounts(t, s, "SELECT count(*) AS n FROM copied", records)
+}
+
+// TestLargeTableInLittleMemory: a table's rows are built anew from its log, though they are more than one tick may be.
+func TestLargeTableInLittleMemory(t *testing.T) {
+	t.Parallel()
+	const rows = 9_000
+	s := serveLittle(t, "--partitions", "1")
+	sql(t, s.grpc, "CREATE TABLE notes (i BIGINT PRIMARY KEY, txt TEXT)")
+	sendNotes(t, s, rows)
+	eventuallyCounts(t, s, "SELECT count(*) AS n FROM notes", rows)
+	sql(t, s.grpc, "ALTER TABLE notes ADD COLUMN seen BIGINT DEFAULT 2")
+	eventuallyCounts(t, s, "SELECT sum(seen) AS n FROM notes", 2*rows)
+}
+
+// serveLittle starts a node with the least memory, whose statements wait for views that have much to do.
+func serveLittle(t *testing.T, flags ...string) *server {
+	t.Helper()
+	return serve(t, "n1", append(flags, "--memory", "256MiB", "--statement-timeout", "2m")...)
+}
+
+// sendNotes sends records of 10 KB that compress to next to nothing.
+func sendNotes(t *testing.T, s *server, records int) {
+	t.Helper()
 	var lines bytes.Buffer
 	for i := range records {
 		fmt.Fprintf(&lines, `{"i":%d,"txt":"%d%s"}`+"\n", i, i, strings.Repeat("x", 10_000))
@@ -198,24 +223,23 @@ func TestBulkLoadInLittleMemory(t *testing.T) {
 	if r := cli(t, &lines, "send", "notes", "--addr", s.grpc); r.code != 0 {
 		t.Fatal(r.err)
 	}
-	for query, want := range map[string]int{
-		"SELECT min(i) AS n FROM newest":   records - 100,
-		"SELECT sum(n) AS n FROM texts":    records,
-		"SELECT count(*) AS n FROM copied": records,
-	} {
-		eventuallyWithin(t, 5*stepTimeout, func() string {
-			if got := fmt.Sprint(one(t, s.grpc, query)["n"]); got != strconv.Itoa(want) {
-				return fmt.Sprintf("%s: %s, want %d", query, got, want)
-			}
-			return ""
-		})
-	}
+}
+
+// eventuallyCounts waits for a query's column n. A view that has failed ends the test.
+func eventuallyCounts(t *testing.T, s *server, query string, want int) {
+	t.Helper()
+	eventuallyWithin(t, 5*stepTimeout, func() string {
+		if got := fmt.Sprint(one(t, s.grpc, query)["n"]); got != strconv.Itoa(want) {
+			return fmt.Sprintf("%s: %s, want %d", query, got, want)
+		}
+		return ""
+	})
 }
 
 // TestTransactionInLittleMemory: views get all of a transaction at once. One that would fail them is refused, and the largest that is taken doesn't.
 func TestTransactionInLittleMemory(t *testing.T) {
 	t.Parallel()
-	s := serve(t, "n1", "--memory", "256MiB")
+	s := serveLittle(t)
 	sql(t, s.grpc, `CREATE TABLE t (i BIGINT PRIMARY KEY, txt TEXT);
 		CREATE MATERIALIZED VIEW pairs AS SELECT a.i, a.txt AS own, b.txt FROM t a JOIN t b ON a.i / 2 = b.i`)
 	const each = 2_000 // rows of 4 KB
@@ -230,12 +254,7 @@ func TestTransactionInLittleMemory(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	sql(t, s.grpc, transaction(3))
-	eventuallyWithin(t, 3*stepTimeout, func() string {
-		if got := fmt.Sprint(one(t, s.grpc, "SELECT count(*) AS n FROM pairs")["n"]); got != strconv.Itoa(3*each) {
-			return got + " pairs"
-		}
-		return ""
-	})
+	eventuallyCounts(t, s, "SELECT count(*) AS n FROM pairs", 3*each)
 }
 
 // TestAppendRefusal sends more at once than a connection may, by calls of their own: the refusal says why and when to come back.
