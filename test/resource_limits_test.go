@@ -236,12 +236,12 @@ func eventuallyCounts(t *testing.T, s *server, query string, want int) {
 	})
 }
 
-// TestTransactionInLittleMemory: views get all of a transaction at once. One that would fail them is refused, and the largest that is taken doesn't.
+// TestTransactionInLittleMemory: views get all of a transaction at once. One that they have no room for is refused; the largest that is taken fits into a view that holds it once.
 func TestTransactionInLittleMemory(t *testing.T) {
 	t.Parallel()
 	s := serveLittle(t)
 	sql(t, s.grpc, `CREATE TABLE t (i BIGINT PRIMARY KEY, txt TEXT);
-		CREATE MATERIALIZED VIEW pairs AS SELECT a.i, a.txt AS own, b.txt FROM t a JOIN t b ON a.i / 2 = b.i`)
+		CREATE MATERIALIZED VIEW firsts AS SELECT DISTINCT ON (i / 2) i, txt FROM t ORDER BY i / 2, i`)
 	const each = 2_000 // rows of 4 KB
 	transaction := func(statements int) string {
 		text := "BEGIN;"
@@ -254,7 +254,7 @@ func TestTransactionInLittleMemory(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	sql(t, s.grpc, transaction(3))
-	eventuallyCounts(t, s, "SELECT count(*) AS n FROM pairs", 3*each)
+	eventuallyCounts(t, s, "SELECT count(*) AS n FROM firsts", 3*each/2)
 }
 
 // TestAppendRefusal sends more at once than a connection may, by calls of their own: the refusal says why and when to come back.

@@ -85,7 +85,7 @@ func TestFranz(t *testing.T) {
 			t.Fatalf("%s: %v, rest %q", codec, err, rest)
 		}
 		h, err := Check(body, true, 1<<20)
-		want := Head{Attributes: int16(codec), LastOffsetDelta: 299, BaseTimestamp: 1000, MaxTimestamp: 1299, ProducerID: 7, ProducerEpoch: 1, BaseSequence: 3, Count: 300}
+		want := Head{Attributes: int16(codec), LastOffsetDelta: 299, BaseTimestamp: 1000, MaxTimestamp: 1299, ProducerID: 7, ProducerEpoch: 1, BaseSequence: 3, Count: 300, Unpacked: 10152}
 		if err != nil || h != want {
 			t.Fatalf("%s: %+v, %v", codec, h, err)
 		}
