@@ -50,7 +50,7 @@ func (s *source) serves(r *reader) bool {
 		return false // it came since, which woke the source again
 	}
 	ok, floor := s.retained.has(r.pos, s.view.created)
-	if ok {
+	if ok && (!s.outrun || r.pos.Through >= s.view.created) {
 		return true
 	}
 	why := refusal{reason: "what it needs of another stage isn't retained any more"}

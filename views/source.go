@@ -46,6 +46,7 @@ type source struct {
 	rowsIn   uint64    // read
 	seekers  []*reader // without a scan, for which retained was asked
 	retained retained  // by up
+	outrun   bool      // up has changed more since the view's created_tick than can be taken back
 
 	// for who can't wait for mu
 	ended   atomic.Bool   // as stopped: a worker gives its chunk up
@@ -260,6 +261,9 @@ func (s *source) trouble(sc *scan, err error, ofLog bool) bool {
 	if !ofLog {
 		s.rt.failView(s.view, err)
 		return false
+	}
+	if f := (*fault.Error)(nil); s.plan.upView != 0 && sc.pos.Through < s.view.created && errors.As(err, &f) && f.GetReason() == ReasonTickNotRetained {
+		s.outrun = true // trying again can't help: the changes only get more
 	}
 	// The scan may have read ahead of the steps that it made: it begins again where its readers are.
 	s.drop(sc)
