@@ -249,6 +249,8 @@ func FromGRPC(err error) error {
 		e.Message = "a call from one node to another broke off: " + e.Message + "; retry"
 	case e.Kind == Canceled && strings.Contains(e.Message, "RST_STREAM"): // by the other node, which may see the end of the time allowed a moment before we do
 		e.Kind, e.Message = Unavailable, "a call from one node to another wasn't answered in time; retry"
+	case e.Kind == Deadline:
+		e.Message = "a node that was asked hasn't answered within the time allowed"
 	case e.Kind == Exhausted && strings.Contains(e.Message, "larger than max"): // and would be again
 		e.Kind = TooLarge
 		e.Message = "a message from one node to another is larger than they take (--max-message): " + strings.TrimPrefix(e.Message, "grpc: ")
