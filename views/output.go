@@ -195,6 +195,7 @@ func (c *chunk) outputRows() error {
 		if sc.out.rows, err = s.up.open(created, store.Keys{}, nil); err != nil {
 			return err
 		}
+		s.baseRows.Add(int64(s.up.figures(0).Rows))
 	}
 	for c.bytes < s.rt.cfg.ChunkBytes {
 		d, err := sc.out.rows.Next(readRows)
@@ -210,6 +211,7 @@ func (c *chunk) outputRows() error {
 		if d, err = s.pick(d); err != nil {
 			return err
 		}
+		s.baseRead.Add(int64(d.N))
 		if err := c.sendOutput(d, created, true); err != nil {
 			return err
 		}

@@ -58,6 +58,8 @@ type source struct {
 	scratch atomic.Int64  // this and the next: see keepScratch
 	worked  atomic.Int64  // when the last chunk was read, in nanoseconds
 
+	baseRows, baseRead atomic.Int64 // of up's rows as of the view's created_tick, over all scans that were begun: see progressOf
+
 	deferred bool // it is among the runtime's deferredSources, whose mu guards this
 
 	spareMu sync.Mutex

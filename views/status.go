@@ -350,11 +350,15 @@ func (t *target) keptBy(op byte) (uint64, error) {
 	return bytes, nil
 }
 
-// progressOf is the share of the history that the sources have read of the logs for all their readers: offsets read by
-// offsets to read. What is read of stages' outputs counts as nothing: it can't begin before those are there.
+// progressOf is the share of the history that the sources have read for all their readers, of the records of logs and the rows of tables and views.
+// What is read of earlier stages' outputs counts as nothing: it can't begin before those are there.
 func progressOf(sources []*source) float64 {
 	var done, total float64
 	for _, s := range sources {
+		if s.plan.upView != 0 {
+			read, rows := s.baseProgress()
+			done, total = done+float64(read), total+float64(rows)
+		}
 		if s.up != nil || s.plan.log.id == 0 {
 			continue
 		}
@@ -377,6 +381,17 @@ func progressOf(sources []*source) float64 {
 		return 1
 	}
 	return done / total
+}
+
+// baseProgress returns how many a source has read of the rows of another view with which its own begins, and how many there are, about: one until it is known.
+func (s *source) baseProgress() (read, rows int64) {
+	rows = max(1, s.baseRows.Load())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.readers) > 0 && !slices.ContainsFunc(s.readers, func(r *reader) bool { return r.pos.Through < s.view.created }) {
+		return rows, rows
+	}
+	return min(s.baseRead.Load(), rows), rows
 }
 
 // Metrics are the runtime's numbers at one moment.
