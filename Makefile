@@ -80,7 +80,7 @@ bench-growth: build # what a record costs with 1 to 1,000 views, 1 to 12 nodes, 
 	$(GO) run ./test/bench -growth $(FLAGS)
 
 .PHONY: bench-memory
-bench-memory: build # RSS of a node with 256 MiB and 2.7 GB of state in all it does, and whether its answers are right; some ten minutes, 10 GB of disk
+bench-memory: build # RSS of a node with 256 MiB and 2.8 GB of state in all it does, and whether its answers are right; some five minutes, 10 GB of disk
 	$(GO) run ./test/bench -memory $(FLAGS)
 
 .PHONY: bench-move

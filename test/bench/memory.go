@@ -102,12 +102,15 @@ func (m *memoryRun) measure(name string, run func() (int64, error)) error {
 	if err != nil {
 		return err
 	}
-	peak := m.c.peakRSS()
+	peak, used := m.c.peakRSS(), m.c.cpu()
+	if used >= cpu { // else it is another process
+		used -= cpu
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.state, m.worst = max(m.state, state), max(m.worst, peak)
 	fmt.Printf("%-12s %4.0f s, CPU %4.0f s: peak RSS %.1f MiB, sampled %.1f (%.1f anonymous); state %.0f MB, on disk %.0f; %d rows checked\n",
-		name, time.Since(begin).Seconds(), m.c.cpu()-cpu, peak/(1<<20), m.most*1e6/(1<<20), m.anon*1e6/(1<<20), state/1e6, disk/1e6, checked)
+		name, time.Since(begin).Seconds(), used, peak/(1<<20), m.most*1e6/(1<<20), m.anon*1e6/(1<<20), state/1e6, disk/1e6, checked)
 	return m.write(row{"memory_peak_rss", peak / 1e6, "MB", map[string]any{"phase": name, "memory": memoryBudget / 1e6,
 		"state_mb": state / 1e6, "state_disk_mb": disk / 1e6, "checked": checked, "anonymous_mb": m.anon}})
 }
