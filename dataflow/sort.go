@@ -61,7 +61,7 @@ func (s *sorter) push(in *record.Delta) error {
 		return nil
 	}
 	if slices.ContainsFunc(in.Weights, func(w int64) bool { return w < 0 }) {
-		// Rows beyond the limit come back if those before them are taken back. The operators of a query give what they have at the end, so this is for others.
+		// Rows beyond the limit come back if those before them are taken back. No operator of an ad-hoc query takes a row back.
 		if s.takenBack = true; s.cutoff != nil {
 			return defect("a sort has dropped rows, and others are taken back")
 		}
@@ -100,10 +100,12 @@ func (s *sorter) beforeCutoff(in *record.Delta) *record.Delta {
 // prune drops all but the first keep rows, of which more are gathered.
 func (s *sorter) prune(keep int64) error {
 	order, n := s.sort(), 0
-	for ; keep > 0; n++ {
+	for ; keep > 0 && n < len(order); n++ {
 		keep -= s.all.Weights[order[n]]
 	}
-	s.cutoff = s.all.Gathered(order[n-1 : n])
+	if keep <= 0 { // else many had no weight
+		s.cutoff = s.all.Gathered(order[n-1 : n])
+	}
 	for rows := range slices.Chunk(order[:n], chunkRows) {
 		s.part.Gather(s.all, rows, nil)
 		if err := s.merge.add(&s.part); err != nil {

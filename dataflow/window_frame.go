@@ -25,9 +25,9 @@ type windowFunc struct {
 	running int        // after, of an aggregate: which one of the prefixes' sums it is
 	input   record.Delta
 	slots   []int32
-	numbers int          // the column that has the number instead; -1: it is a constant
-	filled  filledPlaces // of IGNORE NULLS
-	out     *link
+	numbers int           // the column that has the number instead; -1: it is a constant
+	filled  filledPlaces  // of IGNORE NULLS
+	out     *link         // of the window
 	held    int64         // bytes of results that Env.Watch was told of in the tick
 	head    record.Column // after, first_value and nth_value: the value, if it is of a row before the part
 }
