@@ -33,7 +33,7 @@ type bench struct {
 func main() {
 	quick := flag.Bool("quick", false, "within a minute: fewer figures, shorter runs")
 	peers := flag.Bool("peers", false, "appends beside Kafka, then Nexmark beside Flink: three warmed-up runs of each in turn, and the ratios")
-	dir := flag.String("peers-dir", "../shared/peers", "where the peers' scripts are")
+	dir := flag.String("peers-dir", "test/bench/peers", "where the peers' scripts are")
 	failover := flag.Bool("failover", false, "only: how long appends stop when a node is lost; with -peers beside Kafka")
 	state := flag.Bool("state", false, "only: how long a view of 1 GB lacks the newest tick when a node is lost")
 	move := flag.Bool("move", false, "only: a node joins, and one is drained, with 5 GB of log and 1 GB of view state, under load")
