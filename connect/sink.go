@@ -69,6 +69,9 @@ type Commit struct {
 	// Whole says that the changes are all rows that there are, each once: rows of an earlier Write that aren't among them have gone. It comes first, and after an
 	// outage for which the cluster couldn't keep the changes. Where Previous isn't 0 a sink that can't find the others returns ErrCantReplace.
 	Whole bool
+	// Resync is set together with Whole by ALTER SINK ... RESYNC, only for a Comparer. The target may have been changed by others: overwrite every row,
+	// and delete every other row that Comparer.Keys lists.
+	Resync bool
 	// Changes may be ranged over more than once. What a Change points to is valid until the next.
 	Changes iter.Seq2[*Change, error]
 	// Refuse notes a row that the target doesn't take, with the reason; the others go on. An error says that the sink must not: return it.

@@ -309,6 +309,10 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		}
 	case *syntax.AlterConnector:
 		fmt.Fprintf(out, "%s %s if_exists=%v paused=%v start=%q\n", s.Kind, s.Name, s.IfExists, s.Paused, s.Start)
+	case *syntax.Verify:
+		fmt.Fprintf(out, "verify %s %s\n", s.Kind, s.Name)
+	case *syntax.Resync:
+		fmt.Fprintf(out, "resync %s %s if_exists=%v\n", s.Kind, s.Name, s.IfExists)
 	case *syntax.CreateReceiver:
 		fmt.Fprintf(out, "receiver if_not_exists=%v replace=%v %s %v %v\n%s\n", s.IfNotExists, s.Replace, s.Type, s.URLs, s.Options, syntax.ReceiverDefinition(s.Name, s.Type, s.URLs, s.Options))
 	case *syntax.Silence:

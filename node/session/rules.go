@@ -95,6 +95,9 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.DropOwned]():     free,
 	reflect.TypeFor[*syntax.CreateToken]():   free,
 
+	reflect.TypeFor[*syntax.Verify](): statementRule((*Session).mayVerify),
+	reflect.TypeFor[*syntax.Resync](): statementRule((*Session).mayResync),
+
 	reflect.TypeFor[*syntax.Show]():     statementRule((*Session).mayShow),
 	reflect.TypeFor[*syntax.Describe](): statementRule((*Session).mayDescribe),
 

@@ -201,6 +201,10 @@ func (s *Session) run(ctx context.Context, st syntax.Statement, out output) (str
 		return s.createSink(ctx, st, out)
 	case *syntax.AlterConnector:
 		return s.alterConnector(ctx, st, out)
+	case *syntax.Verify:
+		return s.verify(ctx, st, out)
+	case *syntax.Resync:
+		return s.resync(ctx, st, out)
 	case *syntax.CreateRole:
 		return s.createRole(ctx, st, out)
 	case *syntax.AlterRole:
@@ -647,6 +651,8 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 		}
 	case *syntax.Show:
 		d.Output = showFields(st.What)
+	case *syntax.Verify:
+		d.Output = verifyFields
 	case *syntax.Describe:
 		if d.Output = describeFields; st.Create {
 			d.Output = createFields

@@ -33,7 +33,7 @@ func statementKind(st syntax.Statement) string {
 		return "update"
 	case *syntax.Delete, *syntax.Truncate:
 		return "delete"
-	case *syntax.Show, *syntax.Describe, *syntax.ExplainStatement:
+	case *syntax.Show, *syntax.Describe, *syntax.ExplainStatement, *syntax.Verify:
 		return "show"
 	case *syntax.Transaction: // COMMIT writes
 		return "transaction"

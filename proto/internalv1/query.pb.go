@@ -21,6 +21,170 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type SinkRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sink          uint64                 `protobuf:"varint,1,opt,name=sink,proto3" json:"sink,omitempty"` // id
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SinkRequest) Reset() {
+	*x = SinkRequest{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SinkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SinkRequest) ProtoMessage() {}
+
+func (x *SinkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SinkRequest.ProtoReflect.Descriptor instead.
+func (*SinkRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *SinkRequest) GetSink() uint64 {
+	if x != nil {
+		return x.Sink
+	}
+	return 0
+}
+
+type VerifySinkResponse struct {
+	state         protoimpl.MessageState         `protogen:"open.v1"`
+	Rows          int64                          `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
+	Missing       *VerifySinkResponse_Difference `protobuf:"bytes,2,opt,name=missing,proto3" json:"missing,omitempty"`
+	Extra         *VerifySinkResponse_Difference `protobuf:"bytes,3,opt,name=extra,proto3" json:"extra,omitempty"`
+	Different     *VerifySinkResponse_Difference `protobuf:"bytes,4,opt,name=different,proto3" json:"different,omitempty"`
+	Notice        string                         `protobuf:"bytes,5,opt,name=notice,proto3" json:"notice,omitempty"` // for the user; empty: none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifySinkResponse) Reset() {
+	*x = VerifySinkResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifySinkResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifySinkResponse) ProtoMessage() {}
+
+func (x *VerifySinkResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifySinkResponse.ProtoReflect.Descriptor instead.
+func (*VerifySinkResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *VerifySinkResponse) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *VerifySinkResponse) GetMissing() *VerifySinkResponse_Difference {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+func (x *VerifySinkResponse) GetExtra() *VerifySinkResponse_Difference {
+	if x != nil {
+		return x.Extra
+	}
+	return nil
+}
+
+func (x *VerifySinkResponse) GetDifferent() *VerifySinkResponse_Difference {
+	if x != nil {
+		return x.Different
+	}
+	return nil
+}
+
+func (x *VerifySinkResponse) GetNotice() string {
+	if x != nil {
+		return x.Notice
+	}
+	return ""
+}
+
+type ResyncSinkResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refused       uint64                 `protobuf:"varint,1,opt,name=refused,proto3" json:"refused,omitempty"` // rows that the target rejected
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResyncSinkResponse) Reset() {
+	*x = ResyncSinkResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResyncSinkResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResyncSinkResponse) ProtoMessage() {}
+
+func (x *ResyncSinkResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResyncSinkResponse.ProtoReflect.Descriptor instead.
+func (*ResyncSinkResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ResyncSinkResponse) GetRefused() uint64 {
+	if x != nil {
+		return x.Refused
+	}
+	return 0
+}
+
 type RetryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"` // a sink, or the stream that a source fills
@@ -30,7 +194,7 @@ type RetryRequest struct {
 
 func (x *RetryRequest) Reset() {
 	*x = RetryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -42,7 +206,7 @@ func (x *RetryRequest) String() string {
 func (*RetryRequest) ProtoMessage() {}
 
 func (x *RetryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[0]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -55,7 +219,7 @@ func (x *RetryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryRequest.ProtoReflect.Descriptor instead.
 func (*RetryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{0}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RetryRequest) GetObject() uint64 {
@@ -73,7 +237,7 @@ type RetryResponse struct {
 
 func (x *RetryResponse) Reset() {
 	*x = RetryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -85,7 +249,7 @@ func (x *RetryResponse) String() string {
 func (*RetryResponse) ProtoMessage() {}
 
 func (x *RetryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -98,7 +262,7 @@ func (x *RetryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryResponse.ProtoReflect.Descriptor instead.
 func (*RetryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{4}
 }
 
 type ProgressRequest struct {
@@ -115,7 +279,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -127,7 +291,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -140,7 +304,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ProgressRequest) GetObject() uint64 {
@@ -190,7 +354,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -202,7 +366,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -215,7 +379,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ProgressResponse) GetTick() uint64 {
@@ -265,7 +429,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -277,7 +441,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -290,7 +454,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ScanRequest) GetPlan() []byte {
@@ -360,7 +524,7 @@ type SupersededRows struct {
 
 func (x *SupersededRows) Reset() {
 	*x = SupersededRows{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +536,7 @@ func (x *SupersededRows) String() string {
 func (*SupersededRows) ProtoMessage() {}
 
 func (x *SupersededRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +549,7 @@ func (x *SupersededRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededRows.ProtoReflect.Descriptor instead.
 func (*SupersededRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SupersededRows) GetKeyColumns() []string {
@@ -415,7 +579,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +591,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +604,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ScanResponse) GetDelta() []byte {
@@ -492,7 +656,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +668,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +681,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ChangesRequest) GetView() uint64 {
@@ -567,7 +731,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +743,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +756,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChangesResponse) GetPartition() uint32 {
@@ -638,7 +802,7 @@ type RecordsRequest struct {
 
 func (x *RecordsRequest) Reset() {
 	*x = RecordsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -650,7 +814,7 @@ func (x *RecordsRequest) String() string {
 func (*RecordsRequest) ProtoMessage() {}
 
 func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -663,7 +827,7 @@ func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsRequest.ProtoReflect.Descriptor instead.
 func (*RecordsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecordsRequest) GetStream() uint64 {
@@ -733,7 +897,7 @@ type RecordsResponse struct {
 
 func (x *RecordsResponse) Reset() {
 	*x = RecordsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -745,7 +909,7 @@ func (x *RecordsResponse) String() string {
 func (*RecordsResponse) ProtoMessage() {}
 
 func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -758,7 +922,7 @@ func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsResponse.ProtoReflect.Descriptor instead.
 func (*RecordsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RecordsResponse) GetBaseOffset() uint64 {
@@ -842,7 +1006,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1018,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1031,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StatsRequest) GetDead() bool {
@@ -903,7 +1067,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1079,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1092,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StatsResponse) GetStreams() []*StreamStats {
@@ -973,14 +1137,15 @@ type ConnectorStatus struct {
 	Rows          uint64                 `protobuf:"varint,9,opt,name=rows,proto3" json:"rows,omitempty"`                         // read or written since the task began here
 	Refused       uint64                 `protobuf:"varint,10,opt,name=refused,proto3" json:"refused,omitempty"`                  // of a sink's rows, by the target
 	Retries       uint64                 `protobuf:"varint,11,opt,name=retries,proto3" json:"retries,omitempty"`
-	HeldBytes     uint64                 `protobuf:"varint,12,opt,name=held_bytes,json=heldBytes,proto3" json:"held_bytes,omitempty"` // of changes that are kept for the sink
+	HeldBytes     uint64                 `protobuf:"varint,12,opt,name=held_bytes,json=heldBytes,proto3" json:"held_bytes,omitempty"`       // of changes that are kept for the sink
+	DeadLetters   uint64                 `protobuf:"varint,20,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"` // rows that are set aside now, including those from before the task began here
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConnectorStatus) Reset() {
 	*x = ConnectorStatus{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1157,7 @@ func (x *ConnectorStatus) String() string {
 func (*ConnectorStatus) ProtoMessage() {}
 
 func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1170,7 @@ func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorStatus.ProtoReflect.Descriptor instead.
 func (*ConnectorStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ConnectorStatus) GetObject() uint64 {
@@ -1092,6 +1257,13 @@ func (x *ConnectorStatus) GetHeldBytes() uint64 {
 	return 0
 }
 
+func (x *ConnectorStatus) GetDeadLetters() uint64 {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return 0
+}
+
 type StreamStats struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1105,7 +1277,7 @@ type StreamStats struct {
 
 func (x *StreamStats) Reset() {
 	*x = StreamStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1289,7 @@ func (x *StreamStats) String() string {
 func (*StreamStats) ProtoMessage() {}
 
 func (x *StreamStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1302,7 @@ func (x *StreamStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamStats.ProtoReflect.Descriptor instead.
 func (*StreamStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StreamStats) GetStream() uint64 {
@@ -1188,7 +1360,7 @@ type ViewStats struct {
 
 func (x *ViewStats) Reset() {
 	*x = ViewStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1372,7 @@ func (x *ViewStats) String() string {
 func (*ViewStats) ProtoMessage() {}
 
 func (x *ViewStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1385,7 @@ func (x *ViewStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewStats.ProtoReflect.Descriptor instead.
 func (*ViewStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ViewStats) GetView() uint64 {
@@ -1312,7 +1484,7 @@ type IndexStats struct {
 
 func (x *IndexStats) Reset() {
 	*x = IndexStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1496,7 @@ func (x *IndexStats) String() string {
 func (*IndexStats) ProtoMessage() {}
 
 func (x *IndexStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1509,7 @@ func (x *IndexStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexStats.ProtoReflect.Descriptor instead.
 func (*IndexStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *IndexStats) GetIndex() uint64 {
@@ -1390,7 +1562,7 @@ type StageStats struct {
 
 func (x *StageStats) Reset() {
 	*x = StageStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1574,7 @@ func (x *StageStats) String() string {
 func (*StageStats) ProtoMessage() {}
 
 func (x *StageStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1587,7 @@ func (x *StageStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStats.ProtoReflect.Descriptor instead.
 func (*StageStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StageStats) GetStage() uint32 {
@@ -1576,7 +1748,7 @@ type StagePartition struct {
 
 func (x *StagePartition) Reset() {
 	*x = StagePartition{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1760,7 @@ func (x *StagePartition) String() string {
 func (*StagePartition) ProtoMessage() {}
 
 func (x *StagePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1773,7 @@ func (x *StagePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagePartition.ProtoReflect.Descriptor instead.
 func (*StagePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StagePartition) GetPartition() uint32 {
@@ -1678,7 +1850,7 @@ type InputStats struct {
 
 func (x *InputStats) Reset() {
 	*x = InputStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +1862,7 @@ func (x *InputStats) String() string {
 func (*InputStats) ProtoMessage() {}
 
 func (x *InputStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +1875,7 @@ func (x *InputStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputStats.ProtoReflect.Descriptor instead.
 func (*InputStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *InputStats) GetOp() uint32 {
@@ -1732,7 +1904,7 @@ type PartitionStats struct {
 
 func (x *PartitionStats) Reset() {
 	*x = PartitionStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1916,7 @@ func (x *PartitionStats) String() string {
 func (*PartitionStats) ProtoMessage() {}
 
 func (x *PartitionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1929,7 @@ func (x *PartitionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStats.ProtoReflect.Descriptor instead.
 func (*PartitionStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PartitionStats) GetPartition() uint32 {
@@ -1797,7 +1969,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1981,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1994,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HealthRequest) GetBehindUs() uint64 {
@@ -1847,7 +2019,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +2031,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +2044,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HealthResponse) GetDiskFreeBytes() uint64 {
@@ -1937,7 +2109,7 @@ type TLSHealth struct {
 
 func (x *TLSHealth) Reset() {
 	*x = TLSHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2121,7 @@ func (x *TLSHealth) String() string {
 func (*TLSHealth) ProtoMessage() {}
 
 func (x *TLSHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2134,7 @@ func (x *TLSHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSHealth.ProtoReflect.Descriptor instead.
 func (*TLSHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TLSHealth) GetRequired() bool {
@@ -2007,7 +2179,7 @@ type StreamHealth struct {
 
 func (x *StreamHealth) Reset() {
 	*x = StreamHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2191,7 @@ func (x *StreamHealth) String() string {
 func (*StreamHealth) ProtoMessage() {}
 
 func (x *StreamHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2204,7 @@ func (x *StreamHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHealth.ProtoReflect.Descriptor instead.
 func (*StreamHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StreamHealth) GetStream() uint64 {
@@ -2079,7 +2251,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2263,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2276,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HistoryRequest) GetSinceMs() int64 {
@@ -2124,7 +2296,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2308,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2321,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HistoryResponse) GetAtMs() []int64 {
@@ -2178,7 +2350,7 @@ type FigureHistory struct {
 
 func (x *FigureHistory) Reset() {
 	*x = FigureHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2362,7 @@ func (x *FigureHistory) String() string {
 func (*FigureHistory) ProtoMessage() {}
 
 func (x *FigureHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2375,7 @@ func (x *FigureHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FigureHistory.ProtoReflect.Descriptor instead.
 func (*FigureHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FigureHistory) GetName() string {
@@ -2227,11 +2399,77 @@ func (x *FigureHistory) GetValues() []float64 {
 	return nil
 }
 
+type VerifySinkResponse_Difference struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	Keys          []string               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"` // samples
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifySinkResponse_Difference) Reset() {
+	*x = VerifySinkResponse_Difference{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifySinkResponse_Difference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifySinkResponse_Difference) ProtoMessage() {}
+
+func (x *VerifySinkResponse_Difference) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifySinkResponse_Difference.ProtoReflect.Descriptor instead.
+func (*VerifySinkResponse_Difference) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *VerifySinkResponse_Difference) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *VerifySinkResponse_Difference) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 var File_millrace_internal_v1_query_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\"&\n" +
+	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\"!\n" +
+	"\vSinkRequest\x12\x12\n" +
+	"\x04sink\x18\x01 \x01(\x04R\x04sink\"\xe5\x02\n" +
+	"\x12VerifySinkResponse\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12M\n" +
+	"\amissing\x18\x02 \x01(\v23.millrace.internal.v1.VerifySinkResponse.DifferenceR\amissing\x12I\n" +
+	"\x05extra\x18\x03 \x01(\v23.millrace.internal.v1.VerifySinkResponse.DifferenceR\x05extra\x12Q\n" +
+	"\tdifferent\x18\x04 \x01(\v23.millrace.internal.v1.VerifySinkResponse.DifferenceR\tdifferent\x12\x16\n" +
+	"\x06notice\x18\x05 \x01(\tR\x06notice\x1a6\n" +
+	"\n" +
+	"Difference\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\tR\x04keys\".\n" +
+	"\x12ResyncSinkResponse\x12\x18\n" +
+	"\arefused\x18\x01 \x01(\x04R\arefused\"&\n" +
 	"\fRetryRequest\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\"\x0f\n" +
 	"\rRetryResponse\"\x8a\x01\n" +
@@ -2322,7 +2560,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"partitions\x12E\n" +
 	"\n" +
 	"connectors\x18\x04 \x03(\v2%.millrace.internal.v1.ConnectorStatusR\n" +
-	"connectors\"\xbc\x02\n" +
+	"connectors\"\xdf\x02\n" +
 	"\x0fConnectorStatus\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x14\n" +
@@ -2337,7 +2575,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	" \x01(\x04R\arefused\x12\x18\n" +
 	"\aretries\x18\v \x01(\x04R\aretries\x12\x1d\n" +
 	"\n" +
-	"held_bytes\x18\f \x01(\x04R\theldBytes\"\x8a\x01\n" +
+	"held_bytes\x18\f \x01(\x04R\theldBytes\x12!\n" +
+	"\fdead_letters\x18\x14 \x01(\x04R\vdeadLetters\"\x8a\x01\n" +
 	"\vStreamStats\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
@@ -2449,7 +2688,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\rFigureHistory\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06object\x18\x02 \x01(\tR\x06object\x12\x16\n" +
-	"\x06values\x18\x03 \x03(\x01R\x06values2\xb8\x05\n" +
+	"\x06values\x18\x03 \x03(\x01R\x06values2\xee\x06\n" +
 	"\x05Query\x12Y\n" +
 	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12O\n" +
 	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12X\n" +
@@ -2458,7 +2697,11 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x05Stats\x12\".millrace.internal.v1.StatsRequest\x1a#.millrace.internal.v1.StatsResponse\x12S\n" +
 	"\x06Health\x12#.millrace.internal.v1.HealthRequest\x1a$.millrace.internal.v1.HealthResponse\x12V\n" +
 	"\aHistory\x12$.millrace.internal.v1.HistoryRequest\x1a%.millrace.internal.v1.HistoryResponse\x12P\n" +
-	"\x05Retry\x12\".millrace.internal.v1.RetryRequest\x1a#.millrace.internal.v1.RetryResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\x05Retry\x12\".millrace.internal.v1.RetryRequest\x1a#.millrace.internal.v1.RetryResponse\x12Y\n" +
+	"\n" +
+	"VerifySink\x12!.millrace.internal.v1.SinkRequest\x1a(.millrace.internal.v1.VerifySinkResponse\x12Y\n" +
+	"\n" +
+	"ResyncSink\x12!.millrace.internal.v1.SinkRequest\x1a(.millrace.internal.v1.ResyncSinkResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_query_proto_rawDescOnce sync.Once
@@ -2472,73 +2715,84 @@ func file_millrace_internal_v1_query_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_query_proto_rawDescData
 }
 
-var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_millrace_internal_v1_query_proto_goTypes = []any{
-	(*RetryRequest)(nil),     // 0: millrace.internal.v1.RetryRequest
-	(*RetryResponse)(nil),    // 1: millrace.internal.v1.RetryResponse
-	(*ProgressRequest)(nil),  // 2: millrace.internal.v1.ProgressRequest
-	(*ProgressResponse)(nil), // 3: millrace.internal.v1.ProgressResponse
-	(*ScanRequest)(nil),      // 4: millrace.internal.v1.ScanRequest
-	(*SupersededRows)(nil),   // 5: millrace.internal.v1.SupersededRows
-	(*ScanResponse)(nil),     // 6: millrace.internal.v1.ScanResponse
-	(*ChangesRequest)(nil),   // 7: millrace.internal.v1.ChangesRequest
-	(*ChangesResponse)(nil),  // 8: millrace.internal.v1.ChangesResponse
-	(*RecordsRequest)(nil),   // 9: millrace.internal.v1.RecordsRequest
-	(*RecordsResponse)(nil),  // 10: millrace.internal.v1.RecordsResponse
-	(*StatsRequest)(nil),     // 11: millrace.internal.v1.StatsRequest
-	(*StatsResponse)(nil),    // 12: millrace.internal.v1.StatsResponse
-	(*ConnectorStatus)(nil),  // 13: millrace.internal.v1.ConnectorStatus
-	(*StreamStats)(nil),      // 14: millrace.internal.v1.StreamStats
-	(*ViewStats)(nil),        // 15: millrace.internal.v1.ViewStats
-	(*IndexStats)(nil),       // 16: millrace.internal.v1.IndexStats
-	(*StageStats)(nil),       // 17: millrace.internal.v1.StageStats
-	(*StagePartition)(nil),   // 18: millrace.internal.v1.StagePartition
-	(*InputStats)(nil),       // 19: millrace.internal.v1.InputStats
-	(*PartitionStats)(nil),   // 20: millrace.internal.v1.PartitionStats
-	(*HealthRequest)(nil),    // 21: millrace.internal.v1.HealthRequest
-	(*HealthResponse)(nil),   // 22: millrace.internal.v1.HealthResponse
-	(*TLSHealth)(nil),        // 23: millrace.internal.v1.TLSHealth
-	(*StreamHealth)(nil),     // 24: millrace.internal.v1.StreamHealth
-	(*HistoryRequest)(nil),   // 25: millrace.internal.v1.HistoryRequest
-	(*HistoryResponse)(nil),  // 26: millrace.internal.v1.HistoryResponse
-	(*FigureHistory)(nil),    // 27: millrace.internal.v1.FigureHistory
+	(*SinkRequest)(nil),                   // 0: millrace.internal.v1.SinkRequest
+	(*VerifySinkResponse)(nil),            // 1: millrace.internal.v1.VerifySinkResponse
+	(*ResyncSinkResponse)(nil),            // 2: millrace.internal.v1.ResyncSinkResponse
+	(*RetryRequest)(nil),                  // 3: millrace.internal.v1.RetryRequest
+	(*RetryResponse)(nil),                 // 4: millrace.internal.v1.RetryResponse
+	(*ProgressRequest)(nil),               // 5: millrace.internal.v1.ProgressRequest
+	(*ProgressResponse)(nil),              // 6: millrace.internal.v1.ProgressResponse
+	(*ScanRequest)(nil),                   // 7: millrace.internal.v1.ScanRequest
+	(*SupersededRows)(nil),                // 8: millrace.internal.v1.SupersededRows
+	(*ScanResponse)(nil),                  // 9: millrace.internal.v1.ScanResponse
+	(*ChangesRequest)(nil),                // 10: millrace.internal.v1.ChangesRequest
+	(*ChangesResponse)(nil),               // 11: millrace.internal.v1.ChangesResponse
+	(*RecordsRequest)(nil),                // 12: millrace.internal.v1.RecordsRequest
+	(*RecordsResponse)(nil),               // 13: millrace.internal.v1.RecordsResponse
+	(*StatsRequest)(nil),                  // 14: millrace.internal.v1.StatsRequest
+	(*StatsResponse)(nil),                 // 15: millrace.internal.v1.StatsResponse
+	(*ConnectorStatus)(nil),               // 16: millrace.internal.v1.ConnectorStatus
+	(*StreamStats)(nil),                   // 17: millrace.internal.v1.StreamStats
+	(*ViewStats)(nil),                     // 18: millrace.internal.v1.ViewStats
+	(*IndexStats)(nil),                    // 19: millrace.internal.v1.IndexStats
+	(*StageStats)(nil),                    // 20: millrace.internal.v1.StageStats
+	(*StagePartition)(nil),                // 21: millrace.internal.v1.StagePartition
+	(*InputStats)(nil),                    // 22: millrace.internal.v1.InputStats
+	(*PartitionStats)(nil),                // 23: millrace.internal.v1.PartitionStats
+	(*HealthRequest)(nil),                 // 24: millrace.internal.v1.HealthRequest
+	(*HealthResponse)(nil),                // 25: millrace.internal.v1.HealthResponse
+	(*TLSHealth)(nil),                     // 26: millrace.internal.v1.TLSHealth
+	(*StreamHealth)(nil),                  // 27: millrace.internal.v1.StreamHealth
+	(*HistoryRequest)(nil),                // 28: millrace.internal.v1.HistoryRequest
+	(*HistoryResponse)(nil),               // 29: millrace.internal.v1.HistoryResponse
+	(*FigureHistory)(nil),                 // 30: millrace.internal.v1.FigureHistory
+	(*VerifySinkResponse_Difference)(nil), // 31: millrace.internal.v1.VerifySinkResponse.Difference
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
-	5,  // 0: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
-	14, // 1: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
-	15, // 2: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
-	20, // 3: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
-	13, // 4: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	17, // 5: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
-	16, // 6: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	19, // 7: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
-	18, // 8: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
-	15, // 9: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	24, // 10: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
-	13, // 11: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	23, // 12: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	27, // 13: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	2,  // 14: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	4,  // 15: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	7,  // 16: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	9,  // 17: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	11, // 18: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	21, // 19: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	25, // 20: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	0,  // 21: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	3,  // 22: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	6,  // 23: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	8,  // 24: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	10, // 25: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	12, // 26: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	22, // 27: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	26, // 28: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	1,  // 29: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	31, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	31, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	31, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	8,  // 3: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
+	17, // 4: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
+	18, // 5: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
+	23, // 6: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
+	16, // 7: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	20, // 8: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
+	19, // 9: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
+	22, // 10: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
+	21, // 11: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
+	18, // 12: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
+	27, // 13: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	16, // 14: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	26, // 15: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	30, // 16: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	5,  // 17: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	7,  // 18: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	10, // 19: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	12, // 20: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	14, // 21: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	24, // 22: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	28, // 23: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	3,  // 24: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	0,  // 25: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	0,  // 26: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	6,  // 27: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	9,  // 28: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	11, // 29: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	13, // 30: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	15, // 31: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	25, // 32: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	29, // 33: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	4,  // 34: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	1,  // 35: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	2,  // 36: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	27, // [27:37] is the sub-list for method output_type
+	17, // [17:27] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }
@@ -2552,7 +2806,7 @@ func file_millrace_internal_v1_query_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_query_proto_rawDesc), len(file_millrace_internal_v1_query_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

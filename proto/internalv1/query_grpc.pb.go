@@ -19,14 +19,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Query_Progress_FullMethodName = "/millrace.internal.v1.Query/Progress"
-	Query_Scan_FullMethodName     = "/millrace.internal.v1.Query/Scan"
-	Query_Changes_FullMethodName  = "/millrace.internal.v1.Query/Changes"
-	Query_Records_FullMethodName  = "/millrace.internal.v1.Query/Records"
-	Query_Stats_FullMethodName    = "/millrace.internal.v1.Query/Stats"
-	Query_Health_FullMethodName   = "/millrace.internal.v1.Query/Health"
-	Query_History_FullMethodName  = "/millrace.internal.v1.Query/History"
-	Query_Retry_FullMethodName    = "/millrace.internal.v1.Query/Retry"
+	Query_Progress_FullMethodName   = "/millrace.internal.v1.Query/Progress"
+	Query_Scan_FullMethodName       = "/millrace.internal.v1.Query/Scan"
+	Query_Changes_FullMethodName    = "/millrace.internal.v1.Query/Changes"
+	Query_Records_FullMethodName    = "/millrace.internal.v1.Query/Records"
+	Query_Stats_FullMethodName      = "/millrace.internal.v1.Query/Stats"
+	Query_Health_FullMethodName     = "/millrace.internal.v1.Query/Health"
+	Query_History_FullMethodName    = "/millrace.internal.v1.Query/History"
+	Query_Retry_FullMethodName      = "/millrace.internal.v1.Query/Retry"
+	Query_VerifySink_FullMethodName = "/millrace.internal.v1.Query/VerifySink"
+	Query_ResyncSink_FullMethodName = "/millrace.internal.v1.Query/ResyncSink"
 )
 
 // QueryClient is the client API for Query service.
@@ -51,6 +53,10 @@ type QueryClient interface {
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// Retry has a source or sink that runs on this node try again at once, should it wait for its next try.
 	Retry(ctx context.Context, in *RetryRequest, opts ...grpc.CallOption) (*RetryResponse, error)
+	// VerifySink compares a sink's target with its input. Only the node that runs the sink accepts it.
+	VerifySink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*VerifySinkResponse, error)
+	// ResyncSink rewrites a sink's target and returns when that is done. Only the node that runs the sink accepts it.
+	ResyncSink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*ResyncSinkResponse, error)
 }
 
 type queryClient struct {
@@ -168,6 +174,26 @@ func (c *queryClient) Retry(ctx context.Context, in *RetryRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *queryClient) VerifySink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*VerifySinkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VerifySinkResponse)
+	err := c.cc.Invoke(ctx, Query_VerifySink_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queryClient) ResyncSink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*ResyncSinkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResyncSinkResponse)
+	err := c.cc.Invoke(ctx, Query_ResyncSink_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueryServer is the server API for Query service.
 // All implementations must embed UnimplementedQueryServer
 // for forward compatibility.
@@ -190,6 +216,10 @@ type QueryServer interface {
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// Retry has a source or sink that runs on this node try again at once, should it wait for its next try.
 	Retry(context.Context, *RetryRequest) (*RetryResponse, error)
+	// VerifySink compares a sink's target with its input. Only the node that runs the sink accepts it.
+	VerifySink(context.Context, *SinkRequest) (*VerifySinkResponse, error)
+	// ResyncSink rewrites a sink's target and returns when that is done. Only the node that runs the sink accepts it.
+	ResyncSink(context.Context, *SinkRequest) (*ResyncSinkResponse, error)
 	mustEmbedUnimplementedQueryServer()
 }
 
@@ -223,6 +253,12 @@ func (UnimplementedQueryServer) History(context.Context, *HistoryRequest) (*Hist
 }
 func (UnimplementedQueryServer) Retry(context.Context, *RetryRequest) (*RetryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Retry not implemented")
+}
+func (UnimplementedQueryServer) VerifySink(context.Context, *SinkRequest) (*VerifySinkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifySink not implemented")
+}
+func (UnimplementedQueryServer) ResyncSink(context.Context, *SinkRequest) (*ResyncSinkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResyncSink not implemented")
 }
 func (UnimplementedQueryServer) mustEmbedUnimplementedQueryServer() {}
 func (UnimplementedQueryServer) testEmbeddedByValue()               {}
@@ -368,6 +404,42 @@ func _Query_Retry_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Query_VerifySink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SinkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).VerifySink(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_VerifySink_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).VerifySink(ctx, req.(*SinkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Query_ResyncSink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SinkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).ResyncSink(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_ResyncSink_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).ResyncSink(ctx, req.(*SinkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Query_ServiceDesc is the grpc.ServiceDesc for Query service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -394,6 +466,14 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Retry",
 			Handler:    _Query_Retry_Handler,
+		},
+		{
+			MethodName: "VerifySink",
+			Handler:    _Query_VerifySink_Handler,
+		},
+		{
+			MethodName: "ResyncSink",
+			Handler:    _Query_ResyncSink_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

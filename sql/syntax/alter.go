@@ -97,6 +97,9 @@ func (c *cursor) alterRelation(r *Rename) (Statement, error) {
 	if w := c.word(c.i); (w == "pause" || w == "resume") && (r.hasColumns() || r.Kind == ObjectSink) {
 		return c.alterConnector(r)
 	}
+	if c.word(c.i) == "resync" {
+		return c.resync(r)
+	}
 	if r.Kind == "" {
 		if st := c.storageAlter(r); st != nil {
 			return st, nil
@@ -117,7 +120,7 @@ func (c *cursor) alterRelation(r *Rename) (Statement, error) {
 		return c.renameColumn(r)
 	}
 	if r.Kind == ObjectSink && c.word(c.i) != "rename" {
-		return nil, c.expect("PAUSE, RESUME or RENAME TO")
+		return nil, c.expect("PAUSE, RESUME, RESYNC or RENAME TO")
 	}
 	if !c.accept("rename", "to") {
 		return nil, c.otherAlter()

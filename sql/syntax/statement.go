@@ -195,6 +195,8 @@ func (c *cursor) statement() (Statement, error) {
 		return c.show()
 	case "describe", "desc":
 		return c.describe()
+	case "verify":
+		return c.verify()
 	case "subscribe":
 		return c.subscribe()
 	case "explain":
