@@ -21,6 +21,10 @@ type Connector struct {
 	Check func(ctx context.Context, o Options) error
 	// OpenSource returns a source; nil: nothing can be read.
 	OpenSource func(ctx context.Context, spec SourceSpec) (Source, error)
+	// OpenCapture is set instead of OpenSource by a connector that captures the changes of tables from a shared log.
+	OpenCapture func(ctx context.Context, spec CaptureSpec) (Capture, error)
+	// CaptureOptions names the options in Source that belong to the log reader, such as slot. Tables share a capture only if they agree on these.
+	CaptureOptions []string
 	// OpenSink returns a sink; nil: nothing can be written.
 	OpenSink func(ctx context.Context, spec SinkSpec) (Sink, error)
 }

@@ -10,7 +10,7 @@ const (
 
 // RowSender gathers the changes of a table that a source captures, and sends them some at once.
 type RowSender struct {
-	To Intake
+	To Sender
 
 	records []Record
 	ends    []int // of their values in text

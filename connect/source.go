@@ -51,8 +51,7 @@ type Description struct {
 // Intake takes what a source reads into the stream. What was sent and the positions after it are committed together: after a crash the source
 // goes on behind the last record that is there, and none is there twice.
 type Intake interface {
-	// Send appends records. It waits while the cluster can't take more. The bytes are copied. A record that the stream can't have becomes a dead letter.
-	Send(ctx context.Context, records ...Record) error
+	Sender
 	// Reached says that with all that was sent so far, a split is at a position. Records and positions are committed only between two such
 	// calls' ends: so call it where a transaction of the source ends, or after each batch.
 	Reached(split, position string)
@@ -95,6 +94,20 @@ type Record struct {
 	// Split and Place say where the record is, such as an offset of Kafka's, for messages about it. Without a split they tell the last positions.
 	Split string
 	Place int64
+
+	// Unchanged names columns that keep the value that the table has stored, because the other system did not send it. Value must be a JSON object without them.
+	// If the table has no such row, the record becomes a dead letter.
+	Unchanged []string
+	// OldKey is the key that the row had before this update, if the update changed it. The row with that key is deleted, and Unchanged refers to it.
+	OldKey []byte
+	// Invalid makes the record a dead letter with this reason. Value may hold whatever identifies the record for the user.
+	Invalid error
+}
+
+// Sender receives records.
+type Sender interface {
+	// Send appends records. It waits while the cluster cannot keep up. The bytes are copied. A record that does not fit the stream becomes a dead letter.
+	Send(ctx context.Context, records ...Record) error
 }
 
 // Header is one of a record's headers.

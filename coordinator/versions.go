@@ -24,8 +24,8 @@ import (
 // operation that is applied in another way. After a release the next change raises these versions, and notes
 // in grown what the released one has.
 const (
-	stateVersion   = 16
-	commandVersion = 16
+	stateVersion   = 17
+	commandVersion = 17
 	firstVersion   = 1
 
 	// AlertsVersion is the first version of the state that may have alerts.
@@ -56,6 +56,8 @@ const (
 	NetworksVersion = 16
 	// FunctionsVersion is the first version of the state that may have functions, and views whose plans have a plan.ExprBind.
 	FunctionsVersion = 16
+	// SourcePositionsVersion is the first version of the state in which sources store their positions in a table instead of a consumer group.
+	SourcePositionsVersion = 17
 )
 
 // commitsStream is the internal stream that node/commits keeps decisions in; whoever makes it writes batches that older versions can't read.
@@ -82,9 +84,9 @@ var grown = map[protoreflect.FullName][]reach{
 	"millrace.internal.v1.AlterType": {{10, 7}}, "millrace.internal.v1.Bootstrap": {{3, 4}, {8, 5}}, "millrace.internal.v1.Change": {{8, 3}},
 	"millrace.internal.v1.ChangeAccess": {{8, 3}}, "millrace.internal.v1.ChangeConstraints": {{10, 6}, {12, 8}}, "millrace.internal.v1.ChangeGrants": {{8, 9}},
 	"millrace.internal.v1.ChangeLocks": {{12, 3}}, "millrace.internal.v1.ChangeMembers": {{8, 4}},
-	"millrace.internal.v1.ClusterState": {{3, 12}, {4, 13}, {5, 16}, {6, 19}, {7, 22}, {8, 25}, {9, 26}, {10, 29}, {12, 30}},
+	"millrace.internal.v1.ClusterState": {{3, 12}, {4, 13}, {5, 16}, {6, 19}, {7, 22}, {8, 25}, {9, 26}, {10, 29}, {12, 30}, {16, 31}},
 	"millrace.internal.v1.ColumnChange": {{3, 10}, {4, 11}, {5, 12}, {12, 14}, {15, 15}},
-	"millrace.internal.v1.Command":      {{3, 57}, {5, 62}, {6, 67}, {7, 73}, {8, 74}, {9, 76}, {10, 85}, {12, 86}}, "millrace.internal.v1.CommentOn": {{9, 4}, {11, 5}},
+	"millrace.internal.v1.Command":      {{3, 57}, {5, 62}, {6, 67}, {7, 73}, {8, 74}, {9, 76}, {10, 85}, {12, 86}, {16, 87}}, "millrace.internal.v1.CommentOn": {{9, 4}, {11, 5}},
 	"millrace.internal.v1.ConnectionDef": {{7, 5}}, "millrace.internal.v1.Connector": {{7, 7}}, "millrace.internal.v1.CreateConnection": {{7, 3}},
 	"millrace.internal.v1.CreateIndex": {{3, 4}}, "millrace.internal.v1.CreatePlainView": {{3, 2}}, "millrace.internal.v1.CreateReceiver": {{5, 3}},
 	"millrace.internal.v1.CreateRole": {{8, 4}}, "millrace.internal.v1.CreateSchema": {{10, 2}}, "millrace.internal.v1.CreateSecret": {{7, 3}},
@@ -97,10 +99,10 @@ var grown = map[protoreflect.FullName][]reach{
 	"millrace.internal.v1.DropSequences": {{10, 3}}, "millrace.internal.v1.DropSilence": {{5, 2}}, "millrace.internal.v1.DropToken": {{8, 2}},
 	"millrace.internal.v1.DropTypes": {{10, 2}}, "millrace.internal.v1.ForceMajority": {{3, 2}}, "millrace.internal.v1.ForcePartition": {{3, 2}},
 	"millrace.internal.v1.ForeignKeyDef": {{10, 10}}, "millrace.internal.v1.Former": {{3, 3}}, "millrace.internal.v1.Grant": {{8, 4}},
-	"millrace.internal.v1.IndexDef": {{3, 3}}, "millrace.internal.v1.KafkaEntity": {{6, 2}}, "millrace.internal.v1.KeepChanges": {{6, 2}},
+	"millrace.internal.v1.IndexDef": {{3, 3}, {16, 4}}, "millrace.internal.v1.KafkaEntity": {{6, 2}}, "millrace.internal.v1.KeepChanges": {{6, 2}},
 	"millrace.internal.v1.Member": {{3, 10}, {6, 12}}, "millrace.internal.v1.MemberState": {{3, 7}}, "millrace.internal.v1.Membership": {{8, 2}},
 	"millrace.internal.v1.ObjectAccess": {{8, 4}}, "millrace.internal.v1.ObjectClass": {{8, 3}},
-	"millrace.internal.v1.ObjectKind": {{3, 4}, {5, 5}, {7, 6}, {10, 9}, {12, 10}}, "millrace.internal.v1.ObjectName": {{8, 2}},
+	"millrace.internal.v1.ObjectKind": {{3, 4}, {5, 5}, {7, 6}, {10, 9}, {12, 10}, {16, 11}}, "millrace.internal.v1.ObjectName": {{8, 2}},
 	"millrace.internal.v1.Origin": {{8, 5}}, "millrace.internal.v1.PartitionChange": {{3, 4}}, "millrace.internal.v1.PartitionConfig": {{3, 8}},
 	"millrace.internal.v1.PlainViewDef": {{3, 6}, {9, 7}, {11, 8}}, "millrace.internal.v1.ReassignOwned": {{8, 2}}, "millrace.internal.v1.ReceiverDef": {{5, 5}},
 	"millrace.internal.v1.RegisterBroker": {{6, 2}}, "millrace.internal.v1.RegisterMember": {{3, 2}}, "millrace.internal.v1.RemoveMember": {{3, 2}},
@@ -108,12 +110,12 @@ var grown = map[protoreflect.FullName][]reach{
 	"millrace.internal.v1.RoleDef": {{8, 14}}, "millrace.internal.v1.SchemaDef": {{10, 3}}, "millrace.internal.v1.SecretDef": {{7, 4}},
 	"millrace.internal.v1.SequenceDef": {{10, 15}}, "millrace.internal.v1.Session": {{10, 3}}, "millrace.internal.v1.SetKafkaEntities": {{6, 1}},
 	"millrace.internal.v1.SetMemberState": {{3, 3}}, "millrace.internal.v1.SetNumbers": {{9, 2}, {10, 3}}, "millrace.internal.v1.SetOwner": {{8, 2}},
-	"millrace.internal.v1.SetPartition": {{3, 1}}, "millrace.internal.v1.SilenceDef": {{5, 6}}, "millrace.internal.v1.SinkDef": {{7, 6}},
+	"millrace.internal.v1.SetPartition": {{3, 1}}, "millrace.internal.v1.SilenceDef": {{5, 6}}, "millrace.internal.v1.SinkDef": {{7, 6}, {16, 9}},
 	"millrace.internal.v1.StreamDef": {{3, 4}, {5, 5}, {6, 6}, {7, 7}, {9, 9}, {10, 12}, {11, 13}, {12, 14}}, "millrace.internal.v1.SwapView": {{3, 1}},
 	"millrace.internal.v1.TakeNumbers": {{3, 2}}, "millrace.internal.v1.TakeProducerIds": {{6, 1}}, "millrace.internal.v1.TokenDef": {{8, 5}},
-	"millrace.internal.v1.TypeDef": {{10, 9}}, "millrace.internal.v1.UniqueDef": {{10, 6}, {12, 7}, {14, 8}}, "millrace.internal.v1.ViewDef": {{3, 17}, {5, 18}, {9, 19}},
-	"millrace.internal.v1.ViewText": {{15, 2}},
-	"millrace.v1.Check":             {{3, 4}}, "millrace.v1.Column": {{3, 8}, {10, 10}, {12, 11}}, "millrace.v1.Identity": {{3, 3}}, "millrace.v1.Reading": {{4, 3}, {11, 4}},
+	"millrace.internal.v1.TypeDef": {{10, 9}}, "millrace.internal.v1.UniqueDef": {{10, 6}, {12, 7}, {14, 8}, {16, 9}}, "millrace.internal.v1.ViewDef": {{3, 17}, {5, 18}, {9, 19}, {16, 20}},
+	"millrace.internal.v1.ViewText": {{15, 2}}, "millrace.internal.v1.FunctionDef": {{16, 7}}, "millrace.internal.v1.CreateFunction": {{16, 2}},
+	"millrace.v1.Check": {{3, 4}}, "millrace.v1.Column": {{3, 8}, {10, 10}, {12, 11}}, "millrace.v1.Identity": {{3, 3}}, "millrace.v1.Reading": {{4, 3}, {11, 4}},
 	"millrace.v1.Schema": {{3, 2}, {4, 5}}, "millrace.v1.Source": {{3, 6}}, "millrace.v1.Stream": {{3, 17}, {4, 19}, {5, 20}, {6, 22}},
 	"millrace.v1.Topic": {{6, 6}},
 }

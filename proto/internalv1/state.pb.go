@@ -951,10 +951,15 @@ type Connector struct {
 	Secrets    map[string]string      `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as in ConnectionDef
 	Paused     bool                   `protobuf:"varint,5,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Raised by each RESUME WITH (start = ...): the position from before counts no more.
-	Round         uint64 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`
-	Start         string `protobuf:"bytes,7,opt,name=start,proto3" json:"start,omitempty"` // where this round begins
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Round uint64 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`
+	Start string `protobuf:"bytes,7,opt,name=start,proto3" json:"start,omitempty"` // where this round begins
+	// The ID of the capture that this table shares with the other tables of its connection. It is empty for other sources, and for a table that was
+	// created before captures were shared.
+	Capture string `protobuf:"bytes,8,opt,name=capture,proto3" json:"capture,omitempty"`
+	// The source has never stored positions in a consumer group, so there are none to migrate.
+	NativePositions bool `protobuf:"varint,9,opt,name=native_positions,json=nativePositions,proto3" json:"native_positions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Connector) Reset() {
@@ -1034,6 +1039,20 @@ func (x *Connector) GetStart() string {
 		return x.Start
 	}
 	return ""
+}
+
+func (x *Connector) GetCapture() string {
+	if x != nil {
+		return x.Capture
+	}
+	return ""
+}
+
+func (x *Connector) GetNativePositions() bool {
+	if x != nil {
+		return x.NativePositions
+	}
+	return false
 }
 
 // SinkDef is what brings the rows of a view or table, or the records of a stream, to another system.
@@ -2735,7 +2754,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8b\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x03\n" +
 	"\tConnector\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1e\n" +
 	"\n" +
@@ -2745,7 +2764,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\asecrets\x18\x04 \x03(\v2,.millrace.internal.v1.Connector.SecretsEntryR\asecrets\x12\x16\n" +
 	"\x06paused\x18\x05 \x01(\bR\x06paused\x12\x14\n" +
 	"\x05round\x18\x06 \x01(\x04R\x05round\x12\x14\n" +
-	"\x05start\x18\a \x01(\tR\x05start\x1a:\n" +
+	"\x05start\x18\a \x01(\tR\x05start\x12\x18\n" +
+	"\acapture\x18\b \x01(\tR\acapture\x12)\n" +
+	"\x10native_positions\x18\t \x01(\bR\x0fnativePositions\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
