@@ -503,12 +503,15 @@ func (x *Membership) GetAdmin() bool {
 
 // TokenDef is a login for a machine. The token is shown once, when it is made.
 type TokenDef struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Sha256        []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	CreatedUs     int64                  `protobuf:"varint,4,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
-	ValidUntilUs  int64                  `protobuf:"varint,5,opt,name=valid_until_us,json=validUntilUs,proto3" json:"valid_until_us,omitempty"` // microseconds since 1970; 0: for ever
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Id           uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name         string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Sha256       []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	CreatedUs    int64                  `protobuf:"varint,4,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
+	ValidUntilUs int64                  `protobuf:"varint,5,opt,name=valid_until_us,json=validUntilUs,proto3" json:"valid_until_us,omitempty"` // microseconds since 1970; 0: for ever
+	// A token that a role creates for itself is valid only as long as the credentials that created it.
+	Creator       uint64 `protobuf:"varint,6,opt,name=creator,proto3" json:"creator,omitempty"` // the role that had logged in; 0: an administrator created the token for another role
+	Parent        uint64 `protobuf:"varint,7,opt,name=parent,proto3" json:"parent,omitempty"`   // the token with which the creator had logged in, if any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -574,6 +577,20 @@ func (x *TokenDef) GetCreatedUs() int64 {
 func (x *TokenDef) GetValidUntilUs() int64 {
 	if x != nil {
 		return x.ValidUntilUs
+	}
+	return 0
+}
+
+func (x *TokenDef) GetCreator() uint64 {
+	if x != nil {
+		return x.Creator
+	}
+	return 0
+}
+
+func (x *TokenDef) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
 	}
 	return 0
 }
@@ -1862,14 +1879,16 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"Membership\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\x04R\x04role\x12\x14\n" +
-	"\x05admin\x18\x02 \x01(\bR\x05admin\"\x8b\x01\n" +
+	"\x05admin\x18\x02 \x01(\bR\x05admin\"\xbd\x01\n" +
 	"\bTokenDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06sha256\x18\x03 \x01(\fR\x06sha256\x12\x1d\n" +
 	"\n" +
 	"created_us\x18\x04 \x01(\x03R\tcreatedUs\x12$\n" +
-	"\x0evalid_until_us\x18\x05 \x01(\x03R\fvalidUntilUs\"\xa6\x01\n" +
+	"\x0evalid_until_us\x18\x05 \x01(\x03R\fvalidUntilUs\x12\x18\n" +
+	"\acreator\x18\x06 \x01(\x04R\acreator\x12\x16\n" +
+	"\x06parent\x18\a \x01(\x04R\x06parent\"\xa6\x01\n" +
 	"\fObjectAccess\x127\n" +
 	"\x05class\x18\x01 \x01(\x0e2!.millrace.internal.v1.ObjectClassR\x05class\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +

@@ -2011,8 +2011,10 @@ type HealthResponse struct {
 	DiskShort        bool                   `protobuf:"varint,3,opt,name=disk_short,json=diskShort,proto3" json:"disk_short,omitempty"`                        // that is so
 	Views            []*ViewStats           `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`                                                  // that don't get on or are behind, in this node's partitions: view, state, last_error, tick and partitions
 	Streams          []*StreamHealth        `protobuf:"bytes,5,rep,name=streams,proto3" json:"streams,omitempty"`
-	Connectors       []*ConnectorStatus     `protobuf:"bytes,6,rep,name=connectors,proto3" json:"connectors,omitempty"` // that run here and can't do their work now
-	Tls              *TLSHealth             `protobuf:"bytes,7,opt,name=tls,proto3" json:"tls,omitempty"`               // unset by nodes that know of no TLS
+	Connectors       []*ConnectorStatus     `protobuf:"bytes,6,rep,name=connectors,proto3" json:"connectors,omitempty"`                                      // that run here and can't do their work now
+	Tls              *TLSHealth             `protobuf:"bytes,7,opt,name=tls,proto3" json:"tls,omitempty"`                                                    // unset by nodes that know of no TLS
+	Exposed          []string               `protobuf:"bytes,20,rep,name=exposed,proto3" json:"exposed,omitempty"`                                           // listening addresses that other machines can reach
+	DeliveryFailures []*DeliveryFailure     `protobuf:"bytes,21,rep,name=delivery_failures,json=deliveryFailures,proto3" json:"delivery_failures,omitempty"` // of the alerts that this node delivers
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2096,6 +2098,81 @@ func (x *HealthResponse) GetTls() *TLSHealth {
 	return nil
 }
 
+func (x *HealthResponse) GetExposed() []string {
+	if x != nil {
+		return x.Exposed
+	}
+	return nil
+}
+
+func (x *HealthResponse) GetDeliveryFailures() []*DeliveryFailure {
+	if x != nil {
+		return x.DeliveryFailures
+	}
+	return nil
+}
+
+// DeliveryFailure is the last failed attempt to deliver an alert to a receiver.
+type DeliveryFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Receiver      string                 `protobuf:"bytes,1,opt,name=receiver,proto3" json:"receiver,omitempty"`
+	Alert         string                 `protobuf:"bytes,2,opt,name=alert,proto3" json:"alert,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveryFailure) Reset() {
+	*x = DeliveryFailure{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveryFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveryFailure) ProtoMessage() {}
+
+func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveryFailure.ProtoReflect.Descriptor instead.
+func (*DeliveryFailure) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *DeliveryFailure) GetReceiver() string {
+	if x != nil {
+		return x.Receiver
+	}
+	return ""
+}
+
+func (x *DeliveryFailure) GetAlert() string {
+	if x != nil {
+		return x.Alert
+	}
+	return ""
+}
+
+func (x *DeliveryFailure) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // TLSHealth is how a node's connections are protected.
 type TLSHealth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2109,7 +2186,7 @@ type TLSHealth struct {
 
 func (x *TLSHealth) Reset() {
 	*x = TLSHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2121,7 +2198,7 @@ func (x *TLSHealth) String() string {
 func (*TLSHealth) ProtoMessage() {}
 
 func (x *TLSHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2134,7 +2211,7 @@ func (x *TLSHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSHealth.ProtoReflect.Descriptor instead.
 func (*TLSHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TLSHealth) GetRequired() bool {
@@ -2179,7 +2256,7 @@ type StreamHealth struct {
 
 func (x *StreamHealth) Reset() {
 	*x = StreamHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2268,7 @@ func (x *StreamHealth) String() string {
 func (*StreamHealth) ProtoMessage() {}
 
 func (x *StreamHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2281,7 @@ func (x *StreamHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHealth.ProtoReflect.Descriptor instead.
 func (*StreamHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StreamHealth) GetStream() uint64 {
@@ -2251,7 +2328,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2263,7 +2340,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2276,7 +2353,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HistoryRequest) GetSinceMs() int64 {
@@ -2296,7 +2373,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2385,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2398,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HistoryResponse) GetAtMs() []int64 {
@@ -2350,7 +2427,7 @@ type FigureHistory struct {
 
 func (x *FigureHistory) Reset() {
 	*x = FigureHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2439,7 @@ func (x *FigureHistory) String() string {
 func (*FigureHistory) ProtoMessage() {}
 
 func (x *FigureHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2452,7 @@ func (x *FigureHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FigureHistory.ProtoReflect.Descriptor instead.
 func (*FigureHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FigureHistory) GetName() string {
@@ -2409,7 +2486,7 @@ type VerifySinkResponse_Difference struct {
 
 func (x *VerifySinkResponse_Difference) Reset() {
 	*x = VerifySinkResponse_Difference{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2498,7 @@ func (x *VerifySinkResponse_Difference) String() string {
 func (*VerifySinkResponse_Difference) ProtoMessage() {}
 
 func (x *VerifySinkResponse_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2654,7 +2731,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aprimary\x18\x03 \x01(\bR\aprimary\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\",\n" +
 	"\rHealthRequest\x12\x1b\n" +
-	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xf4\x02\n" +
+	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xe2\x03\n" +
 	"\x0eHealthResponse\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x01 \x01(\x04R\rdiskFreeBytes\x12,\n" +
 	"\x12disk_reserve_bytes\x18\x02 \x01(\x04R\x10diskReserveBytes\x12\x1d\n" +
@@ -2665,7 +2742,13 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
 	"connectors\x18\x06 \x03(\v2%.millrace.internal.v1.ConnectorStatusR\n" +
 	"connectors\x121\n" +
-	"\x03tls\x18\a \x01(\v2\x1f.millrace.internal.v1.TLSHealthR\x03tls\"|\n" +
+	"\x03tls\x18\a \x01(\v2\x1f.millrace.internal.v1.TLSHealthR\x03tls\x12\x18\n" +
+	"\aexposed\x18\x14 \x03(\tR\aexposed\x12R\n" +
+	"\x11delivery_failures\x18\x15 \x03(\v2%.millrace.internal.v1.DeliveryFailureR\x10deliveryFailures\"Y\n" +
+	"\x0fDeliveryFailure\x12\x1a\n" +
+	"\breceiver\x18\x01 \x01(\tR\breceiver\x12\x14\n" +
+	"\x05alert\x18\x02 \x01(\tR\x05alert\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"|\n" +
 	"\tTLSHealth\x12\x1a\n" +
 	"\brequired\x18\x01 \x01(\bR\brequired\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x1a\n" +
@@ -2715,7 +2798,7 @@ func file_millrace_internal_v1_query_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_query_proto_rawDescData
 }
 
-var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(*SinkRequest)(nil),                   // 0: millrace.internal.v1.SinkRequest
 	(*VerifySinkResponse)(nil),            // 1: millrace.internal.v1.VerifySinkResponse
@@ -2743,17 +2826,18 @@ var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(*PartitionStats)(nil),                // 23: millrace.internal.v1.PartitionStats
 	(*HealthRequest)(nil),                 // 24: millrace.internal.v1.HealthRequest
 	(*HealthResponse)(nil),                // 25: millrace.internal.v1.HealthResponse
-	(*TLSHealth)(nil),                     // 26: millrace.internal.v1.TLSHealth
-	(*StreamHealth)(nil),                  // 27: millrace.internal.v1.StreamHealth
-	(*HistoryRequest)(nil),                // 28: millrace.internal.v1.HistoryRequest
-	(*HistoryResponse)(nil),               // 29: millrace.internal.v1.HistoryResponse
-	(*FigureHistory)(nil),                 // 30: millrace.internal.v1.FigureHistory
-	(*VerifySinkResponse_Difference)(nil), // 31: millrace.internal.v1.VerifySinkResponse.Difference
+	(*DeliveryFailure)(nil),               // 26: millrace.internal.v1.DeliveryFailure
+	(*TLSHealth)(nil),                     // 27: millrace.internal.v1.TLSHealth
+	(*StreamHealth)(nil),                  // 28: millrace.internal.v1.StreamHealth
+	(*HistoryRequest)(nil),                // 29: millrace.internal.v1.HistoryRequest
+	(*HistoryResponse)(nil),               // 30: millrace.internal.v1.HistoryResponse
+	(*FigureHistory)(nil),                 // 31: millrace.internal.v1.FigureHistory
+	(*VerifySinkResponse_Difference)(nil), // 32: millrace.internal.v1.VerifySinkResponse.Difference
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
-	31, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	31, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	31, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	32, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	32, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	32, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
 	8,  // 3: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
 	17, // 4: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
 	18, // 5: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
@@ -2764,35 +2848,36 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	22, // 10: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
 	21, // 11: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
 	18, // 12: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	27, // 13: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	28, // 13: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
 	16, // 14: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	26, // 15: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	30, // 16: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	5,  // 17: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	7,  // 18: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	10, // 19: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	12, // 20: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	14, // 21: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	24, // 22: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	28, // 23: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	3,  // 24: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	0,  // 25: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	0,  // 26: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	6,  // 27: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	9,  // 28: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	11, // 29: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	13, // 30: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	15, // 31: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	25, // 32: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	29, // 33: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	4,  // 34: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	1,  // 35: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	2,  // 36: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	27, // [27:37] is the sub-list for method output_type
-	17, // [17:27] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	27, // 15: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	26, // 16: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
+	31, // 17: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	5,  // 18: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	7,  // 19: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	10, // 20: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	12, // 21: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	14, // 22: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	24, // 23: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	29, // 24: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	3,  // 25: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	0,  // 26: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	0,  // 27: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	6,  // 28: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	9,  // 29: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	11, // 30: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	13, // 31: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	15, // 32: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	25, // 33: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	30, // 34: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	4,  // 35: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	1,  // 36: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	2,  // 37: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }
@@ -2806,7 +2891,7 @@ func file_millrace_internal_v1_query_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_query_proto_rawDesc), len(file_millrace_internal_v1_query_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
