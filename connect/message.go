@@ -45,11 +45,7 @@ func (e *Encoder) Encode(c *Change) Message {
 		Headers: []Header{{"tick", strconv.AppendUint(nil, c.Tick, 10)}},
 	}
 	if len(e.spec.Key) > 0 {
-		key := make([]record.Value, len(e.spec.Key))
-		for i, col := range e.spec.Key {
-			key[i] = c.Row[col]
-		}
-		m.Key = RowKey(key)
+		m.Key = e.key(c.Row)
 	}
 	switch {
 	case e.envelope == "debezium":
@@ -60,6 +56,34 @@ func (e *Encoder) Encode(c *Change) Message {
 		m.Value = AppendJSON(nil, e.spec.Columns, c.Row)
 	}
 	return m
+}
+
+// key returns the key of a row, which is never nil. A NULL that could be taken for the empty text, or for no key at all, is written as in a view's topic:
+// the key is then a JSON array with null in it.
+func (e *Encoder) key(row []record.Value) []byte {
+	values, ambiguous := make([]record.Value, len(e.spec.Key)), false
+	for i, col := range e.spec.Key {
+		values[i] = row[col]
+		if row[col].Null {
+			ambiguous = ambiguous || len(values) == 1 || e.spec.Columns[col].Type == record.Text
+			values[i] = record.Value{Type: record.Text, Null: true}
+		}
+	}
+	if !ambiguous {
+		return record.AppendKey([]byte{}, values)
+	}
+	out := []byte{'['}
+	for i, v := range values {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		if v.Null {
+			out = append(out, "null"...)
+		} else {
+			out = AppendJSONText(out, string(RowKey(values[i:i+1])))
+		}
+	}
+	return append(out, ']')
 }
 
 // Due returns the changes of a commit, or ErrCantReplace for all rows where the target has some already: a message can't be taken back, nor is it known

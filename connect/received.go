@@ -1,50 +1,37 @@
 package connect
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"math"
 	"reflect"
 	"strconv"
 	"time"
-
-	"github.com/millrace/millrace/internal/fault"
+	"unicode/utf8"
 )
 
 // KeyHeader is the header that has the key of a message, in systems whose messages have no key of their own.
 const KeyHeader = "key"
 
-// Received makes the record of a message from a system without null values: in a table, an empty message with a key says that the row has gone, as sinks
-// write it. Its time may be zero.
+// Received returns the record for a message of a system that has no null values. In a table, an empty message deletes the row with its key. A message
+// without a key has a nil key, because the empty text is a valid one. The time may be zero.
 func (s *SourceSpec) Received(key, body []byte, headers []Header, at time.Time) Record {
-	if body == nil {
-		body = []byte{}
+	r := Record{Key: key, Value: body, Headers: headers, Time: at}
+	switch {
+	case len(body) > 0:
+	case !s.Table:
+		r.Value = []byte{}
+	case key == nil:
+		r.Value, r.Invalid = []byte{}, ErrNoKey
+	default:
+		r.Value = nil
 	}
-	if s.Table && len(body) == 0 && len(key) > 0 {
-		body = nil
-	}
-	return Record{Key: key, Value: body, Headers: headers, Time: at}
+	return r
 }
 
-// Gone is the error of a source whose system has deleted records before they were read: which tells from where to where.
-func (s *SourceSpec) Gone(which string) error {
-	return fault.New(fault.NotFound, "%s were deleted before they were read; %s goes on behind them", which, s.resume())
-}
-
-// Anew is the error of a source in whose place there is another one of the same name, as after it was deleted and made again: its positions are others. last is
-// what was read last of the one before.
-func (s *SourceSpec) Anew(which, last string) error {
-	return fault.New(fault.Conflict, "%s was made anew since its %s was read; %s reads it from its beginning", which, last, s.resume())
-}
-
-// resume is the statement with which a source begins with what there is.
-func (s *SourceSpec) resume() string {
-	kind := "STREAM"
-	if s.Table {
-		kind = "TABLE"
-	}
-	return fmt.Sprintf("ALTER %s %s RESUME WITH (start = 'earliest')", kind, s.Name)
-}
+// ErrNoKey is the reason why a table rejects an empty message without a key.
+var ErrNoKey = errorText("an empty message deletes the row with its key, but this message has no key")
 
 // HeaderText is the text of a header's value that has a type: numbers and truth values as in JSON, times in RFC 3339, lists and maps as JSON, nil: none.
 func HeaderText(v any) []byte {
@@ -77,7 +64,14 @@ func plain(v any) any {
 	case nil:
 		return nil
 	case []byte:
+		if !utf8.Valid(v) { // JSON would replace the bytes that are not UTF-8
+			return `\x` + hex.EncodeToString(v)
+		}
 		return string(v)
+	case float32:
+		if f := float64(v); math.IsNaN(f) || math.IsInf(f, 0) {
+			return plain(f)
+		}
 	case float64:
 		if math.IsNaN(v) || math.IsInf(v, 0) {
 			return strconv.FormatFloat(v, 'g', -1, 64)

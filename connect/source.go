@@ -18,6 +18,7 @@ type SourceSpec struct {
 	Table   bool
 	Format  string           // of the stream's records: json, csv, protobuf, avro, raw
 	Dates   record.DateOrder // that the stream states
+	Unit    record.TimeUnit  // likewise
 	Log     *slog.Logger
 }
 

@@ -64,6 +64,12 @@ func columnNames(columns record.Schema) []string {
 // Fixed returns the text where it is the same for all rows.
 func (t Template) Fixed() (text string, ok bool) { return t.texts[0], len(t.columns) == 0 }
 
+// Prefix returns the text before the first column.
+func (t Template) Prefix() string { return t.texts[0] }
+
+// Has reports whether the template contains the column with this index.
+func (t Template) Has(column int) bool { return slices.Contains(t.columns, column) }
+
 // Of returns the text for a row. NULL is empty.
 func (t Template) Of(row []record.Value) string {
 	if len(t.columns) == 0 {

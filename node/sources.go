@@ -121,9 +121,10 @@ func (n *Node) openSource(ctx context.Context, c *catalog.Snapshot, def *interna
 		return nil, secrets, fault.New(fault.Invalid, "nothing can be read with connector %s; it is for sinks", connector.Type)
 	}
 	order, _ := record.ParseDateOrder(def.Stream.Reading.GetDateOrder()) // it was checked
+	unit, _ := record.ParseTimeUnit(def.Stream.Reading.GetTimeUnit())
 	src, err = connector.OpenSource(ctx, connect.SourceSpec{
 		ID: coordinator.ConnectorID(c.State, def.Connector, def.Stream.Id), Name: def.Stream.Name, Options: options, Columns: catalog.SchemaOf(def.Stream.Columns), Key: def.Stream.PrimaryKey,
-		Table: len(def.Stream.PrimaryKey) > 0, Format: def.Stream.Format, Dates: order, Log: log,
+		Table: len(def.Stream.PrimaryKey) > 0, Format: def.Stream.Format, Dates: order, Unit: unit, Log: log,
 	})
 	return src, secrets, err
 }

@@ -33,6 +33,8 @@ func (p *progress) report(to *internalv1.ConnectorStatus) {
 
 // shown makes a text of positions: of one split its own, of more "split: position" for as many as there is room.
 func shown(positions connect.Positions) string {
+	positions = maps.Clone(positions)
+	maps.DeleteFunc(positions, func(split, _ string) bool { return strings.HasPrefix(split, connect.HiddenSplit) })
 	if len(positions) == 1 {
 		for _, position := range positions {
 			return cut(position, shownBytes)
