@@ -205,6 +205,10 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		return a.setKafkaEntities(op.SetKafkaEntities)
 	case *internalv1.Command_AlterTopic:
 		return a.alterTopic(op.AlterTopic)
+	case *internalv1.Command_TruncateStream:
+		return a.truncateStream(op.TruncateStream)
+	case *internalv1.Command_PinAvroSchemas:
+		return a.pinAvroSchemas(op.PinAvroSchemas)
 	case *internalv1.Command_CreateSecret:
 		return a.createSecret(op.CreateSecret)
 	case *internalv1.Command_DropSecret:

@@ -169,6 +169,21 @@ func (a *application) alterTopic(c *internalv1.AlterTopic) error {
 	return nil
 }
 
+// truncateStream tells the views over a stream that its logs are no longer kept from their beginning.
+func (a *application) truncateStream(c *internalv1.TruncateStream) error {
+	o, err := a.toAlter(c.Name, kindStream, false)
+	if err != nil {
+		return err
+	}
+	a.res.ObjectId = o.id
+	if at := a.stream(o.id); !a.st.Streams[at].Stream.Truncated {
+		def := editStream(a.st.Streams[at])
+		def.Stream.Truncated = true
+		a.setStream(at, def)
+	}
+	return nil
+}
+
 // addPartitions lets a topic, and what reads its records by other columns, have more partitions.
 func (a *application) addPartitions(o object, def *internalv1.StreamDef, n uint32) error {
 	s := def.Stream

@@ -30,12 +30,15 @@ type Decoder struct {
 	// asked for, and may be set to resume in the middle of a log.
 	MaxEventTime int64
 	HasEventTime bool
+	// AvroSource supplies Avro schemas that the stream's definition lacks. Without it, Decode fails at a record that needs one.
+	AvroSource AvroSource
 
 	schema Schema
 	out    []outColumn
 	values []Value // of the current record, one for each declared column
 	format recordFormat
-	event  int // declared column with the event time, or -1
+	avro   *avroFormat // format, if that is Avro
+	event  int         // declared column with the event time, or -1
 	// stamped: the event time is what the record's producer says beside the record, TimestampColumn.
 	stamped bool
 	delay   int64 // microseconds
@@ -184,6 +187,7 @@ func NewCheckedDecoder(s *millracev1.Stream, columns []string, checks Checks) (*
 	}
 	d.others = schemas{stream: s, checks: checks}
 	d.format, err = newFormat(s, cols)
+	d.avro, _ = d.format.(*avroFormat)
 	return d, err
 }
 
@@ -217,6 +221,7 @@ func declaredColumns(s *millracev1.Stream) ([]declared, error) {
 const (
 	FormatJSON     = "json"
 	FormatCSV      = "csv"
+	FormatAvro     = "avro"
 	FormatProtobuf = "protobuf"
 	FormatRaw      = "raw"
 )
@@ -231,6 +236,8 @@ func newFormat(s *millracev1.Stream, cols []declared) (recordFormat, error) {
 		return newJSONFormat(cols, r), nil
 	case FormatCSV:
 		return &csvFormat{cols: cols, reading: r, text: textReader{reading: r, older: !r.hasAllValues()}}, nil
+	case FormatAvro:
+		return newAvroFormat(s, cols, r)
 	case FormatProtobuf:
 		return newProtobufFormat(s, cols, r)
 	case FormatRaw:
@@ -240,7 +247,7 @@ func newFormat(s *millracev1.Stream, cols []declared) (recordFormat, error) {
 }
 
 func unknownFormat(s *millracev1.Stream) error {
-	return fault.New(fault.Invalid, "stream %q: unknown format %q; it must be json, csv, protobuf or raw", s.Name, s.Format)
+	return fault.New(fault.Invalid, "stream %q: unknown format %q; it must be json, csv, avro, protobuf or raw", s.Name, s.Format)
 }
 
 // Schema returns the decoder's output columns, as asked for.
@@ -253,7 +260,7 @@ func (d *Decoder) Schema() Schema { return d.schema }
 // Records that are read by another of the stream's schemas have that one's columns; see schemas.
 // A stream that reads the records of another one has a single schema for all of them.
 // The error, fault.Corrupted, says that raw itself holds no records; out then has what came before. It is fault.Unavailable for
-// a schema that is newer than all of the decoder's.
+// a schema that is newer than all of the decoder's, and for an Avro schema that AvroSource cannot supply yet.
 // Text columns hold up to 2 GiB, which the caller minds by the size of its batches.
 func (d *Decoder) Decode(raw []byte, m Meta, out *Delta, dead DeadFunc) error {
 	if d.made != nil {
@@ -267,6 +274,11 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *Delta, dead DeadFunc) error {
 	}
 	it := NewIter(raw)
 	for offset := m.BaseOffset; it.Next(); offset++ {
+		if d.avro != nil {
+			if err := d.avro.prepare(it.value, m.Tick, d.AvroSource); err != nil {
+				return err
+			}
+		}
 		d.add(&it, offset, &m, out, dead)
 	}
 	return it.err

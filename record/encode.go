@@ -28,6 +28,7 @@ type Encoder struct {
 	names  [][]byte // JSON: each column's name as a JSON string
 	fields []protoColumn
 	pb     *protobufMessage
+	avro   *avroEncoder
 	format string
 	text   []byte
 	event  int // the column of the stream's WATERMARK, whose times must be possible; -1: there is none
@@ -50,6 +51,10 @@ func NewEncoder(s *millracev1.Stream) (*Encoder, error) {
 			e.names = append(e.names, appendJSONString(nil, []byte(c.name)))
 		}
 	case FormatCSV:
+	case FormatAvro:
+		if e.avro, err = newAvroEncoder(s, cols); err != nil {
+			return nil, err
+		}
 	case FormatProtobuf:
 		if e.pb, err = newProtobufMessage(s); err != nil {
 			return nil, err
@@ -94,6 +99,8 @@ func (e *Encoder) Encode(dst []byte, d *Delta, i int) ([]byte, error) {
 		return e.json(dst, d, i), nil
 	case FormatCSV:
 		return e.csv(dst, d, i), nil
+	case FormatAvro:
+		return e.avro.encode(dst, d, i)
 	case FormatRaw:
 		if d.Cols[0].Null(i) {
 			return dst, inColumn(e.cols[0].name, fault.SQL(fault.Invalid, "23502", "NULL can't be stored: a record of format raw that SQL writes has a value"))

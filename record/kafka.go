@@ -33,6 +33,17 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *Delta, dead DeadFunc) e
 		if skips && it.value == nil {
 			continue // it says that earlier records of the key may go, and is none itself
 		}
+		if d.avro != nil {
+			if hasSchemaHeader(&in.Record) {
+				if dead != nil {
+					dead(offset, it.key, it.hasKey, in.Value, errSchemaHeader)
+				}
+				continue
+			}
+			if err := d.avro.prepare(it.value, m.Tick, d.AvroSource); err != nil {
+				return err
+			}
+		}
 		d.add(&it, offset, m, out, dead)
 	}
 	if cap(d.unpacked) > maxKeptUnpacked {

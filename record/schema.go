@@ -139,6 +139,7 @@ func (d *Decoder) decodeOther(raw []byte, m Meta, out *Delta, dead DeadFunc) err
 		d.others.others[m.Schema] = o
 	}
 	o.rows.Reset()
+	o.dec.AvroSource = d.AvroSource
 	o.dec.HasEventTime, o.dec.MaxEventTime = d.HasEventTime, d.MaxEventTime
 	err := o.dec.Decode(raw, m, o.rows, dead)
 	d.HasEventTime, d.MaxEventTime = o.dec.HasEventTime, o.dec.MaxEventTime

@@ -159,6 +159,8 @@ type Command struct {
 	//	*Command_ChangeConstraints
 	//	*Command_ChangeLocks
 	//	*Command_CreateFunction
+	//	*Command_PinAvroSchemas
+	//	*Command_TruncateStream
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -695,6 +697,24 @@ func (x *Command) GetCreateFunction() *CreateFunction {
 	return nil
 }
 
+func (x *Command) GetPinAvroSchemas() *PinAvroSchemas {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PinAvroSchemas); ok {
+			return x.PinAvroSchemas
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTruncateStream() *TruncateStream {
+	if x != nil {
+		if x, ok := x.Op.(*Command_TruncateStream); ok {
+			return x.TruncateStream
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -903,6 +923,14 @@ type Command_CreateFunction struct {
 	CreateFunction *CreateFunction `protobuf:"bytes,87,opt,name=create_function,json=createFunction,proto3,oneof"`
 }
 
+type Command_PinAvroSchemas struct {
+	PinAvroSchemas *PinAvroSchemas `protobuf:"bytes,95,opt,name=pin_avro_schemas,json=pinAvroSchemas,proto3,oneof"`
+}
+
+type Command_TruncateStream struct {
+	TruncateStream *TruncateStream `protobuf:"bytes,96,opt,name=truncate_stream,json=truncateStream,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1004,6 +1032,10 @@ func (*Command_ChangeConstraints) isCommand_Op() {}
 func (*Command_ChangeLocks) isCommand_Op() {}
 
 func (*Command_CreateFunction) isCommand_Op() {}
+
+func (*Command_PinAvroSchemas) isCommand_Op() {}
+
+func (*Command_TruncateStream) isCommand_Op() {}
 
 // Bootstrap makes the cluster, with one member that holds every partition. Refused when there is a cluster already.
 type Bootstrap struct {
@@ -3550,6 +3582,120 @@ func (x *AlterTopic) GetUnset() []string {
 	return nil
 }
 
+// PinAvroSchemas adds entries to a stream's Avro schemas. It ignores a schema whose ID the stream already has.
+type PinAvroSchemas struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`  // ID of the stream, or of a table's log
+	Schemas       []*v1.AvroSchema       `protobuf:"bytes,2,rep,name=schemas,proto3" json:"schemas,omitempty"` // the applier sets after_tick
+	Gaps          []*v1.AvroGap          `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	Subject       string                 `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"` // empty: unchanged
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinAvroSchemas) Reset() {
+	*x = PinAvroSchemas{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinAvroSchemas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinAvroSchemas) ProtoMessage() {}
+
+func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinAvroSchemas.ProtoReflect.Descriptor instead.
+func (*PinAvroSchemas) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *PinAvroSchemas) GetStream() uint64 {
+	if x != nil {
+		return x.Stream
+	}
+	return 0
+}
+
+func (x *PinAvroSchemas) GetSchemas() []*v1.AvroSchema {
+	if x != nil {
+		return x.Schemas
+	}
+	return nil
+}
+
+func (x *PinAvroSchemas) GetGaps() []*v1.AvroGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *PinAvroSchemas) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+// TruncateStream marks a stream as truncated. The primaries remove the records when Query.Truncate asks them to.
+type TruncateStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateStream) Reset() {
+	*x = TruncateStream{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateStream) ProtoMessage() {}
+
+func (x *TruncateStream) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateStream.ProtoReflect.Descriptor instead.
+func (*TruncateStream) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *TruncateStream) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // KeepChanges gives a view a log of how its rows change, which Kafka's clients read as a topic of the view's name; or takes it away.
 type KeepChanges struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3561,7 +3707,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3573,7 +3719,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3586,7 +3732,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -3614,7 +3760,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3772,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3785,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -3673,7 +3819,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3685,7 +3831,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3698,7 +3844,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DropSecret) GetName() string {
@@ -3726,7 +3872,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3738,7 +3884,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3751,7 +3897,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -3785,7 +3931,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3797,7 +3943,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3810,7 +3956,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DropConnection) GetName() string {
@@ -3837,7 +3983,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +3995,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4008,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -3894,7 +4040,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4052,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4065,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -3975,7 +4121,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3987,7 +4133,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4000,7 +4146,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -4036,7 +4182,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4194,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4207,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -4090,7 +4236,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4248,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4261,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -4157,7 +4303,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4169,7 +4315,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4182,7 +4328,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -4204,7 +4350,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4216,7 +4362,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4229,7 +4375,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -4272,7 +4418,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4430,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4443,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -4326,7 +4472,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4338,7 +4484,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4351,7 +4497,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -4378,7 +4524,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +4536,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +4549,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -4432,7 +4578,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4444,7 +4590,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4457,7 +4603,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -4549,7 +4695,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4707,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4720,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -4615,7 +4761,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +4773,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +4786,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -4666,7 +4812,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4824,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4837,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -4732,7 +4878,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4890,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +4903,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -4929,7 +5075,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5087,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5100,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -5018,7 +5164,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5030,7 +5176,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5043,7 +5189,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -5081,7 +5227,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5093,7 +5239,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5106,7 +5252,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -5160,7 +5306,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5172,7 +5318,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5185,7 +5331,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -5205,7 +5351,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5217,7 +5363,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5230,7 +5376,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -5255,7 +5401,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5267,7 +5413,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5280,7 +5426,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 type BarrierResponse struct {
@@ -5293,7 +5439,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5305,7 +5451,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5318,7 +5464,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -5343,7 +5489,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5355,7 +5501,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5368,7 +5514,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 type ClusterOverview struct {
@@ -5385,7 +5531,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5397,7 +5543,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5410,7 +5556,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -5469,7 +5615,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5627,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5640,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -5554,7 +5700,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5566,7 +5712,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5579,7 +5725,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -5642,7 +5788,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5654,7 +5800,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5667,7 +5813,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -5700,7 +5846,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5712,7 +5858,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5725,7 +5871,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -5745,7 +5891,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5757,7 +5903,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5770,7 +5916,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -5803,7 +5949,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5815,7 +5961,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5828,7 +5974,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -5890,7 +6036,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5902,7 +6048,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5915,7 +6061,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -5942,7 +6088,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5954,7 +6100,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5967,7 +6113,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -6030,7 +6176,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x8a\x1f\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xad \n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -6100,7 +6246,9 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"drop_types\x18T \x01(\v2\x1f.millrace.internal.v1.DropTypesH\x00R\tdropTypes\x12X\n" +
 	"\x12change_constraints\x18U \x01(\v2'.millrace.internal.v1.ChangeConstraintsH\x00R\x11changeConstraints\x12F\n" +
 	"\fchange_locks\x18V \x01(\v2!.millrace.internal.v1.ChangeLocksH\x00R\vchangeLocks\x12O\n" +
-	"\x0fcreate_function\x18W \x01(\v2$.millrace.internal.v1.CreateFunctionH\x00R\x0ecreateFunctionB\x04\n" +
+	"\x0fcreate_function\x18W \x01(\v2$.millrace.internal.v1.CreateFunctionH\x00R\x0ecreateFunction\x12P\n" +
+	"\x10pin_avro_schemas\x18_ \x01(\v2$.millrace.internal.v1.PinAvroSchemasH\x00R\x0epinAvroSchemas\x12O\n" +
+	"\x0ftruncate_stream\x18` \x01(\v2$.millrace.internal.v1.TruncateStreamH\x00R\x0etruncateStreamB\x04\n" +
 	"\x02op\"\xdb\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -6298,7 +6446,14 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05unset\x18\x04 \x03(\tR\x05unset\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"5\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x01\n" +
+	"\x0ePinAvroSchemas\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\x04R\x06stream\x121\n" +
+	"\aschemas\x18\x02 \x03(\v2\x17.millrace.v1.AvroSchemaR\aschemas\x12(\n" +
+	"\x04gaps\x18\x03 \x03(\v2\x14.millrace.v1.AvroGapR\x04gaps\x12\x18\n" +
+	"\asubject\x18\x04 \x01(\tR\asubject\"$\n" +
+	"\x0eTruncateStream\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"5\n" +
 	"\vKeepChanges\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04drop\x18\x02 \x01(\bR\x04drop\"\x7f\n" +
@@ -6547,7 +6702,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(*Command)(nil),                  // 1: millrace.internal.v1.Command
@@ -6589,91 +6744,95 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*TakeProducerIds)(nil),          // 37: millrace.internal.v1.TakeProducerIds
 	(*SetKafkaEntities)(nil),         // 38: millrace.internal.v1.SetKafkaEntities
 	(*AlterTopic)(nil),               // 39: millrace.internal.v1.AlterTopic
-	(*KeepChanges)(nil),              // 40: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 41: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 42: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 43: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 44: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 45: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 46: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 47: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 48: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 49: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 50: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 51: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 52: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 53: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 54: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 55: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 56: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 57: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 58: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 59: millrace.internal.v1.NodeReport
-	(*ReplicaProgress)(nil),          // 60: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 61: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 62: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 63: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 64: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 65: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 66: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 67: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 68: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 69: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 70: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 71: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 72: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 73: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 74: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 75: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 76: millrace.internal.v1.GossipMeta
-	nil,                              // 77: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 78: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 79: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 80: millrace.internal.v1.TickNotice.AppendSharesEntry
-	(*Origin)(nil),                   // 81: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 82: millrace.internal.v1.ChangeAccess
-	(*Member)(nil),                   // 83: millrace.internal.v1.Member
-	(*Access)(nil),                   // 84: millrace.internal.v1.Access
-	(MemberState)(0),                 // 85: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 86: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 87: millrace.internal.v1.ViewDef
-	(*IndexDef)(nil),                 // 88: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 89: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 90: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 91: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 92: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 93: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 94: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 95: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 96: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 97: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 98: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 99: millrace.v1.Check
-	(*v1.Column)(nil),                // 100: millrace.v1.Column
-	(v1.Identity)(0),                 // 101: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 102: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 103: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 104: millrace.internal.v1.KafkaEntity
-	(*SecretDef)(nil),                // 105: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 106: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 107: millrace.internal.v1.SinkDef
-	(*PartitionConfig)(nil),          // 108: millrace.internal.v1.PartitionConfig
+	(*PinAvroSchemas)(nil),           // 40: millrace.internal.v1.PinAvroSchemas
+	(*TruncateStream)(nil),           // 41: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 42: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 43: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 44: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 45: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 46: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 47: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 48: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 49: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 50: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 51: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 52: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 53: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 54: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 55: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 56: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 57: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 58: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 59: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 60: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 61: millrace.internal.v1.NodeReport
+	(*ReplicaProgress)(nil),          // 62: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 63: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 64: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 65: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 66: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 67: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 68: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 69: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 70: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 71: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 72: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 73: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 74: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 75: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 76: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 77: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 78: millrace.internal.v1.GossipMeta
+	nil,                              // 79: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 80: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 81: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 82: millrace.internal.v1.TickNotice.AppendSharesEntry
+	(*Origin)(nil),                   // 83: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 84: millrace.internal.v1.ChangeAccess
+	(*Member)(nil),                   // 85: millrace.internal.v1.Member
+	(*Access)(nil),                   // 86: millrace.internal.v1.Access
+	(MemberState)(0),                 // 87: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 88: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 89: millrace.internal.v1.ViewDef
+	(*IndexDef)(nil),                 // 90: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 91: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 92: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 93: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 94: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 95: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 96: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 97: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 98: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 99: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 100: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 101: millrace.v1.Check
+	(*v1.Column)(nil),                // 102: millrace.v1.Column
+	(v1.Identity)(0),                 // 103: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 104: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 105: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 106: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 107: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 108: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 109: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 110: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 111: millrace.internal.v1.SinkDef
+	(*PartitionConfig)(nil),          // 112: millrace.internal.v1.PartitionConfig
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	81,  // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	83,  // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	2,   // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	3,   // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	4,   // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
 	5,   // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
 	6,   // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
 	7,   // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	49,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	50,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	54,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	47,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	48,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	52,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	53,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	51,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	52,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	56,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	49,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	50,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	54,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	55,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
 	8,   // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
 	9,   // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
 	10,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
@@ -6690,15 +6849,15 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	36,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
 	37,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
 	39,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	40,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	42,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
 	38,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	41,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	42,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	43,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	44,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	45,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	46,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	82,  // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	43,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	44,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	45,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	46,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	47,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	48,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	84,  // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	26,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	25,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	14,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -6712,83 +6871,87 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	22,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
 	24,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
 	23,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	83,  // 52: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	84,  // 53: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	83,  // 54: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	85,  // 55: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	85,  // 56: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	86,  // 57: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	87,  // 58: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	88,  // 59: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	89,  // 60: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 61: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	90,  // 62: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	91,  // 63: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	91,  // 64: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	92,  // 65: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	93,  // 66: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	94,  // 67: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	95,  // 68: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	96,  // 69: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	96,  // 70: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	97,  // 71: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 72: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 73: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	29,  // 74: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	98,  // 75: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	91,  // 76: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	28,  // 77: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	99,  // 78: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	100, // 79: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	99,  // 80: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	101, // 81: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	102, // 82: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	103, // 83: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	104, // 84: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	77,  // 85: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	105, // 86: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	106, // 87: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	107, // 88: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 89: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	78,  // 90: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	86,  // 91: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	91,  // 92: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 93: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	51,  // 94: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	108, // 95: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	108, // 96: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	108, // 97: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	56,  // 98: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	83,  // 99: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	1,   // 100: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	55,  // 101: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	60,  // 102: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	61,  // 103: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	79,  // 104: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	80,  // 105: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	69,  // 106: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	70,  // 107: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	85,  // 108: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	59,  // 109: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	57,  // 110: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	59,  // 111: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	63,  // 112: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	67,  // 113: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	65,  // 114: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	73,  // 115: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	71,  // 116: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	58,  // 117: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	62,  // 118: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	64,  // 119: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	68,  // 120: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	66,  // 121: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	58,  // 122: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	72,  // 123: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	117, // [117:124] is the sub-list for method output_type
-	110, // [110:117] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	40,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	41,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	85,  // 54: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	86,  // 55: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	85,  // 56: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	87,  // 57: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	87,  // 58: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	88,  // 59: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	89,  // 60: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	90,  // 61: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	91,  // 62: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 63: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	92,  // 64: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	93,  // 65: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	93,  // 66: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	94,  // 67: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	95,  // 68: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	96,  // 69: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	97,  // 70: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	98,  // 71: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	98,  // 72: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	99,  // 73: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 74: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 75: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	29,  // 76: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	100, // 77: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	93,  // 78: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	28,  // 79: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	101, // 80: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	102, // 81: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	101, // 82: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	103, // 83: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	104, // 84: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	105, // 85: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	106, // 86: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	79,  // 87: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	107, // 88: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	108, // 89: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	109, // 90: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	110, // 91: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	111, // 92: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 93: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	80,  // 94: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	88,  // 95: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	93,  // 96: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 97: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	53,  // 98: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	112, // 99: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	112, // 100: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	112, // 101: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	58,  // 102: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	85,  // 103: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	1,   // 104: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	57,  // 105: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	62,  // 106: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	63,  // 107: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	81,  // 108: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	82,  // 109: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	71,  // 110: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	72,  // 111: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	87,  // 112: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	61,  // 113: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	59,  // 114: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	61,  // 115: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	65,  // 116: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	69,  // 117: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	67,  // 118: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	75,  // 119: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	73,  // 120: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	60,  // 121: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	64,  // 122: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	66,  // 123: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	70,  // 124: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	68,  // 125: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	60,  // 126: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	74,  // 127: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	121, // [121:128] is the sub-list for method output_type
+	114, // [114:121] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -6850,6 +7013,8 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_ChangeConstraints)(nil),
 		(*Command_ChangeLocks)(nil),
 		(*Command_CreateFunction)(nil),
+		(*Command_PinAvroSchemas)(nil),
+		(*Command_TruncateStream)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[28].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
@@ -6867,14 +7032,14 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_Become)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[34].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[45].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   80,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

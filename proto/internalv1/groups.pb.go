@@ -631,6 +631,7 @@ type GroupOffset struct {
 	ExpiresMs     int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`       // as the client asked; 0: as the cluster keeps offsets
 	TopicId       []byte                 `protobuf:"bytes,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`              // of the topic it is about: one made anew with the name is another
 	Owner         uint64                 `protobuf:"varint,7,opt,name=owner,proto3" json:"owner,omitempty"`                                // the group's, which may have no GroupRecord
+	Sequence      uint64                 `protobuf:"varint,8,opt,name=sequence,proto3" json:"sequence,omitempty"`                          // orders the group's commits: a transaction's offset does not replace a later one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -710,6 +711,13 @@ func (x *GroupOffset) GetTopicId() []byte {
 func (x *GroupOffset) GetOwner() uint64 {
 	if x != nil {
 		return x.Owner
+	}
+	return 0
+}
+
+func (x *GroupOffset) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
 	}
 	return 0
 }
@@ -1233,7 +1241,7 @@ const file_millrace_internal_v1_groups_proto_rawDesc = "" +
 	"assignment\"?\n" +
 	"\rGroupProtocol\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"\xd7\x01\n" +
+	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"\xf3\x01\n" +
 	"\vGroupOffset\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x05R\vleaderEpoch\x12\x1a\n" +
@@ -1242,7 +1250,8 @@ const file_millrace_internal_v1_groups_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\fR\atopicId\x12\x14\n" +
-	"\x05owner\x18\a \x01(\x04R\x05owner\"\x12\n" +
+	"\x05owner\x18\a \x01(\x04R\x05owner\x12\x1a\n" +
+	"\bsequence\x18\b \x01(\x04R\bsequence\"\x12\n" +
 	"\x10GroupRowsRequest\"G\n" +
 	"\x11GroupRowsResponse\x122\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1e.millrace.internal.v1.GroupRowR\x04rows\"\xd1\x01\n" +

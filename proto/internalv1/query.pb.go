@@ -185,6 +185,94 @@ func (x *ResyncSinkResponse) GetRefused() uint64 {
 	return 0
 }
 
+type TruncateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // the stream's partitions
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateRequest) Reset() {
+	*x = TruncateRequest{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateRequest) ProtoMessage() {}
+
+func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateRequest.ProtoReflect.Descriptor instead.
+func (*TruncateRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TruncateRequest) GetStream() uint64 {
+	if x != nil {
+		return x.Stream
+	}
+	return 0
+}
+
+func (x *TruncateRequest) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+type TruncateResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateResponse) Reset() {
+	*x = TruncateResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateResponse) ProtoMessage() {}
+
+func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateResponse.ProtoReflect.Descriptor instead.
+func (*TruncateResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{4}
+}
+
 type RetryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"` // a sink, or the stream that a source fills
@@ -194,7 +282,7 @@ type RetryRequest struct {
 
 func (x *RetryRequest) Reset() {
 	*x = RetryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -206,7 +294,7 @@ func (x *RetryRequest) String() string {
 func (*RetryRequest) ProtoMessage() {}
 
 func (x *RetryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -219,7 +307,7 @@ func (x *RetryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryRequest.ProtoReflect.Descriptor instead.
 func (*RetryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RetryRequest) GetObject() uint64 {
@@ -237,7 +325,7 @@ type RetryResponse struct {
 
 func (x *RetryResponse) Reset() {
 	*x = RetryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -249,7 +337,7 @@ func (x *RetryResponse) String() string {
 func (*RetryResponse) ProtoMessage() {}
 
 func (x *RetryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -262,7 +350,7 @@ func (x *RetryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryResponse.ProtoReflect.Descriptor instead.
 func (*RetryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{6}
 }
 
 type ProgressRequest struct {
@@ -279,7 +367,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +379,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +392,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProgressRequest) GetObject() uint64 {
@@ -354,7 +442,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +454,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +467,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProgressResponse) GetTick() uint64 {
@@ -429,7 +517,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +529,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +542,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ScanRequest) GetPlan() []byte {
@@ -524,7 +612,7 @@ type SupersededRows struct {
 
 func (x *SupersededRows) Reset() {
 	*x = SupersededRows{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -536,7 +624,7 @@ func (x *SupersededRows) String() string {
 func (*SupersededRows) ProtoMessage() {}
 
 func (x *SupersededRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -549,7 +637,7 @@ func (x *SupersededRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededRows.ProtoReflect.Descriptor instead.
 func (*SupersededRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SupersededRows) GetKeyColumns() []string {
@@ -579,7 +667,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -591,7 +679,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -604,7 +692,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanResponse) GetDelta() []byte {
@@ -656,7 +744,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +756,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +769,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChangesRequest) GetView() uint64 {
@@ -731,7 +819,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +831,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +844,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChangesResponse) GetPartition() uint32 {
@@ -802,7 +890,7 @@ type RecordsRequest struct {
 
 func (x *RecordsRequest) Reset() {
 	*x = RecordsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +902,7 @@ func (x *RecordsRequest) String() string {
 func (*RecordsRequest) ProtoMessage() {}
 
 func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +915,7 @@ func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsRequest.ProtoReflect.Descriptor instead.
 func (*RecordsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RecordsRequest) GetStream() uint64 {
@@ -897,7 +985,7 @@ type RecordsResponse struct {
 
 func (x *RecordsResponse) Reset() {
 	*x = RecordsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +997,7 @@ func (x *RecordsResponse) String() string {
 func (*RecordsResponse) ProtoMessage() {}
 
 func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1010,7 @@ func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsResponse.ProtoReflect.Descriptor instead.
 func (*RecordsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RecordsResponse) GetBaseOffset() uint64 {
@@ -1006,7 +1094,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1106,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1119,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StatsRequest) GetDead() bool {
@@ -1067,7 +1155,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1167,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1180,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatsResponse) GetStreams() []*StreamStats {
@@ -1145,7 +1233,7 @@ type ConnectorStatus struct {
 
 func (x *ConnectorStatus) Reset() {
 	*x = ConnectorStatus{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1245,7 @@ func (x *ConnectorStatus) String() string {
 func (*ConnectorStatus) ProtoMessage() {}
 
 func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1258,7 @@ func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorStatus.ProtoReflect.Descriptor instead.
 func (*ConnectorStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ConnectorStatus) GetObject() uint64 {
@@ -1277,7 +1365,7 @@ type StreamStats struct {
 
 func (x *StreamStats) Reset() {
 	*x = StreamStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1377,7 @@ func (x *StreamStats) String() string {
 func (*StreamStats) ProtoMessage() {}
 
 func (x *StreamStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1390,7 @@ func (x *StreamStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamStats.ProtoReflect.Descriptor instead.
 func (*StreamStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StreamStats) GetStream() uint64 {
@@ -1360,7 +1448,7 @@ type ViewStats struct {
 
 func (x *ViewStats) Reset() {
 	*x = ViewStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1460,7 @@ func (x *ViewStats) String() string {
 func (*ViewStats) ProtoMessage() {}
 
 func (x *ViewStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1473,7 @@ func (x *ViewStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewStats.ProtoReflect.Descriptor instead.
 func (*ViewStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ViewStats) GetView() uint64 {
@@ -1484,7 +1572,7 @@ type IndexStats struct {
 
 func (x *IndexStats) Reset() {
 	*x = IndexStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1584,7 @@ func (x *IndexStats) String() string {
 func (*IndexStats) ProtoMessage() {}
 
 func (x *IndexStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1597,7 @@ func (x *IndexStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexStats.ProtoReflect.Descriptor instead.
 func (*IndexStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *IndexStats) GetIndex() uint64 {
@@ -1562,7 +1650,7 @@ type StageStats struct {
 
 func (x *StageStats) Reset() {
 	*x = StageStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1662,7 @@ func (x *StageStats) String() string {
 func (*StageStats) ProtoMessage() {}
 
 func (x *StageStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1675,7 @@ func (x *StageStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStats.ProtoReflect.Descriptor instead.
 func (*StageStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StageStats) GetStage() uint32 {
@@ -1748,7 +1836,7 @@ type StagePartition struct {
 
 func (x *StagePartition) Reset() {
 	*x = StagePartition{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1760,7 +1848,7 @@ func (x *StagePartition) String() string {
 func (*StagePartition) ProtoMessage() {}
 
 func (x *StagePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1773,7 +1861,7 @@ func (x *StagePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagePartition.ProtoReflect.Descriptor instead.
 func (*StagePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StagePartition) GetPartition() uint32 {
@@ -1850,7 +1938,7 @@ type InputStats struct {
 
 func (x *InputStats) Reset() {
 	*x = InputStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +1950,7 @@ func (x *InputStats) String() string {
 func (*InputStats) ProtoMessage() {}
 
 func (x *InputStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +1963,7 @@ func (x *InputStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputStats.ProtoReflect.Descriptor instead.
 func (*InputStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *InputStats) GetOp() uint32 {
@@ -1904,7 +1992,7 @@ type PartitionStats struct {
 
 func (x *PartitionStats) Reset() {
 	*x = PartitionStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2004,7 @@ func (x *PartitionStats) String() string {
 func (*PartitionStats) ProtoMessage() {}
 
 func (x *PartitionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2017,7 @@ func (x *PartitionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStats.ProtoReflect.Descriptor instead.
 func (*PartitionStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PartitionStats) GetPartition() uint32 {
@@ -1969,7 +2057,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1981,7 +2069,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1994,7 +2082,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HealthRequest) GetBehindUs() uint64 {
@@ -2021,7 +2109,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2121,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2134,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HealthResponse) GetDiskFreeBytes() uint64 {
@@ -2124,7 +2212,7 @@ type DeliveryFailure struct {
 
 func (x *DeliveryFailure) Reset() {
 	*x = DeliveryFailure{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2224,7 @@ func (x *DeliveryFailure) String() string {
 func (*DeliveryFailure) ProtoMessage() {}
 
 func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2237,7 @@ func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryFailure.ProtoReflect.Descriptor instead.
 func (*DeliveryFailure) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeliveryFailure) GetReceiver() string {
@@ -2186,7 +2274,7 @@ type TLSHealth struct {
 
 func (x *TLSHealth) Reset() {
 	*x = TLSHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2198,7 +2286,7 @@ func (x *TLSHealth) String() string {
 func (*TLSHealth) ProtoMessage() {}
 
 func (x *TLSHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2211,7 +2299,7 @@ func (x *TLSHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSHealth.ProtoReflect.Descriptor instead.
 func (*TLSHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TLSHealth) GetRequired() bool {
@@ -2256,7 +2344,7 @@ type StreamHealth struct {
 
 func (x *StreamHealth) Reset() {
 	*x = StreamHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2356,7 @@ func (x *StreamHealth) String() string {
 func (*StreamHealth) ProtoMessage() {}
 
 func (x *StreamHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2369,7 @@ func (x *StreamHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHealth.ProtoReflect.Descriptor instead.
 func (*StreamHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StreamHealth) GetStream() uint64 {
@@ -2328,7 +2416,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2340,7 +2428,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2353,7 +2441,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HistoryRequest) GetSinceMs() int64 {
@@ -2373,7 +2461,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2473,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2486,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HistoryResponse) GetAtMs() []int64 {
@@ -2427,7 +2515,7 @@ type FigureHistory struct {
 
 func (x *FigureHistory) Reset() {
 	*x = FigureHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2527,7 @@ func (x *FigureHistory) String() string {
 func (*FigureHistory) ProtoMessage() {}
 
 func (x *FigureHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2540,7 @@ func (x *FigureHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FigureHistory.ProtoReflect.Descriptor instead.
 func (*FigureHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FigureHistory) GetName() string {
@@ -2486,7 +2574,7 @@ type VerifySinkResponse_Difference struct {
 
 func (x *VerifySinkResponse_Difference) Reset() {
 	*x = VerifySinkResponse_Difference{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2498,7 +2586,7 @@ func (x *VerifySinkResponse_Difference) String() string {
 func (*VerifySinkResponse_Difference) ProtoMessage() {}
 
 func (x *VerifySinkResponse_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2546,7 +2634,13 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\".\n" +
 	"\x12ResyncSinkResponse\x12\x18\n" +
-	"\arefused\x18\x01 \x01(\x04R\arefused\"&\n" +
+	"\arefused\x18\x01 \x01(\x04R\arefused\"I\n" +
+	"\x0fTruncateRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\rR\n" +
+	"partitions\"\x12\n" +
+	"\x10TruncateResponse\"&\n" +
 	"\fRetryRequest\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\"\x0f\n" +
 	"\rRetryResponse\"\x8a\x01\n" +
@@ -2771,7 +2865,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\rFigureHistory\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06object\x18\x02 \x01(\tR\x06object\x12\x16\n" +
-	"\x06values\x18\x03 \x03(\x01R\x06values2\xee\x06\n" +
+	"\x06values\x18\x03 \x03(\x01R\x06values2\xc9\a\n" +
 	"\x05Query\x12Y\n" +
 	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12O\n" +
 	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12X\n" +
@@ -2781,6 +2875,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x06Health\x12#.millrace.internal.v1.HealthRequest\x1a$.millrace.internal.v1.HealthResponse\x12V\n" +
 	"\aHistory\x12$.millrace.internal.v1.HistoryRequest\x1a%.millrace.internal.v1.HistoryResponse\x12P\n" +
 	"\x05Retry\x12\".millrace.internal.v1.RetryRequest\x1a#.millrace.internal.v1.RetryResponse\x12Y\n" +
+	"\bTruncate\x12%.millrace.internal.v1.TruncateRequest\x1a&.millrace.internal.v1.TruncateResponse\x12Y\n" +
 	"\n" +
 	"VerifySink\x12!.millrace.internal.v1.SinkRequest\x1a(.millrace.internal.v1.VerifySinkResponse\x12Y\n" +
 	"\n" +
@@ -2798,83 +2893,87 @@ func file_millrace_internal_v1_query_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_query_proto_rawDescData
 }
 
-var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(*SinkRequest)(nil),                   // 0: millrace.internal.v1.SinkRequest
 	(*VerifySinkResponse)(nil),            // 1: millrace.internal.v1.VerifySinkResponse
 	(*ResyncSinkResponse)(nil),            // 2: millrace.internal.v1.ResyncSinkResponse
-	(*RetryRequest)(nil),                  // 3: millrace.internal.v1.RetryRequest
-	(*RetryResponse)(nil),                 // 4: millrace.internal.v1.RetryResponse
-	(*ProgressRequest)(nil),               // 5: millrace.internal.v1.ProgressRequest
-	(*ProgressResponse)(nil),              // 6: millrace.internal.v1.ProgressResponse
-	(*ScanRequest)(nil),                   // 7: millrace.internal.v1.ScanRequest
-	(*SupersededRows)(nil),                // 8: millrace.internal.v1.SupersededRows
-	(*ScanResponse)(nil),                  // 9: millrace.internal.v1.ScanResponse
-	(*ChangesRequest)(nil),                // 10: millrace.internal.v1.ChangesRequest
-	(*ChangesResponse)(nil),               // 11: millrace.internal.v1.ChangesResponse
-	(*RecordsRequest)(nil),                // 12: millrace.internal.v1.RecordsRequest
-	(*RecordsResponse)(nil),               // 13: millrace.internal.v1.RecordsResponse
-	(*StatsRequest)(nil),                  // 14: millrace.internal.v1.StatsRequest
-	(*StatsResponse)(nil),                 // 15: millrace.internal.v1.StatsResponse
-	(*ConnectorStatus)(nil),               // 16: millrace.internal.v1.ConnectorStatus
-	(*StreamStats)(nil),                   // 17: millrace.internal.v1.StreamStats
-	(*ViewStats)(nil),                     // 18: millrace.internal.v1.ViewStats
-	(*IndexStats)(nil),                    // 19: millrace.internal.v1.IndexStats
-	(*StageStats)(nil),                    // 20: millrace.internal.v1.StageStats
-	(*StagePartition)(nil),                // 21: millrace.internal.v1.StagePartition
-	(*InputStats)(nil),                    // 22: millrace.internal.v1.InputStats
-	(*PartitionStats)(nil),                // 23: millrace.internal.v1.PartitionStats
-	(*HealthRequest)(nil),                 // 24: millrace.internal.v1.HealthRequest
-	(*HealthResponse)(nil),                // 25: millrace.internal.v1.HealthResponse
-	(*DeliveryFailure)(nil),               // 26: millrace.internal.v1.DeliveryFailure
-	(*TLSHealth)(nil),                     // 27: millrace.internal.v1.TLSHealth
-	(*StreamHealth)(nil),                  // 28: millrace.internal.v1.StreamHealth
-	(*HistoryRequest)(nil),                // 29: millrace.internal.v1.HistoryRequest
-	(*HistoryResponse)(nil),               // 30: millrace.internal.v1.HistoryResponse
-	(*FigureHistory)(nil),                 // 31: millrace.internal.v1.FigureHistory
-	(*VerifySinkResponse_Difference)(nil), // 32: millrace.internal.v1.VerifySinkResponse.Difference
+	(*TruncateRequest)(nil),               // 3: millrace.internal.v1.TruncateRequest
+	(*TruncateResponse)(nil),              // 4: millrace.internal.v1.TruncateResponse
+	(*RetryRequest)(nil),                  // 5: millrace.internal.v1.RetryRequest
+	(*RetryResponse)(nil),                 // 6: millrace.internal.v1.RetryResponse
+	(*ProgressRequest)(nil),               // 7: millrace.internal.v1.ProgressRequest
+	(*ProgressResponse)(nil),              // 8: millrace.internal.v1.ProgressResponse
+	(*ScanRequest)(nil),                   // 9: millrace.internal.v1.ScanRequest
+	(*SupersededRows)(nil),                // 10: millrace.internal.v1.SupersededRows
+	(*ScanResponse)(nil),                  // 11: millrace.internal.v1.ScanResponse
+	(*ChangesRequest)(nil),                // 12: millrace.internal.v1.ChangesRequest
+	(*ChangesResponse)(nil),               // 13: millrace.internal.v1.ChangesResponse
+	(*RecordsRequest)(nil),                // 14: millrace.internal.v1.RecordsRequest
+	(*RecordsResponse)(nil),               // 15: millrace.internal.v1.RecordsResponse
+	(*StatsRequest)(nil),                  // 16: millrace.internal.v1.StatsRequest
+	(*StatsResponse)(nil),                 // 17: millrace.internal.v1.StatsResponse
+	(*ConnectorStatus)(nil),               // 18: millrace.internal.v1.ConnectorStatus
+	(*StreamStats)(nil),                   // 19: millrace.internal.v1.StreamStats
+	(*ViewStats)(nil),                     // 20: millrace.internal.v1.ViewStats
+	(*IndexStats)(nil),                    // 21: millrace.internal.v1.IndexStats
+	(*StageStats)(nil),                    // 22: millrace.internal.v1.StageStats
+	(*StagePartition)(nil),                // 23: millrace.internal.v1.StagePartition
+	(*InputStats)(nil),                    // 24: millrace.internal.v1.InputStats
+	(*PartitionStats)(nil),                // 25: millrace.internal.v1.PartitionStats
+	(*HealthRequest)(nil),                 // 26: millrace.internal.v1.HealthRequest
+	(*HealthResponse)(nil),                // 27: millrace.internal.v1.HealthResponse
+	(*DeliveryFailure)(nil),               // 28: millrace.internal.v1.DeliveryFailure
+	(*TLSHealth)(nil),                     // 29: millrace.internal.v1.TLSHealth
+	(*StreamHealth)(nil),                  // 30: millrace.internal.v1.StreamHealth
+	(*HistoryRequest)(nil),                // 31: millrace.internal.v1.HistoryRequest
+	(*HistoryResponse)(nil),               // 32: millrace.internal.v1.HistoryResponse
+	(*FigureHistory)(nil),                 // 33: millrace.internal.v1.FigureHistory
+	(*VerifySinkResponse_Difference)(nil), // 34: millrace.internal.v1.VerifySinkResponse.Difference
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
-	32, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	32, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	32, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	8,  // 3: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
-	17, // 4: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
-	18, // 5: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
-	23, // 6: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
-	16, // 7: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	20, // 8: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
-	19, // 9: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	22, // 10: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
-	21, // 11: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
-	18, // 12: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	28, // 13: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
-	16, // 14: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	27, // 15: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	26, // 16: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
-	31, // 17: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	5,  // 18: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	7,  // 19: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	10, // 20: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	12, // 21: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	14, // 22: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	24, // 23: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	29, // 24: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	3,  // 25: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	0,  // 26: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	0,  // 27: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	6,  // 28: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	9,  // 29: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	11, // 30: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	13, // 31: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	15, // 32: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	25, // 33: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	30, // 34: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	4,  // 35: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	1,  // 36: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	2,  // 37: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	28, // [28:38] is the sub-list for method output_type
-	18, // [18:28] is the sub-list for method input_type
+	34, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	34, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	34, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	10, // 3: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
+	19, // 4: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
+	20, // 5: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
+	25, // 6: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
+	18, // 7: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	22, // 8: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
+	21, // 9: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
+	24, // 10: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
+	23, // 11: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
+	20, // 12: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
+	30, // 13: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	18, // 14: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	29, // 15: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	28, // 16: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
+	33, // 17: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	7,  // 18: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	9,  // 19: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	12, // 20: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	14, // 21: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	16, // 22: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	26, // 23: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	31, // 24: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	5,  // 25: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	3,  // 26: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	0,  // 27: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	0,  // 28: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	8,  // 29: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	11, // 30: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	13, // 31: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	15, // 32: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	17, // 33: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	27, // 34: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	32, // 35: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	6,  // 36: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	4,  // 37: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	1,  // 38: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	2,  // 39: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	29, // [29:40] is the sub-list for method output_type
+	18, // [18:29] is the sub-list for method input_type
 	18, // [18:18] is the sub-list for extension type_name
 	18, // [18:18] is the sub-list for extension extendee
 	0,  // [0:18] is the sub-list for field type_name
@@ -2891,7 +2990,7 @@ func file_millrace_internal_v1_query_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_query_proto_rawDesc), len(file_millrace_internal_v1_query_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

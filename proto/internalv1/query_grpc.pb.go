@@ -27,6 +27,7 @@ const (
 	Query_Health_FullMethodName     = "/millrace.internal.v1.Query/Health"
 	Query_History_FullMethodName    = "/millrace.internal.v1.Query/History"
 	Query_Retry_FullMethodName      = "/millrace.internal.v1.Query/Retry"
+	Query_Truncate_FullMethodName   = "/millrace.internal.v1.Query/Truncate"
 	Query_VerifySink_FullMethodName = "/millrace.internal.v1.Query/VerifySink"
 	Query_ResyncSink_FullMethodName = "/millrace.internal.v1.Query/ResyncSink"
 )
@@ -53,6 +54,8 @@ type QueryClient interface {
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// Retry has a source or sink that runs on this node try again at once, should it wait for its next try.
 	Retry(ctx context.Context, in *RetryRequest, opts ...grpc.CallOption) (*RetryResponse, error)
+	// Truncate removes the records of a stream from the partitions that this node leads.
+	Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error)
 	// VerifySink compares a sink's target with its input. Only the node that runs the sink accepts it.
 	VerifySink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*VerifySinkResponse, error)
 	// ResyncSink rewrites a sink's target and returns when that is done. Only the node that runs the sink accepts it.
@@ -174,6 +177,16 @@ func (c *queryClient) Retry(ctx context.Context, in *RetryRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *queryClient) Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TruncateResponse)
+	err := c.cc.Invoke(ctx, Query_Truncate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *queryClient) VerifySink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*VerifySinkResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VerifySinkResponse)
@@ -216,6 +229,8 @@ type QueryServer interface {
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// Retry has a source or sink that runs on this node try again at once, should it wait for its next try.
 	Retry(context.Context, *RetryRequest) (*RetryResponse, error)
+	// Truncate removes the records of a stream from the partitions that this node leads.
+	Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error)
 	// VerifySink compares a sink's target with its input. Only the node that runs the sink accepts it.
 	VerifySink(context.Context, *SinkRequest) (*VerifySinkResponse, error)
 	// ResyncSink rewrites a sink's target and returns when that is done. Only the node that runs the sink accepts it.
@@ -253,6 +268,9 @@ func (UnimplementedQueryServer) History(context.Context, *HistoryRequest) (*Hist
 }
 func (UnimplementedQueryServer) Retry(context.Context, *RetryRequest) (*RetryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Retry not implemented")
+}
+func (UnimplementedQueryServer) Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Truncate not implemented")
 }
 func (UnimplementedQueryServer) VerifySink(context.Context, *SinkRequest) (*VerifySinkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method VerifySink not implemented")
@@ -404,6 +422,24 @@ func _Query_Retry_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Query_Truncate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TruncateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).Truncate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_Truncate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).Truncate(ctx, req.(*TruncateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Query_VerifySink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SinkRequest)
 	if err := dec(in); err != nil {
@@ -466,6 +502,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Retry",
 			Handler:    _Query_Retry_Handler,
+		},
+		{
+			MethodName: "Truncate",
+			Handler:    _Query_Truncate_Handler,
 		},
 		{
 			MethodName: "VerifySink",

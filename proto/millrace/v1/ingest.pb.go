@@ -383,7 +383,7 @@ type Stream struct {
 	Id               uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name             string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Columns          []*Column              `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"`
-	Format           string                 `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`                                                // json, csv, protobuf or raw
+	Format           string                 `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`                                                // json, csv, avro, protobuf or raw
 	Key              string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                                                      // name of the key column; empty: records are spread round robin
 	WatermarkColumn  string                 `protobuf:"bytes,6,opt,name=watermark_column,json=watermarkColumn,proto3" json:"watermark_column,omitempty"`       // empty: no watermark
 	WatermarkDelayUs int64                  `protobuf:"varint,7,opt,name=watermark_delay_us,json=watermarkDelayUs,proto3" json:"watermark_delay_us,omitempty"` // microseconds
@@ -409,6 +409,8 @@ type Stream struct {
 	Topic        *Topic `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`                                      // absent: the stream has as many partitions as the cluster, each in the one of its number
 	// The id of the stream whose records these columns are read from; 0: the stream has records of its own.
 	Log           uint64 `protobuf:"varint,22,opt,name=log,proto3" json:"log,omitempty"`
+	Avro          *Avro  `protobuf:"bytes,23,opt,name=avro,proto3" json:"avro,omitempty"`            // set for format avro
+	Truncated     bool   `protobuf:"varint,24,opt,name=truncated,proto3" json:"truncated,omitempty"` // TRUNCATE has been used, so the logs may lack their first records although retention is unlimited
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,6 +599,220 @@ func (x *Stream) GetLog() uint64 {
 	return 0
 }
 
+func (x *Stream) GetAvro() *Avro {
+	if x != nil {
+		return x.Avro
+	}
+	return nil
+}
+
+func (x *Stream) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+// Avro holds the registry's schemas that a stream's records are decoded with. Entries are only added, and none changes how a record that
+// has been read is decoded. A record whose schema ID is in neither list cannot be read until the server has extended one of them.
+type Avro struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"` // the registry subject of the reader schema
+	Schemas       []*AvroSchema          `protobuf:"bytes,2,rep,name=schemas,proto3" json:"schemas,omitempty"` // sorted by ID
+	Gaps          []*AvroGap             `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	Full          bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"` // the size limit was reached: a record whose ID is not in `schemas` is a dead letter
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Avro) Reset() {
+	*x = Avro{}
+	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Avro) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Avro) ProtoMessage() {}
+
+func (x *Avro) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Avro.ProtoReflect.Descriptor instead.
+func (*Avro) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Avro) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Avro) GetSchemas() []*AvroSchema {
+	if x != nil {
+		return x.Schemas
+	}
+	return nil
+}
+
+func (x *Avro) GetGaps() []*AvroGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *Avro) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+// AvroSchema is a copy of a schema in the registry.
+type AvroSchema struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`                             // empty: the schema with this ID is not an Avro schema
+	References    []string               `protobuf:"bytes,3,rep,name=references,proto3" json:"references,omitempty"`                 // the schemas that it refers to, each after its own references
+	AfterTick     uint64                 `protobuf:"varint,4,opt,name=after_tick,json=afterTick,proto3" json:"after_tick,omitempty"` // records up to this tick were appended before the ID was registered, and stay dead letters
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AvroSchema) Reset() {
+	*x = AvroSchema{}
+	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AvroSchema) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AvroSchema) ProtoMessage() {}
+
+func (x *AvroSchema) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AvroSchema.ProtoReflect.Descriptor instead.
+func (*AvroSchema) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *AvroSchema) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *AvroSchema) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *AvroSchema) GetReferences() []string {
+	if x != nil {
+		return x.References
+	}
+	return nil
+}
+
+func (x *AvroSchema) GetAfterTick() uint64 {
+	if x != nil {
+		return x.AfterTick
+	}
+	return 0
+}
+
+// AvroGap is a range of schema IDs that were not registered when the records up to a tick were appended.
+type AvroGap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FirstId       uint32                 `protobuf:"varint,1,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
+	LastId        uint32                 `protobuf:"varint,2,opt,name=last_id,json=lastId,proto3" json:"last_id,omitempty"`
+	ThroughTick   uint64                 `protobuf:"varint,3,opt,name=through_tick,json=throughTick,proto3" json:"through_tick,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AvroGap) Reset() {
+	*x = AvroGap{}
+	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AvroGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AvroGap) ProtoMessage() {}
+
+func (x *AvroGap) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AvroGap.ProtoReflect.Descriptor instead.
+func (*AvroGap) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AvroGap) GetFirstId() uint32 {
+	if x != nil {
+		return x.FirstId
+	}
+	return 0
+}
+
+func (x *AvroGap) GetLastId() uint32 {
+	if x != nil {
+		return x.LastId
+	}
+	return 0
+}
+
+func (x *AvroGap) GetThroughTick() uint64 {
+	if x != nil {
+		return x.ThroughTick
+	}
+	return 0
+}
+
 // Topic says how the partitions of a stream lie in the cluster's, of which there may be more or fewer. Partition i lies in the cluster's
 // partition (shift + i) mod cluster_partitions, in lane i / cluster_partitions. Each lane is a log of its own, as that of a stream: lane 0 is the
 // stream's.
@@ -615,7 +831,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +843,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +856,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{6}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Topic) GetPartitions() uint32 {
@@ -691,16 +907,18 @@ type Reading struct {
 	// Of the rules. 1: names and kinds of values must be the columns' own, and a number for a time is microseconds since 1970. 2: what is meant without
 	// doubt is taken, names in another case and "2" for a BIGINT among it.
 	Version       uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	TimeUnit      string `protobuf:"bytes,2,opt,name=time_unit,json=timeUnit,proto3" json:"time_unit,omitempty"`     // of times that are numbers: s, ms, us, ns or days; empty: told by their size
-	DateOrder     string `protobuf:"bytes,3,opt,name=date_order,json=dateOrder,proto3" json:"date_order,omitempty"`  // of dates such as 01/02/2024: dmy, mdy or ymd; empty: only those are taken that can be one date alone
-	AllValues     bool   `protobuf:"varint,4,opt,name=all_values,json=allValues,proto3" json:"all_values,omitempty"` // NUMERIC may be infinite, and arrays may have several dimensions; otherwise such records don't decode
+	TimeUnit      string `protobuf:"bytes,2,opt,name=time_unit,json=timeUnit,proto3" json:"time_unit,omitempty"`        // of times that are numbers: s, ms, us, ns or days; empty: told by their size
+	DateOrder     string `protobuf:"bytes,3,opt,name=date_order,json=dateOrder,proto3" json:"date_order,omitempty"`     // of dates such as 01/02/2024: dmy, mdy or ymd; empty: only those are taken that can be one date alone
+	AllValues     bool   `protobuf:"varint,4,opt,name=all_values,json=allValues,proto3" json:"all_values,omitempty"`    // NUMERIC may be infinite, and arrays may have several dimensions; otherwise such records don't decode
+	AvroReader    uint32 `protobuf:"varint,5,opt,name=avro_reader,json=avroReader,proto3" json:"avro_reader,omitempty"` // ID of the schema in Stream.avro whose defaults and aliases apply; 0: none
+	AvroWriter    uint32 `protobuf:"varint,6,opt,name=avro_writer,json=avroWriter,proto3" json:"avro_writer,omitempty"` // ID of the schema in Stream.avro that SQL writes records with
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Reading) Reset() {
 	*x = Reading{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +930,7 @@ func (x *Reading) String() string {
 func (*Reading) ProtoMessage() {}
 
 func (x *Reading) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +943,7 @@ func (x *Reading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reading.ProtoReflect.Descriptor instead.
 func (*Reading) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{7}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Reading) GetVersion() uint32 {
@@ -756,6 +974,20 @@ func (x *Reading) GetAllValues() bool {
 	return false
 }
 
+func (x *Reading) GetAvroReader() uint32 {
+	if x != nil {
+		return x.AvroReader
+	}
+	return 0
+}
+
+func (x *Reading) GetAvroWriter() uint32 {
+	if x != nil {
+		return x.AvroWriter
+	}
+	return 0
+}
+
 // Schema is the columns of a stream or table, and how records are read, as they were from one ALTER to the next.
 type Schema struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -770,7 +1002,7 @@ type Schema struct {
 
 func (x *Schema) Reset() {
 	*x = Schema{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -782,7 +1014,7 @@ func (x *Schema) String() string {
 func (*Schema) ProtoMessage() {}
 
 func (x *Schema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -795,7 +1027,7 @@ func (x *Schema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schema.ProtoReflect.Descriptor instead.
 func (*Schema) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{8}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Schema) GetColumns() []*Column {
@@ -846,7 +1078,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +1090,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1103,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{9}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Check) GetName() string {
@@ -918,7 +1150,7 @@ type Source struct {
 
 func (x *Source) Reset() {
 	*x = Source{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1162,7 @@ func (x *Source) String() string {
 func (*Source) ProtoMessage() {}
 
 func (x *Source) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1175,7 @@ func (x *Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Source.ProtoReflect.Descriptor instead.
 func (*Source) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{10}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Source) GetGenerator() string {
@@ -1010,7 +1242,7 @@ type Column struct {
 
 func (x *Column) Reset() {
 	*x = Column{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1254,7 @@ func (x *Column) String() string {
 func (*Column) ProtoMessage() {}
 
 func (x *Column) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1267,7 @@ func (x *Column) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Column.ProtoReflect.Descriptor instead.
 func (*Column) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{11}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Column) GetName() string {
@@ -1126,7 +1358,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1370,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1383,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{12}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Route) GetPartition() uint32 {
@@ -1186,7 +1418,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1430,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1443,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{13}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Record) GetKey() []byte {
@@ -1238,7 +1470,7 @@ type Records struct {
 
 func (x *Records) Reset() {
 	*x = Records{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1482,7 @@ func (x *Records) String() string {
 func (*Records) ProtoMessage() {}
 
 func (x *Records) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1495,7 @@ func (x *Records) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Records.ProtoReflect.Descriptor instead.
 func (*Records) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{14}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Records) GetRecords() []*Record {
@@ -1294,7 +1526,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1538,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1551,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{15}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Batch) GetPartition() uint32 {
@@ -1411,7 +1643,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1655,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1668,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{16}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AppendRequest) GetRequestId() uint64 {
@@ -1500,7 +1732,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1744,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1757,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{17}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AppendResponse) GetRequestId() uint64 {
@@ -1568,7 +1800,7 @@ type Appended struct {
 
 func (x *Appended) Reset() {
 	*x = Appended{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1812,7 @@ func (x *Appended) String() string {
 func (*Appended) ProtoMessage() {}
 
 func (x *Appended) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1825,7 @@ func (x *Appended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appended.ProtoReflect.Descriptor instead.
 func (*Appended) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{18}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Appended) GetPartition() uint32 {
@@ -1642,7 +1874,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x16DescribeStreamResponse\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.millrace.v1.RouteR\x06routes\x12(\n" +
-	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xf9\x05\n" +
+	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xbe\x06\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -1668,7 +1900,27 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"maxAheadUs\x12$\n" +
 	"\x0equiet_after_us\x18\x14 \x01(\x03R\fquietAfterUs\x12(\n" +
 	"\x05topic\x18\x15 \x01(\v2\x12.millrace.v1.TopicR\x05topic\x12\x10\n" +
-	"\x03log\x18\x16 \x01(\x04R\x03log\"\xaf\x01\n" +
+	"\x03log\x18\x16 \x01(\x04R\x03log\x12%\n" +
+	"\x04avro\x18\x17 \x01(\v2\x11.millrace.v1.AvroR\x04avro\x12\x1c\n" +
+	"\ttruncated\x18\x18 \x01(\bR\ttruncated\"\x91\x01\n" +
+	"\x04Avro\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x121\n" +
+	"\aschemas\x18\x02 \x03(\v2\x17.millrace.v1.AvroSchemaR\aschemas\x12(\n" +
+	"\x04gaps\x18\x03 \x03(\v2\x14.millrace.v1.AvroGapR\x04gaps\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"o\n" +
+	"\n" +
+	"AvroSchema\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1e\n" +
+	"\n" +
+	"references\x18\x03 \x03(\tR\n" +
+	"references\x12\x1d\n" +
+	"\n" +
+	"after_tick\x18\x04 \x01(\x04R\tafterTick\"`\n" +
+	"\aAvroGap\x12\x19\n" +
+	"\bfirst_id\x18\x01 \x01(\rR\afirstId\x12\x17\n" +
+	"\alast_id\x18\x02 \x01(\rR\x06lastId\x12!\n" +
+	"\fthrough_tick\x18\x03 \x01(\x04R\vthroughTick\"\xaf\x01\n" +
 	"\x05Topic\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
@@ -1677,14 +1929,18 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x05shift\x18\x03 \x01(\rR\x05shift\x12\x14\n" +
 	"\x05lanes\x18\x04 \x03(\x04R\x05lanes\x12\x17\n" +
 	"\alane_of\x18\x05 \x01(\x04R\x06laneOf\x12\x12\n" +
-	"\x04lane\x18\x06 \x01(\rR\x04lane\"~\n" +
+	"\x04lane\x18\x06 \x01(\rR\x04lane\"\xc0\x01\n" +
 	"\aReading\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1b\n" +
 	"\ttime_unit\x18\x02 \x01(\tR\btimeUnit\x12\x1d\n" +
 	"\n" +
 	"date_order\x18\x03 \x01(\tR\tdateOrder\x12\x1d\n" +
 	"\n" +
-	"all_values\x18\x04 \x01(\bR\tallValues\"\xd8\x01\n" +
+	"all_values\x18\x04 \x01(\bR\tallValues\x12\x1f\n" +
+	"\vavro_reader\x18\x05 \x01(\rR\n" +
+	"avroReader\x12\x1f\n" +
+	"\vavro_writer\x18\x06 \x01(\rR\n" +
+	"avroWriter\"\xd8\x01\n" +
 	"\x06Schema\x12-\n" +
 	"\acolumns\x18\x01 \x03(\v2\x13.millrace.v1.ColumnR\acolumns\x12*\n" +
 	"\x06checks\x18\x02 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
@@ -1796,7 +2052,7 @@ func file_millrace_v1_ingest_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_v1_ingest_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millrace_v1_ingest_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_millrace_v1_ingest_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_millrace_v1_ingest_proto_goTypes = []any{
 	(Identity)(0),                  // 0: millrace.v1.Identity
 	(Compression)(0),               // 1: millrace.v1.Compression
@@ -1806,55 +2062,61 @@ var file_millrace_v1_ingest_proto_goTypes = []any{
 	(*DescribeStreamRequest)(nil),  // 5: millrace.v1.DescribeStreamRequest
 	(*DescribeStreamResponse)(nil), // 6: millrace.v1.DescribeStreamResponse
 	(*Stream)(nil),                 // 7: millrace.v1.Stream
-	(*Topic)(nil),                  // 8: millrace.v1.Topic
-	(*Reading)(nil),                // 9: millrace.v1.Reading
-	(*Schema)(nil),                 // 10: millrace.v1.Schema
-	(*Check)(nil),                  // 11: millrace.v1.Check
-	(*Source)(nil),                 // 12: millrace.v1.Source
-	(*Column)(nil),                 // 13: millrace.v1.Column
-	(*Route)(nil),                  // 14: millrace.v1.Route
-	(*Record)(nil),                 // 15: millrace.v1.Record
-	(*Records)(nil),                // 16: millrace.v1.Records
-	(*Batch)(nil),                  // 17: millrace.v1.Batch
-	(*AppendRequest)(nil),          // 18: millrace.v1.AppendRequest
-	(*AppendResponse)(nil),         // 19: millrace.v1.AppendResponse
-	(*Appended)(nil),               // 20: millrace.v1.Appended
-	(*status.Status)(nil),          // 21: google.rpc.Status
+	(*Avro)(nil),                   // 8: millrace.v1.Avro
+	(*AvroSchema)(nil),             // 9: millrace.v1.AvroSchema
+	(*AvroGap)(nil),                // 10: millrace.v1.AvroGap
+	(*Topic)(nil),                  // 11: millrace.v1.Topic
+	(*Reading)(nil),                // 12: millrace.v1.Reading
+	(*Schema)(nil),                 // 13: millrace.v1.Schema
+	(*Check)(nil),                  // 14: millrace.v1.Check
+	(*Source)(nil),                 // 15: millrace.v1.Source
+	(*Column)(nil),                 // 16: millrace.v1.Column
+	(*Route)(nil),                  // 17: millrace.v1.Route
+	(*Record)(nil),                 // 18: millrace.v1.Record
+	(*Records)(nil),                // 19: millrace.v1.Records
+	(*Batch)(nil),                  // 20: millrace.v1.Batch
+	(*AppendRequest)(nil),          // 21: millrace.v1.AppendRequest
+	(*AppendResponse)(nil),         // 22: millrace.v1.AppendResponse
+	(*Appended)(nil),               // 23: millrace.v1.Appended
+	(*status.Status)(nil),          // 24: google.rpc.Status
 }
 var file_millrace_v1_ingest_proto_depIdxs = []int32{
 	3,  // 0: millrace.v1.AppendTogetherRequest.streams:type_name -> millrace.v1.StreamRecords
-	15, // 1: millrace.v1.StreamRecords.records:type_name -> millrace.v1.Record
+	18, // 1: millrace.v1.StreamRecords.records:type_name -> millrace.v1.Record
 	7,  // 2: millrace.v1.DescribeStreamResponse.stream:type_name -> millrace.v1.Stream
-	14, // 3: millrace.v1.DescribeStreamResponse.routes:type_name -> millrace.v1.Route
-	13, // 4: millrace.v1.Stream.columns:type_name -> millrace.v1.Column
-	12, // 5: millrace.v1.Stream.source:type_name -> millrace.v1.Source
-	10, // 6: millrace.v1.Stream.schemas:type_name -> millrace.v1.Schema
-	11, // 7: millrace.v1.Stream.checks:type_name -> millrace.v1.Check
-	9,  // 8: millrace.v1.Stream.reading:type_name -> millrace.v1.Reading
-	8,  // 9: millrace.v1.Stream.topic:type_name -> millrace.v1.Topic
-	13, // 10: millrace.v1.Schema.columns:type_name -> millrace.v1.Column
-	11, // 11: millrace.v1.Schema.checks:type_name -> millrace.v1.Check
-	9,  // 12: millrace.v1.Schema.reading:type_name -> millrace.v1.Reading
-	0,  // 13: millrace.v1.Column.identity:type_name -> millrace.v1.Identity
-	15, // 14: millrace.v1.Records.records:type_name -> millrace.v1.Record
-	1,  // 15: millrace.v1.Batch.compression:type_name -> millrace.v1.Compression
-	16, // 16: millrace.v1.AppendRequest.records:type_name -> millrace.v1.Records
-	17, // 17: millrace.v1.AppendRequest.batch:type_name -> millrace.v1.Batch
-	20, // 18: millrace.v1.AppendResponse.appended:type_name -> millrace.v1.Appended
-	21, // 19: millrace.v1.AppendResponse.error:type_name -> google.rpc.Status
-	5,  // 20: millrace.v1.Ingest.DescribeStream:input_type -> millrace.v1.DescribeStreamRequest
-	18, // 21: millrace.v1.Ingest.Append:input_type -> millrace.v1.AppendRequest
-	18, // 22: millrace.v1.Ingest.AppendStream:input_type -> millrace.v1.AppendRequest
-	2,  // 23: millrace.v1.Ingest.AppendTogether:input_type -> millrace.v1.AppendTogetherRequest
-	6,  // 24: millrace.v1.Ingest.DescribeStream:output_type -> millrace.v1.DescribeStreamResponse
-	19, // 25: millrace.v1.Ingest.Append:output_type -> millrace.v1.AppendResponse
-	19, // 26: millrace.v1.Ingest.AppendStream:output_type -> millrace.v1.AppendResponse
-	4,  // 27: millrace.v1.Ingest.AppendTogether:output_type -> millrace.v1.AppendTogetherResponse
-	24, // [24:28] is the sub-list for method output_type
-	20, // [20:24] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	17, // 3: millrace.v1.DescribeStreamResponse.routes:type_name -> millrace.v1.Route
+	16, // 4: millrace.v1.Stream.columns:type_name -> millrace.v1.Column
+	15, // 5: millrace.v1.Stream.source:type_name -> millrace.v1.Source
+	13, // 6: millrace.v1.Stream.schemas:type_name -> millrace.v1.Schema
+	14, // 7: millrace.v1.Stream.checks:type_name -> millrace.v1.Check
+	12, // 8: millrace.v1.Stream.reading:type_name -> millrace.v1.Reading
+	11, // 9: millrace.v1.Stream.topic:type_name -> millrace.v1.Topic
+	8,  // 10: millrace.v1.Stream.avro:type_name -> millrace.v1.Avro
+	9,  // 11: millrace.v1.Avro.schemas:type_name -> millrace.v1.AvroSchema
+	10, // 12: millrace.v1.Avro.gaps:type_name -> millrace.v1.AvroGap
+	16, // 13: millrace.v1.Schema.columns:type_name -> millrace.v1.Column
+	14, // 14: millrace.v1.Schema.checks:type_name -> millrace.v1.Check
+	12, // 15: millrace.v1.Schema.reading:type_name -> millrace.v1.Reading
+	0,  // 16: millrace.v1.Column.identity:type_name -> millrace.v1.Identity
+	18, // 17: millrace.v1.Records.records:type_name -> millrace.v1.Record
+	1,  // 18: millrace.v1.Batch.compression:type_name -> millrace.v1.Compression
+	19, // 19: millrace.v1.AppendRequest.records:type_name -> millrace.v1.Records
+	20, // 20: millrace.v1.AppendRequest.batch:type_name -> millrace.v1.Batch
+	23, // 21: millrace.v1.AppendResponse.appended:type_name -> millrace.v1.Appended
+	24, // 22: millrace.v1.AppendResponse.error:type_name -> google.rpc.Status
+	5,  // 23: millrace.v1.Ingest.DescribeStream:input_type -> millrace.v1.DescribeStreamRequest
+	21, // 24: millrace.v1.Ingest.Append:input_type -> millrace.v1.AppendRequest
+	21, // 25: millrace.v1.Ingest.AppendStream:input_type -> millrace.v1.AppendRequest
+	2,  // 26: millrace.v1.Ingest.AppendTogether:input_type -> millrace.v1.AppendTogetherRequest
+	6,  // 27: millrace.v1.Ingest.DescribeStream:output_type -> millrace.v1.DescribeStreamResponse
+	22, // 28: millrace.v1.Ingest.Append:output_type -> millrace.v1.AppendResponse
+	22, // 29: millrace.v1.Ingest.AppendStream:output_type -> millrace.v1.AppendResponse
+	4,  // 30: millrace.v1.Ingest.AppendTogether:output_type -> millrace.v1.AppendTogetherResponse
+	27, // [27:31] is the sub-list for method output_type
+	23, // [23:27] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_millrace_v1_ingest_proto_init() }
@@ -1862,16 +2124,16 @@ func file_millrace_v1_ingest_proto_init() {
 	if File_millrace_v1_ingest_proto != nil {
 		return
 	}
-	file_millrace_v1_ingest_proto_msgTypes[11].OneofWrappers = []any{}
-	file_millrace_v1_ingest_proto_msgTypes[13].OneofWrappers = []any{}
-	file_millrace_v1_ingest_proto_msgTypes[15].OneofWrappers = []any{}
+	file_millrace_v1_ingest_proto_msgTypes[14].OneofWrappers = []any{}
+	file_millrace_v1_ingest_proto_msgTypes[16].OneofWrappers = []any{}
+	file_millrace_v1_ingest_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_v1_ingest_proto_rawDesc), len(file_millrace_v1_ingest_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
