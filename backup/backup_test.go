@@ -3,12 +3,10 @@ package backup
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,7 +25,7 @@ const testCluster = "c0ffee"
 // logFile stores a file of a log with an entry for each number in [first, last].
 func logFile(t testing.TB, s Store, first, last uint64) *internalv1.BackupFile {
 	t.Helper()
-	w, err := newFileWriter(s, nil, fileName{cluster: testCluster, partition: 0, kind: kindLog, first: first})
+	w, err := newFileWriter(newInventory(s, ReuseVerified, nil), fileName{cluster: testCluster, partition: 0, kind: kindLog, first: first})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +90,7 @@ func TestManyIncrements(t *testing.T) {
 		files = append(files, logFile(t, s, i+1, i+1))
 		want = append(want, fmt.Sprint(i+1))
 		var err error
-		if files, _, err = merge(t.Context(), s, nil, files); err != nil {
+		if files, _, err = merge(t.Context(), newInventory(s, ReuseVerified, nil), files); err != nil {
 			t.Fatal(err)
 		}
 		if len(files) >= mergeFrom {
@@ -388,20 +386,4 @@ func FuzzName(f *testing.F) {
 			t.Errorf("%q", name)
 		}
 	})
-}
-
-// TestS3 needs a server: MILLRACE_TEST_S3=http://key:secret@127.0.0.1:9000/bucket.
-func TestS3(t *testing.T) {
-	u, err := url.Parse(os.Getenv("MILLRACE_TEST_S3"))
-	if err != nil || u.Host == "" {
-		t.Skip("MILLRACE_TEST_S3 names no server")
-	}
-	secret, _ := u.User.Password()
-	t.Setenv("AWS_ACCESS_KEY_ID", u.User.Username())
-	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
-	s, err := Open(fmt.Sprintf("s3:/%s/%s?endpoint=%s://%s", u.Path, rand.Text(), u.Scheme, u.Host))
-	if err != nil {
-		t.Fatal(err)
-	}
-	testCreateOnce(t, s)
 }

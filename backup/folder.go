@@ -64,7 +64,7 @@ func (f folder) write(ctx context.Context, name string, content []byte, finish f
 	}
 	path := f.path(name)
 	dir := filepath.Dir(path)
-	if err := os.MkdirAll(dir, folderMode); err != nil {
+	if err := makeDirectories(dir); err != nil {
 		return f.explain(err, name)
 	}
 	file, err := os.CreateTemp(dir, tempPrefix) // with mode 0600
@@ -83,6 +83,23 @@ func (f folder) write(ctx context.Context, name string, content []byte, finish f
 		err = syncFolder(dir)
 	}
 	return f.explain(err, name)
+}
+
+// makeDirectories creates a directory and its missing parents durably. Otherwise a power failure could lose a directory whose files were synced.
+func makeDirectories(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir) {
+		return err
+	}
+	if err := makeDirectories(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, folderMode); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if err := syncFolder(filepath.Dir(dir)); !errors.Is(err, fs.ErrPermission) { // the archive's parent need not be readable
+		return err
+	}
+	return nil
 }
 
 func writeSynced(file *os.File, content []byte) error {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -12,14 +13,15 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/millrace/millrace/internal/awsauth"
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// Open returns the archive that a URL names: a path or file:///path of a folder, or s3://BUCKET/FOLDER. Of S3 the server, region and keys are taken from where
-// Amazon's own tools take them: $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, $AWS_REGION, $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY, $AWS_SESSION_TOKEN,
-// ~/.aws/credentials and $AWS_PROFILE; or from the URL: s3://bucket/folder?endpoint=http://minio:9000&region=eu-central-1. It asks no server.
+// Open returns the archive that a URL names: a path, file:///path, or s3://BUCKET/DIRECTORY. It contacts no server.
+//
+// For S3, the query parameters endpoint and region override $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL and $AWS_REGION. Keys come from the environment or from
+// a shared profile. With credentials=aws, the role of the pod, task or instance is also used.
 //
 // Errors: Invalid, with what is wrong in the URL.
 func Open(text string) (Store, error) {
@@ -67,19 +69,14 @@ func openBucket(text string) (Store, error) {
 	}
 	query := u.Query()
 	for name := range query {
-		if name != "endpoint" && name != "region" {
-			return nil, fault.New(fault.Invalid, "%q: %s isn't known here; endpoint and region are", cutKeys(text), name)
+		if name != "endpoint" && name != "region" && name != "credentials" {
+			return nil, fault.New(fault.Invalid, "%q: %s isn't known here; endpoint, region and credentials are", cutKeys(text), name)
 		}
 	}
-	first := func(values ...string) string {
-		for _, v := range values {
-			if v != "" {
-				return v
-			}
-		}
-		return ""
+	if c := query.Get("credentials"); query.Has("credentials") && c != "aws" {
+		return nil, fault.New(fault.Invalid, "%q: the only value of credentials is aws", cutKeys(text))
 	}
-	endpoint := first(query.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
+	endpoint := cmp.Or(query.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	if !strings.Contains(endpoint, "://") {
 		endpoint = "https://" + endpoint
 	}
@@ -88,10 +85,9 @@ func openBucket(text string) (Store, error) {
 		return nil, fault.New(fault.Invalid, "the address of the S3 server is no http://host:port or https://host")
 	}
 	client, err := minio.New(server.Host, &minio.Options{
-		// Not the machine's role from its metadata address: who wants that has a tool that turns it into these variables.
-		Creds:  credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
+		Creds:  awsauth.Chain(query.Has("credentials")),
 		Secure: server.Scheme == "https",
-		Region: first(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1"),
+		Region: cmp.Or(query.Get("region"), awsauth.Region()),
 	})
 	if err != nil {
 		return nil, fault.Wrap(fault.Invalid, err, "%s", cutKeys(text))
@@ -133,17 +129,22 @@ func (b *bucket) Create(ctx context.Context, name string, content []byte) error 
 
 // Open implements Store.
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	o, err := b.client.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	if err == nil {
-		_, err = o.Stat() // only here is the server asked
-	}
+	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		return nil, ErrMissing
 	}
-	if err != nil {
-		return nil, b.explain(err, name)
+	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden && b.absent(ctx, name) {
+		return nil, ErrMissing
 	}
-	return o, nil
+	return body, b.explain(err, name)
+}
+
+// absent reports whether a listing shows that a file does not exist. S3 answers 403 instead of 404 unless the policy allows listing the whole bucket.
+func (b *bucket) absent(ctx context.Context, name string) bool {
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + name, MaxKeys: 1}) {
+		return o.Err == nil && o.Key != b.prefix+name
+	}
+	return ctx.Err() == nil
 }
 
 // List implements Store.
@@ -177,6 +178,8 @@ func (b *bucket) explain(err error, name string) error {
 	r := minio.ToErrorResponse(err)
 	what := b.URL(name)
 	switch {
+	case errors.Is(err, awsauth.ErrNoCredentials):
+		return fault.Wrap(fault.Invalid, err, "%s", what)
 	case r.Code == "InvalidAccessKeyId" || r.Code == "SignatureDoesNotMatch":
 		return fault.Wrap(fault.Invalid, err, "%s: the server refuses the keys; see $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY", what)
 	case r.Code == minio.NoSuchBucket:
@@ -186,7 +189,7 @@ func (b *bucket) explain(err error, name string) error {
 	case r.Code == "ExpiredToken":
 		return fault.Wrap(fault.Invalid, err, "%s: the keys are out of date; get new ones, and set $AWS_SESSION_TOKEN with them", what)
 	case r.Code == minio.AccessDenied || r.StatusCode == http.StatusForbidden:
-		return fault.Wrap(fault.Invalid, err, "%s: these keys may not do that", what)
+		return fault.Wrap(fault.Invalid, err, "%s: access is denied; the keys must allow listing, reading, writing and deleting there, and an IAM role is used only with ?credentials=aws", what)
 	case r.StatusCode >= 400 && r.StatusCode < 500 && r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusRequestTimeout:
 		return fault.Wrap(fault.Invalid, err, "%s", what)
 	}

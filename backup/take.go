@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -47,14 +48,15 @@ const (
 	maxSilentTime = 2 * time.Minute
 )
 
-// Take makes a backup of a living cluster. What the archive has of the cluster isn't sent again, be it of other backups or of one that didn't end. note is told why it begins
-// anew, if it does: then at a newer moment, with all that was stored.
+// Take backs up a running cluster. It reuses the archive's files as reuse permits, including those of an interrupted backup. It calls note for each damaged
+// file, and with the reason whenever it restarts at a newer tick.
 //
-// Errors: those of the cluster, such as 42501 for who isn't superuser, and of the store.
-func Take(ctx context.Context, s Store, dial Dialer, progress *Progress, note func(error)) (*Result, error) {
+// Errors: those of the cluster, such as 42501 for a role that is not a superuser, and those of the store.
+func Take(ctx context.Context, s Store, dial Dialer, reuse Reuse, progress *Progress, note func(error)) (*Result, error) {
 	began, moved, attempt := time.Now(), time.Now(), 0
+	files := newInventory(s, reuse, note)
 	for {
-		t := &taking{store: s, progress: progress, began: began}
+		t := &taking{store: s, files: files, progress: progress, began: began}
 		err := dial(ctx, func(ctx context.Context, client millracev1.BackupClient) error { // again by itself, when another node may do
 			attempt++
 			err := t.run(ctx, client)
@@ -85,14 +87,14 @@ func Take(ctx context.Context, s Store, dial Dialer, progress *Progress, note fu
 }
 
 // again tells whether a backup that failed may do better when it begins anew.
-func again(err error) bool { return fault.Retryable(err) || errors.Is(err, errMissingFiles) }
+func again(err error) bool { return fault.Retryable(err) || errors.Is(err, errFilesChanged) }
 
 // taking is one attempt, or several at different nodes.
 type taking struct {
 	store    Store
 	progress *Progress
 	began    time.Time
-	known    map[string]int64 // what the archive has when it begins: sizes by name
+	files    *inventory
 	logs     map[uint32][]fileName
 	wrote    atomic.Int64
 	result   *Result
@@ -102,25 +104,9 @@ type taking struct {
 	cut    *millracev1.BeginBackupResponse
 }
 
-// look finds out what the archive has.
-func (t *taking) look(ctx context.Context) error {
-	t.known, t.logs = map[string]int64{}, map[uint32][]fileName{}
-	return t.store.List(ctx, filesFolder, func(e Entry) error {
-		n, ok := parseName(e.Name)
-		if !ok || e.Size == 0 {
-			return nil
-		}
-		t.known[e.Name] = e.Size
-		if n.kind == kindLog {
-			t.logs[n.partition] = append(t.logs[n.partition], n)
-		}
-		return nil
-	})
-}
-
-func (t *taking) run(ctx context.Context, client millracev1.BackupClient) error {
+func (t *taking) run(ctx context.Context, client millracev1.BackupClient) (err error) {
 	t.client = client
-	if err := t.look(ctx); err != nil {
+	if t.logs, err = t.files.scan(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -164,6 +150,9 @@ func (t *taking) pull(ctx context.Context) (*internalv1.BackupManifest, error) {
 		ClusterId: c.ClusterId, Tick: c.Tick, BegunUs: t.began.UnixMicro(), WrittenBy: version.String(), StoreFormat: c.StoreFormat, Catalog: c.Catalog,
 		Partitions: make([]*internalv1.BackupPartition, len(c.Partitions)),
 	}
+	if err := t.files.trustPrevious(ctx, c.ClusterId); err != nil {
+		return nil, err
+	}
 	total := int64(0)
 	for _, p := range c.Partitions {
 		total += int64(p.Bytes)
@@ -191,29 +180,36 @@ func (t *taking) pull(ctx context.Context) (*internalv1.BackupManifest, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	if err := t.whole(ctx, m); err != nil {
-		return nil, err
-	}
-	m.FinishedUs = time.Now().UnixMicro()
-	if err := WriteManifest(ctx, t.store, m); err != nil {
+	if err := t.publish(ctx, m); err != nil {
 		return nil, err
 	}
 	t.result = t.sum(m)
 	return m, nil
 }
 
-// whole looks whether the files that were there are there yet: a prune may have run meanwhile.
-func (t *taking) whole(ctx context.Context, m *internalv1.BackupManifest) error {
-	there := map[string]int64{}
-	if err := t.store.List(ctx, filesFolder, func(e Entry) error { there[e.Name] = e.Size; return nil }); err != nil {
+// publish writes the manifest. A concurrent prune may have deleted reused files, so it checks them before, and again once the manifest protects them.
+func (t *taking) publish(ctx context.Context, m *internalv1.BackupManifest) error {
+	if err := t.checkFiles(ctx, m); err != nil {
 		return err
 	}
-	for _, p := range m.Partitions {
-		for _, f := range FilesOf(p) {
-			if there[f.Name] != f.Size {
-				return fault.Wrap(fault.Conflict, errMissingFiles, "%s", t.store.URL(f.Name))
-			}
-		}
+	m.FinishedUs = time.Now().UnixMicro()
+	if err := WriteManifest(ctx, t.store, m); err != nil {
+		return err
+	}
+	err := t.checkFiles(ctx, m)
+	if errors.Is(err, errFilesChanged) {
+		return cmp.Or(t.store.Delete(ctx, manifestName(m.Id)), err)
+	}
+	return err
+}
+
+func (t *taking) checkFiles(ctx context.Context, m *internalv1.BackupManifest) error {
+	found, err := takeSurvey(ctx, t.store)
+	if err != nil {
+		return err
+	}
+	if problem := found.problem(m); problem != "" {
+		return fault.Wrap(fault.Conflict, errFilesChanged, "%s", problem)
 	}
 	return nil
 }
@@ -244,8 +240,11 @@ func Size(m *internalv1.BackupManifest) (bytes int64) {
 // partition stores what the archive lacks of one.
 func (t *taking) partition(ctx context.Context, cut *millracev1.BackupCut) (*internalv1.BackupPartition, error) {
 	out := &internalv1.BackupPartition{Partition: cut.Partition, First: cut.First, End: cut.End}
-	var next uint64
-	out.Log, next = t.chain(cut)
+	reused, next, err := t.chain(ctx, cut)
+	if err != nil {
+		return nil, err
+	}
+	out.Log = reused
 	if next <= cut.End {
 		files, err := t.read(ctx, cut.Partition, millracev1.BackupPart_BACKUP_PART_LOG, kindLog, next)
 		if err != nil {
@@ -253,7 +252,7 @@ func (t *taking) partition(ctx context.Context, cut *millracev1.BackupCut) (*int
 		}
 		out.Log = append(out.Log, files...)
 	}
-	merged, wrote, err := merge(ctx, t.store, t.known, out.Log)
+	merged, wrote, err := merge(ctx, t.files, out.Log)
 	t.wrote.Add(wrote)
 	if err != nil {
 		return nil, err
@@ -266,34 +265,40 @@ func (t *taking) partition(ctx context.Context, cut *millracev1.BackupCut) (*int
 	return out, err
 }
 
-// chain returns the archive's files that have a partition's log from its first entry on without a gap, as few as can be, and the entry after them.
-func (t *taking) chain(cut *millracev1.BackupCut) (files []*internalv1.BackupFile, next uint64) {
-	var same []fileName // of this log, up to its end
+// chain returns the fewest reusable files that hold a partition's log from its first entry without a gap, and the first entry after them.
+func (t *taking) chain(ctx context.Context, cut *millracev1.BackupCut) (files []*internalv1.BackupFile, next uint64, err error) {
+	var candidates []fileName
 	for _, i := range cut.Agreed {
 		if all := t.logs[cut.Partition]; int(i) < len(all) && all[i].cluster == t.cut.ClusterId {
-			same = append(same, all[i])
+			candidates = append(candidates, all[i])
 		}
 	}
-	next = cut.First
-	for next <= cut.End {
-		var best *fileName
-		for i := range same {
-			if n := &same[i]; n.first <= next && n.last >= next && (best == nil || n.last > best.last) {
-				best = n
+	for next = cut.First; next <= cut.End; {
+		best := -1
+		for i := range candidates {
+			if n := &candidates[i]; n.first <= next && n.last >= next && (best < 0 || n.last > candidates[best].last) {
+				best = i
 			}
 		}
-		if best == nil {
+		if best < 0 {
 			break
 		}
-		files = append(files, best.file(t.known[best.String()]))
-		next = best.last + 1
+		f, err := t.files.reusable(ctx, &candidates[best])
+		if err != nil {
+			return nil, 0, err
+		}
+		if f == nil {
+			candidates = slices.Delete(candidates, best, best+1)
+			continue
+		}
+		files, next = append(files, f), f.Last+1
 	}
-	return files, next
+	return files, next, nil
 }
 
 // read stores one part.
 func (t *taking) read(ctx context.Context, p uint32, part millracev1.BackupPart, k kind, from uint64) ([]*internalv1.BackupFile, error) {
-	w, err := newFileWriter(t.store, t.known, fileName{cluster: t.cut.ClusterId, partition: p, kind: k, first: from})
+	w, err := newFileWriter(t.files, fileName{cluster: t.cut.ClusterId, partition: p, kind: k, first: from})
 	if err != nil {
 		return nil, err
 	}

@@ -28,6 +28,8 @@ type fakeCluster struct {
 	full                    uint64 // this entry fills a file
 	read                    []uint64
 	finished                int
+	reuse                   Reuse
+	facts                   []byte // a record of the part FACTS
 }
 
 // answers is a stream of answers that were made before. It ends as its call does, or with an error.
@@ -66,6 +68,9 @@ func (f *fakeCluster) Begin(ctx context.Context, req *millracev1.BeginBackupRequ
 
 func (f *fakeCluster) Read(_ context.Context, req *millracev1.ReadBackupRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[millracev1.ReadBackupResponse], error) {
 	out := &answers[millracev1.ReadBackupResponse]{last: io.EOF}
+	if req.Part == millracev1.BackupPart_BACKUP_PART_FACTS && f.facts != nil {
+		out.list = append(out.list, &millracev1.ReadBackupResponse{Data: f.facts})
+	}
 	if req.Part != millracev1.BackupPart_BACKUP_PART_LOG {
 		return out, nil
 	}
@@ -104,7 +109,7 @@ func (f *fakeCluster) take(s Store) (*Result, []string, error) {
 	r, err := Take(f.t.Context(), s, func(ctx context.Context, fn func(context.Context, millracev1.BackupClient) error) error {
 		return fn(ctx, f)
 	},
-		&Progress{}, func(err error) { notes = append(notes, err.Error()) })
+		f.reuse, &Progress{}, func(err error) { notes = append(notes, err.Error()) })
 	return r, notes, err
 }
 
@@ -162,7 +167,7 @@ func TestTake(t *testing.T) {
 func TestTakeRefused(t *testing.T) {
 	s, _ := openFolder(t)
 	no := fault.New(fault.Denied, "only superusers may do that")
-	_, err := Take(t.Context(), s, func(context.Context, func(context.Context, millracev1.BackupClient) error) error { return no }, &Progress{}, func(err error) { t.Error(err) })
+	_, err := Take(t.Context(), s, func(context.Context, func(context.Context, millracev1.BackupClient) error) error { return no }, ReuseVerified, &Progress{}, func(err error) { t.Error(err) })
 	if !errors.Is(err, no) {
 		t.Error(err)
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -15,11 +16,10 @@ import (
 
 // fileWriter collects the records of one kind and partition, and stores them in files of about FileBytes.
 type fileWriter struct {
-	store Store
-	known map[string]int64 // sizes of the files that the archive has, by name
-	name  fileName         // of the file that is being made; without its hash
-	files []*internalv1.BackupFile
-	wrote int64 // bytes that were stored
+	archive *inventory
+	name    fileName // of the file that is being made; without its hash
+	files   []*internalv1.BackupFile
+	wrote   int64 // bytes that were stored
 
 	z   *zstd.Encoder
 	buf *bytes.Buffer
@@ -32,8 +32,8 @@ var buffers = sync.Pool{New: func() any { return &bytes.Buffer{} }}
 // largeFile is from where on a writer's buffer gets room for a whole file at once, in bytes: growing piece by piece it would take twice as much, and leave as much again.
 const largeFile = 4 << 20
 
-func newFileWriter(s Store, known map[string]int64, name fileName) (*fileWriter, error) {
-	w := &fileWriter{store: s, known: known, name: name, buf: buffers.Get().(*bytes.Buffer)}
+func newFileWriter(archive *inventory, name fileName) (*fileWriter, error) {
+	w := &fileWriter{archive: archive, name: name, buf: buffers.Get().(*bytes.Buffer)}
 	w.buf.Reset()
 	var err error
 	// Text that a client sent in Base64 or hex has no repetitions, and still a quarter or half too many bits.
@@ -69,7 +69,7 @@ func (w *fileWriter) add(ctx context.Context, records []byte, last uint64, term 
 	return nil
 }
 
-// flush stores what was added, unless the archive has the same file.
+// flush stores what was added, unless the archive has an intact copy.
 func (w *fileWriter) flush(ctx context.Context) error {
 	if w.raw == 0 {
 		return nil
@@ -78,11 +78,12 @@ func (w *fileWriter) flush(ctx context.Context) error {
 		return fault.Wrap(fault.Internal, err, "zstd")
 	}
 	w.name.sum = sha256.Sum256(w.buf.Bytes())
-	name, size := w.name.String(), int64(w.buf.Len())
-	if w.known[name] != size {
-		if err := w.store.Put(ctx, name, w.buf.Bytes()); err != nil {
-			return err
-		}
+	size := int64(w.buf.Len())
+	wrote, err := w.archive.put(ctx, &w.name, w.buf.Bytes())
+	if err != nil {
+		return err
+	}
+	if wrote {
 		w.wrote += size
 	}
 	w.files = append(w.files, w.name.file(size))
@@ -100,7 +101,7 @@ const mergeFrom = 16
 var mergeSizes = [...]int64{256 << 10, 4 << 20, FileBytes / 2}
 
 // merge makes fewer files of a log's, in order, where many small ones stand together.
-func merge(ctx context.Context, s Store, known map[string]int64, files []*internalv1.BackupFile) (merged []*internalv1.BackupFile, wrote int64, err error) {
+func merge(ctx context.Context, archive *inventory, files []*internalv1.BackupFile) (merged []*internalv1.BackupFile, wrote int64, err error) {
 	for _, small := range mergeSizes {
 		var out []*internalv1.BackupFile
 		for i := 0; i < len(files); {
@@ -114,7 +115,7 @@ func merge(ctx context.Context, s Store, known map[string]int64, files []*intern
 				i += max(n, 1)
 				continue
 			}
-			f, err := mergeFiles(ctx, s, known, files[i:i+n])
+			f, err := mergeFiles(ctx, archive, files[i:i+n])
 			if err != nil {
 				return nil, wrote, err
 			}
@@ -126,25 +127,28 @@ func merge(ctx context.Context, s Store, known map[string]int64, files []*intern
 	return files, wrote, nil
 }
 
-func mergeFiles(ctx context.Context, s Store, known map[string]int64, files []*internalv1.BackupFile) (*internalv1.BackupFile, error) {
+func mergeFiles(ctx context.Context, archive *inventory, files []*internalv1.BackupFile) (*internalv1.BackupFile, error) {
 	first, last := files[0], files[len(files)-1]
 	name, ok := parseName(last.Name)
 	if !ok {
 		return nil, fault.New(fault.Internal, "a log's file is named %q", last.Name)
 	}
-	w, err := newFileWriter(s, known, name)
+	w, err := newFileWriter(archive, name)
 	if err != nil {
 		return nil, err
 	}
 	defer w.close()
 	w.name.first = first.First
 	for _, f := range files {
-		content, err := ReadFile(ctx, s, f)
+		content, err := ReadFile(ctx, archive.store, f)
+		if err != nil && fault.KindOf(err) == fault.Corrupted { // the next attempt replaces the file
+			return nil, cmp.Or[error](archive.reject(ctx, f.Name), fault.Wrap(fault.Conflict, errFilesChanged, "%v", err))
+		}
 		if err != nil {
 			return nil, err
 		}
 		if err := w.copy(content); err != nil {
-			return nil, fault.Wrap(fault.KindOf(err), err, "%s", s.URL(f.Name))
+			return nil, fault.Wrap(fault.KindOf(err), err, "%s", archive.store.URL(f.Name))
 		}
 	}
 	if err := w.flush(ctx); err != nil {
@@ -168,5 +172,5 @@ func (w *fileWriter) copy(content []byte) error {
 	return nil
 }
 
-// errMissingFiles says that files were removed from the archive while they were being counted on.
-var errMissingFiles = errors.New("files of the archive were removed meanwhile")
+// errFilesChanged restarts a backup that relied on a file which is now missing or damaged.
+var errFilesChanged = errors.New("the backup relied on this file")

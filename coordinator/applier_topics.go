@@ -256,6 +256,11 @@ func (a *application) plannedReaders(o object, aliases []uint64, n uint32) error
 // setConfigs changes what is set of a topic by Kafka's names. What the stream's definition has a field for is put there too. That names and
 // values are Kafka's is checked by who proposes them.
 func setConfigs(def *internalv1.StreamDef, set map[string]string, unset []string) error {
+	for _, name := range []string{"retention.ms", "retention.bytes"} {
+		if _, isSet := set[name]; isSet || slices.Contains(unset, name) {
+			delete(def.Configs, RetentionSuspended)
+		}
+	}
 	for _, name := range unset {
 		delete(def.Configs, name)
 		switch name {

@@ -28,6 +28,8 @@ type Restoring struct {
 	Peers    []string // where gossip finds the nodes, in their order; may be empty for a single one
 	Zones    []string // of the nodes, in their order; empty: none
 	Live     bool     // sources, sinks and alerts go on by themselves; else they are paused, and silenced
+	// ApplyRetention lets retention delete old records at the first start. Otherwise it is suspended; see RetentionSuspended.
+	ApplyRetention bool
 	// History is how far back rows can be read, of all views and tables; 0: as they are set.
 	History time.Duration
 }
@@ -104,6 +106,7 @@ func Restore(r Restoring) (*Restored, error) {
 		}
 		st.Partitions[p] = cfg
 	}
+	suspendRetention(st, r.At, !r.ApplyRetention)
 	if !r.Live {
 		quiet(st, r.At)
 	}

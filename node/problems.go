@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/node/session"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // problemsFor is how long found problems are good for everybody who asks.
@@ -87,6 +88,9 @@ func (tr triage) facts(ctx context.Context) health.Facts {
 	}
 	f.Partitions = partitionFacts(c, overview)
 	f.Streams = tr.streamFacts(c, told)
+	for _, s := range coordinator.SuspendedStreams(c.State) {
+		f.Suspended = append(f.Suspended, health.Suspended{Stream: s.Name, Statement: syntax.RetentionStatement(s.Name, s.RetentionUs, s.RetentionBytes)})
+	}
 	f.Views = tr.viewFacts(ctx, c, told)
 	f.Connectors = connectorFacts(c, told, tr.n.host.Time())
 	return f

@@ -8,6 +8,9 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 )
 
+// retentionSuspended is the key in StreamDef.Configs that a restore sets; see coordinator.RetentionSuspended.
+const retentionSuspended = "millrace.retention.suspended"
+
 // retained is what the retention loop knows of a log's first batch, so as not to read it each time.
 type retained struct {
 	start ids.Offset
@@ -73,6 +76,9 @@ func (h *Host) retainOne(hd *hosted) error {
 		for s, st := range r.streams {
 			def := r.cat.streams[s]
 			if def == nil || st.start == st.committed || def.Stream.RetentionUs <= 0 && def.Stream.RetentionBytes <= 0 {
+				continue
+			}
+			if def.Configs[retentionSuspended] != "" {
 				continue
 			}
 			l := log{s, *st, def.Stream.RetentionUs, def.Stream.RetentionBytes}

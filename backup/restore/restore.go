@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -37,6 +38,8 @@ type Plan struct {
 	Live     bool     // sources, sinks and notifications go on by themselves
 	Compare  bool     // the node is to read everything as of the backup's moment
 	Only     string   // the only stream or table that is wanted; empty: all
+	// ApplyRetention lets retention delete old records at the first start. Otherwise it is suspended until it is set again.
+	ApplyRetention bool
 }
 
 // Progress is how far a restore is, in bytes of the archive that this node needs. It may be read at any time.
@@ -55,6 +58,14 @@ type Result struct {
 	Paused     []string  `json:"paused"`     // sources and sinks
 	Silenced   []string  `json:"silenced"`   // alerts
 	Seconds    float64   `json:"seconds"`
+	// Suspended lists the streams whose retention is suspended.
+	Suspended []Suspended `json:"retention_suspended"`
+}
+
+// Suspended is a stream whose retention is suspended.
+type Suspended struct {
+	Stream    string `json:"stream"`
+	Statement string `json:"statement"` // applies the retention again
 }
 
 // compareTime is how long a node that was restored to be compared can read everything as it was.
@@ -93,6 +104,7 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	}
 	restoring := coordinator.Restoring{
 		Catalog: catalog, At: ids.Tick(m.Tick), Cluster: plan.cluster(m), Nodes: plan.Of, Replicas: plan.Replicas, Peers: plan.Peers, Zones: plan.Zones, Live: plan.Live,
+		ApplyRetention: plan.ApplyRetention,
 	}
 	if plan.Compare {
 		restoring.History = time.Since(time.UnixMicro(int64(m.Tick))) + compareTime
@@ -114,7 +126,10 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	r.folder = f
 	res := &Result{
 		Backup: m.Id, At: time.UnixMicro(int64(m.Tick)).UTC(), Cluster: cluster.State.ClusterId, OldCluster: m.ClusterId, Node: plan.Node, Of: plan.Of,
-		Paused: []string{}, Silenced: []string{},
+		Paused: []string{}, Silenced: []string{}, Suspended: []Suspended{},
+	}
+	for _, s := range coordinator.SuspendedStreams(cluster.State) {
+		res.Suspended = append(res.Suspended, Suspended{s.Name, syntax.RetentionStatement(s.Name, s.RetentionUs, s.RetentionBytes)})
 	}
 	if !plan.Live {
 		res.Paused, res.Silenced = cluster.Quiet()
@@ -156,7 +171,7 @@ func (p *Plan) cluster(m *internalv1.BackupManifest) string {
 	if p.Of == 1 {
 		alone = rand.Text()
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %d %q %q %d %v %s", m.ClusterId, m.Id, m.FinishedUs, p.Of, p.Peers, p.Zones, p.Replicas, p.Live, alone))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %d %q %q %d %v %v %s", m.ClusterId, m.Id, m.FinishedUs, p.Of, p.Peers, p.Zones, p.Replicas, p.Live, p.ApplyRetention, alone))
 	return hex.EncodeToString(sum[:16])
 }
 

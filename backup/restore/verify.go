@@ -25,13 +25,15 @@ type Verified struct {
 	Files    int       `json:"files"`
 	Bytes    int64     `json:"bytes"`
 	Findings []Finding `json:"findings"`
+	// Unrecorded is the reason why the findings could not be recorded in the archive.
+	Unrecorded string `json:"unrecorded,omitempty"`
 }
 
 // readers is how many files Verify reads at once. Each is held in memory.
 const readers = 4
 
-// Verify reads every file that a backup needs, of all backups when id is empty, and compares its size and SHA-256. What is wrong with files is no error but
-// a finding. Errors: NotFound without such a backup; an archive that can't be read.
+// Verify reads every file that a backup needs, of all backups when id is empty, and compares its size and SHA-256. Damage is returned as a finding, and is
+// recorded in the archive so that no later backup reuses the file. Errors: NotFound without such a backup; an archive that can't be read.
 func Verify(ctx context.Context, from backup.Store, id string, progress *Progress) (*Verified, error) {
 	out := &Verified{Backups: []string{id}, Findings: []Finding{}}
 	if id == "" {
@@ -64,6 +66,10 @@ func Verify(ctx context.Context, from backup.Store, id string, progress *Progres
 			}
 		}
 	}
+	known, err := backup.KnownDamage(ctx, from)
+	if err != nil {
+		return nil, err
+	}
 	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
@@ -74,16 +80,25 @@ func Verify(ctx context.Context, from backup.Store, id string, progress *Progres
 			}
 			_, err := backup.ReadFile(ctx, from, f)
 			progress.Done.Add(f.Size)
-			if !damaged(err) {
+			if err != nil && !damaged(err) {
 				return err
+			}
+			var unrecorded error // the archive may be read-only, which must not prevent verification
+			if known[name] != (err != nil) {
+				unrecorded = backup.RecordDamage(ctx, from, name, err != nil)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			out.Findings = append(out.Findings, Finding{used[name], err.Error()})
+			if err != nil {
+				out.Findings = append(out.Findings, Finding{used[name], err.Error()})
+			}
+			if unrecorded != nil {
+				out.Unrecorded = unrecorded.Error()
+			}
 			return nil
 		})
 	}
-	err := g.Wait()
+	err = g.Wait()
 	out.Files, out.Bytes = len(files), progress.Total.Load()
 	slices.SortFunc(out.Findings, func(a, b Finding) int { return cmp.Compare(a.Problem, b.Problem) })
 	return out, err

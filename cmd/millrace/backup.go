@@ -19,13 +19,15 @@ func (a *app) backupCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup URL",
 		Short: "Back a running cluster up to a folder or a bucket",
-		Long: `Backup writes everything that a running cluster has, as it was at one moment, into an archive: a folder, or a bucket of an S3-compatible store. Producers
-and readers go on meanwhile. Into the same archive again, it writes only what is new; each backup can be restored by itself.
+		Long: `Backup writes a consistent copy of a running cluster to an archive: a directory, or a bucket of an S3-compatible store. Producers and readers
+continue meanwhile. Later backups to the same archive are incremental, and each can be restored on its own. A file is reused only after its
+SHA-256 has been verified; the contents of a damaged or missing file are copied from the cluster again.
 
-The folder is on the machine where the command runs, and only its owner can read it. For S3 the keys, the region and the server are taken from
-$AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY, $AWS_REGION and $AWS_ENDPOINT_URL, or from ~/.aws/credentials.
+A directory is on the machine that runs the command, and only its owner can read it. For S3, the keys, the region and the server come from
+$AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY, $AWS_REGION and $AWS_ENDPOINT_URL, or from ~/.aws/credentials. Add ?credentials=aws to the URL to use
+the whole AWS credential chain, which includes the IAM role of the pod, task or instance.
 
-Whoever makes a backup must be a superuser, where the cluster has users. It exits with 0 when the backup is whole, so cron can run it:
+If authentication is on, a backup requires a superuser. The exit status is 0 only if the backup is complete, so cron can run it:
 
   0 * * * *  millrace backup s3://bucket/prod --addr db1:7070 && millrace backup prune s3://bucket/prod --keep 30d`,
 		Example: `  millrace backup /backup/prod
@@ -37,7 +39,18 @@ Whoever makes a backup must be a superuser, where the cluster has users. It exit
 	}
 	addr := addrFlag(c)
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object, and progress on stderr")
+	full := c.Flags().Bool("full", false, "reuse no files: read everything from the cluster and write it again")
+	trust := c.Flags().Bool("no-verify", false, "reuse the previous backup's files without reading them, unless their size changed or backup verify found damage")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		reuse := backup.ReuseVerified
+		switch {
+		case *full && *trust:
+			return usagef("--full reuses no files, so it cannot be combined with --no-verify")
+		case *full:
+			reuse = backup.ReuseNone
+		case *trust:
+			reuse = backup.ReuseTrusted
+		}
 		to, err := backup.Open(args[0])
 		if err != nil {
 			return &usageError{err}
@@ -51,7 +64,7 @@ Whoever makes a backup must be a superuser, where the cluster has users. It exit
 		stop := a.showProgress("backing up", (*restore.Progress)(progress), *asJSON)
 		res, err := backup.Take(c.Context(), to, func(ctx context.Context, fn func(context.Context, millracev1.BackupClient) error) error {
 			return cl.Cluster().Backup(ctx, fn)
-		}, progress, func(why error) {
+		}, reuse, progress, func(why error) {
 			fmt.Fprintf(a.stderr, "millrace: %s\n", oneLine(why.Error()))
 		})
 		stop()
@@ -114,12 +127,12 @@ func writeBackups(out io.Writer, list []backup.Listed) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "BACKUP\tAS OF\tCLUSTER\tOBJECTS\tSIZE\tNEW\tTOOK\tPROBLEM")
 	for _, b := range list {
-		if b.Problem != "" {
+		if b.At.IsZero() { // the manifest is unreadable
 			fmt.Fprintf(w, "%s\t\t\t\t\t\t\t%s\n", b.Backup, oneLine(b.Problem))
 			continue
 		}
-		fmt.Fprintf(w, "%s\t%s\t%.8s\t%d\t%s\t%s\t%s\t\n", b.Backup, b.At.Format(time.RFC3339), b.Cluster, b.Objects, humanBytes(uint64(b.Bytes)), humanBytes(uint64(b.New)),
-			time.Duration(b.Seconds*float64(time.Second)).Round(100*time.Millisecond))
+		fmt.Fprintf(w, "%s\t%s\t%.8s\t%d\t%s\t%s\t%s\t%s\n", b.Backup, b.At.Format(time.RFC3339), b.Cluster, b.Objects, humanBytes(uint64(b.Bytes)), humanBytes(uint64(b.New)),
+			time.Duration(b.Seconds*float64(time.Second)).Round(100*time.Millisecond), oneLine(b.Problem))
 	}
 	return w.Flush()
 }
@@ -128,8 +141,8 @@ func (a *app) backupPruneCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prune URL --keep TIME",
 		Short: "Remove old backups from an archive",
-		Long: `Prune removes the backups that are older than --keep, but never the newest of a cluster, and the files that no backup needs any more. What an interrupted
-backup has left goes a day later.`,
+		Long: `Prune removes the backups that are older than --keep, and the files that no remaining backup needs. For each cluster it keeps the newest
+backup, and the newest one without known damage. Files of an interrupted backup are removed after a day.`,
 		Example: `  millrace backup prune s3://bucket/prod --keep 30d
   millrace backup prune /backup/prod --keep 12h --dry-run`,
 		Args: cobra.ExactArgs(1),

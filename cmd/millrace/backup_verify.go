@@ -53,6 +53,9 @@ the rows of each stream, table and view with those that the cluster had when the
 			}
 			fmt.Fprintf(a.stdout, "%d backups, %d files, %s: %d of them bad\n", len(out.Backups), out.Files, humanBytes(uint64(out.Bytes)), len(out.Findings))
 		}
+		if out.Unrecorded != "" {
+			fmt.Fprintf(a.stderr, "millrace: the result could not be recorded in the archive, so backup --no-verify may reuse damaged files: %s\n", oneLine(out.Unrecorded))
+		}
 		if *rehearse && len(out.Findings) == 0 {
 			if out.Rehearsal, err = a.rehearse(c.Context(), from, *id, *temp, *asJSON); err != nil {
 				return interrupted(c.Context(), err)
@@ -65,7 +68,7 @@ the rows of each stream, table and view with those that the cluster had when the
 		}
 		switch {
 		case len(out.Findings) > 0:
-			return fmt.Errorf("the archive is damaged: backups that need these files can't be restored whole")
+			return fmt.Errorf("the archive is damaged: the backups that need these files cannot be restored; take a new backup, which does not reuse them")
 		case out.Rehearsal != nil && out.Rehearsal.Different > 0:
 			return fmt.Errorf("what was restored isn't what the cluster had")
 		}

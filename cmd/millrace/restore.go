@@ -32,6 +32,9 @@ The new cluster has its own identity: it never mixes with the old one, should th
 roles and grants are as they were. Sources and sinks are paused, and alerts are silenced, so that a copy touches no other system: ALTER SINK name
 RESUME and DROP SILENCE number let them go on. With --live they do so by themselves: for a cluster that takes the lost one's place.
 
+Retention is suspended, also with --live, because it would delete the records of an old backup at the first start. The command prints the
+statements that apply it again. With --apply-retention it is not suspended.
+
 The folder must be empty. A restore that was interrupted is begun anew by the same command.
 
 With --only a single stream or table is restored into a running cluster, beside what is there, under the name that --as gives. Its records are appended
@@ -52,6 +55,7 @@ anew, in the order of each partition, and so get new offsets and arrival times.`
 	f.IntVar(&plan.Replicas, "replicas", 0, "replicas of each partition (default as it was)")
 	f.StringSliceVar(&plan.Zones, "zones", nil, "--zone of all nodes, in order, so that replicas needn't move when they start")
 	f.BoolVar(&plan.Live, "live", false, "let sources, sinks and notifications go on at once")
+	f.BoolVar(&plan.ApplyRetention, "apply-retention", false, "let retention delete old records at the first start, instead of suspending it")
 	only := f.String("only", "", "restore one stream or table, into a running cluster")
 	as := f.String("as", "", "with --only, the name that it gets")
 	addr := addrFlag(c)
@@ -116,6 +120,12 @@ func writeRestored(w io.Writer, r *restore.Result, plan restore.Plan) error {
 	}
 	if len(r.Silenced) > 0 {
 		fmt.Fprintf(w, "silenced alerts: %s; SHOW SILENCES, then DROP SILENCE number lets receivers hear again\n", strings.Join(r.Silenced, ", "))
+	}
+	if len(r.Suspended) > 0 {
+		fmt.Fprintln(w, "retention is suspended, so these streams grow until you run the following statements, which delete their old records:")
+	}
+	for _, s := range r.Suspended {
+		fmt.Fprintf(w, "  %s;\n", s.Statement)
 	}
 	next := "start it: millrace serve --data " + plan.Data
 	if r.Of > 1 {

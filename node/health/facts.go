@@ -13,6 +13,7 @@ type Facts struct {
 	Partitions []Partition
 	Views      []View
 	Streams    []Stream
+	Suspended  []Suspended
 	Connectors []Connector
 }
 

@@ -69,6 +69,7 @@ func Find(f Facts) []Problem {
 	for _, s := range f.Streams {
 		out = append(out, stream(s)...)
 	}
+	out = append(out, suspendedRetention(f.Suspended)...)
 	for _, c := range f.Connectors {
 		out = append(out, connector(c))
 	}
@@ -79,7 +80,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, SourceQuiet, ViewBehind, RecordsDead, TLSMissing}
+var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, SourceQuiet, ViewBehind, RecordsDead, RetentionSuspended, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/node/kafka/consumers"
 )
 
@@ -68,6 +69,9 @@ func (g *consumerGroup) expired(t *topics, now time.Time) (gone []place) {
 			if now.Sub(since) > sweepEvery { // a topic may be so new that this node hasn't heard of it
 				gone = append(gone, at)
 			}
+			continue
+		}
+		if coordinator.KeepsOffset(t.byName[at.topic].def, o.CommittedMs) {
 			continue
 		}
 		switch {

@@ -37,7 +37,7 @@ func TestRestored(t *testing.T) {
 		wrote(`map[{"id":1}:1 {"id":2}:1]`)
 		if _, err := backup.Take(t.Context(), archive, func(ctx context.Context, fn func(context.Context, millracev1.BackupClient) error) error {
 			return db.Cluster().Backup(ctx, fn)
-		}, &backup.Progress{}, func(error) {}); err != nil {
+		}, backup.ReuseVerified, &backup.Progress{}, func(error) {}); err != nil {
 			t.Fatal(err)
 		}
 		run(t, db, "INSERT INTO entries VALUES (3)")

@@ -1,0 +1,163 @@
+package awsauth
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+// mock imitates the metadata services and STS. Each access key names its source and the number of the response.
+type mock struct {
+	url, dir string
+	served   atomic.Int64
+	down     atomic.Bool
+}
+
+// newMock clears the AWS settings of the environment and points every endpoint at the mock.
+func newMock(t *testing.T) *mock {
+	m := &mock{dir: t.TempDir()}
+	server := httptest.NewServer(m)
+	t.Cleanup(server.Close)
+	m.url = server.URL
+	for _, setting := range os.Environ() {
+		if name, _, _ := strings.Cut(setting, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("HOME", m.dir)
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", m.url+"/")
+	t.Setenv("AWS_ENDPOINT_URL_STS", m.url)
+	return m
+}
+
+func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+	asJSON := func(source string) {
+		fmt.Fprintf(w, `{"AccessKeyId":"%s-%d","SecretAccessKey":"s","Token":"t","Expiration":%q}`, source, m.served.Add(1), expires)
+	}
+	asXML := func(action, source string) {
+		fmt.Fprintf(w, `<%[1]sResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><%[1]sResult><Credentials><AccessKeyId>%s-%d</AccessKeyId>`+
+			`<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>%s</Expiration></Credentials></%[1]sResult></%[1]sResponse>`,
+			action, source, m.served.Add(1), expires)
+	}
+	hasToken := r.Header.Get("X-aws-ec2-metadata-token") == "session"
+	switch action := r.FormValue("Action"); {
+	case m.down.Load():
+		w.WriteHeader(http.StatusServiceUnavailable)
+	case r.Method == http.MethodPut && r.URL.Path == "/latest/api/token" && r.Header.Get("X-aws-ec2-metadata-token-ttl-seconds") != "":
+		fmt.Fprint(w, "session")
+	case hasToken && r.URL.Path == "/latest/meta-data/iam/security-credentials/":
+		fmt.Fprint(w, "node-role\n")
+	case hasToken && r.URL.Path == "/latest/meta-data/iam/security-credentials/node-role":
+		asJSON("instance")
+	case r.URL.Path == "/container" && r.Header.Get("Authorization") == "file-token":
+		asJSON("container")
+	case action == "AssumeRoleWithWebIdentity" && r.FormValue("WebIdentityToken") == "file-token" && r.FormValue("RoleArn") == "arn:role":
+		asXML(action, "web")
+	case action == "AssumeRole" && r.FormValue("RoleArn") == "arn:role":
+		_, signer, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
+		signer, _, _ = strings.Cut(signer, "/")
+		asXML(action, "role-of-"+signer)
+	default:
+		w.WriteHeader(http.StatusForbidden)
+	}
+}
+
+func TestChain(t *testing.T) {
+	const (
+		container = "AWS_CONTAINER_CREDENTIALS_FULL_URI=URL/container AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=DIR/token "
+		web       = "AWS_WEB_IDENTITY_TOKEN_FILE=DIR/token AWS_ROLE_ARN=arn:role "
+		config    = `[profile static]
+aws_access_key_id = static
+aws_secret_access_key = s
+s3 =
+  max_concurrent_requests = 5
+[profile role]
+role_arn = arn:role
+source_profile = static
+[profile instance-role]
+role_arn = arn:role
+credential_source = Ec2InstanceMetadata
+[profile cycle]
+role_arn = arn:role
+source_profile = cycle
+[profile process]
+credential_process = cat DIR/process
+`
+	)
+	for _, tt := range []struct{ env, key, fails string }{
+		{env: "", key: "instance-1"},
+		{env: container, key: "container-1"},
+		{env: container + web, key: "web-1"},
+		{env: container + web + "AWS_ACCESS_KEY_ID=env AWS_SECRET_ACCESS_KEY=s", key: "env"},
+		{env: container + "AWS_PROFILE=static", key: "static"},
+		{env: "AWS_PROFILE=role", key: "role-of-static-1"},
+		{env: "AWS_PROFILE=instance-role", key: "role-of-instance-1-2"},
+		{env: "AWS_PROFILE=process", key: "process"},
+		{env: "AWS_EC2_METADATA_DISABLED=true", fails: "AWS_EC2_METADATA_DISABLED"},
+		// A source that fails must not yield to the instance's identity.
+		{env: "AWS_PROFILE=cycle", fails: "cycle"},
+		{env: "AWS_PROFILE=absent", fails: "does not exist"},
+		{env: "AWS_WEB_IDENTITY_TOKEN_FILE=DIR/token AWS_ROLE_ARN=arn:other", fails: "403"},
+		{env: "AWS_CONTAINER_CREDENTIALS_FULL_URI=URL/container", fails: "403"},
+	} {
+		t.Run("", func(t *testing.T) {
+			m := newMock(t)
+			expand := strings.NewReplacer("=URL", "="+m.url, "DIR/", m.dir+"/").Replace
+			for name, content := range map[string]string{"token": "file-token\n", "config": expand(config), "process": `{"Version":1,"AccessKeyId":"process","SecretAccessKey":"s"}`} {
+				if err := os.WriteFile(filepath.Join(m.dir, name), []byte(content), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for setting := range strings.FieldsSeq("AWS_CONFIG_FILE=DIR/config " + tt.env) {
+				name, value, _ := strings.Cut(expand(setting), "=")
+				t.Setenv(name, value)
+			}
+			v, err := Chain(true).GetWithContext(nil)
+			if v.AccessKeyID != tt.key || (err != nil) != (tt.fails != "") || err != nil && (!errors.Is(err, ErrNoCredentials) || !strings.Contains(err.Error(), tt.fails)) {
+				t.Errorf("%s: got key %q and error %v", tt.env, v.AccessKeyID, err)
+			}
+		})
+	}
+}
+
+func TestMachineRoleIsOptIn(t *testing.T) {
+	m := newMock(t)
+	if v, err := Chain(false).GetWithContext(nil); err != nil || !v.SignerType.IsAnonymous() || m.served.Load() != 0 {
+		t.Errorf("got %+v, %v", v, err)
+	}
+}
+
+func TestRefresh(t *testing.T) {
+	m := newMock(t)
+	start, elapsed := time.Now(), time.Duration(0)
+	creds := credentials.New(&chain{machineRole: true, now: func() time.Time { return start.Add(elapsed) }})
+	for _, step := range []struct {
+		minutes time.Duration
+		down    bool
+		key     string
+	}{{0, false, "instance-1"}, {30, false, "instance-1"}, {56, true, "instance-1"}, {57, false, "instance-2"}, {200, true, ""}} {
+		elapsed = step.minutes * time.Minute
+		m.down.Store(step.down)
+		if v, err := creds.GetWithContext(nil); v.AccessKeyID != step.key || (err != nil) != (step.key == "") {
+			t.Errorf("after %v: got key %q and error %v", elapsed, v.AccessKeyID, err)
+		}
+	}
+}
+
+func TestContainerURL(t *testing.T) {
+	for address, allowed := range map[string]bool{"http://127.0.0.1:80/c": true, "http://[::1]/c": true, "https://agent.example/c": true, "http://agent.example/c": false} {
+		if err := checkContainerURL(address); (err == nil) != allowed {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+}
