@@ -69,6 +69,9 @@ const claimsStream = "_claims"
 // endsStream is the internal stream whose batches prepare the ends of Kafka producers' transactions; older versions don't know what they stand for.
 const endsStream = "_ends"
 
+// SourcePositionsTable is the internal table in which sources store their positions. Once it exists, sources write batches that older versions cannot read.
+const SourcePositionsTable = "_source_positions"
+
 // reach says up to which number something was known as of a version.
 type reach struct {
 	version uint32
@@ -145,6 +148,9 @@ func versionOf(cmd *internalv1.Command) uint32 {
 		case endsStream:
 			return EndsVersion
 		}
+	}
+	if log := cmd.GetCreateTable().GetLog(); log.GetInternal() && log.GetStream().GetName() == SourcePositionsTable {
+		return SourcePositionsVersion
 	}
 	need := firstWith(grownPlans, planVersion(cmd))
 	if !visit(cmd.ProtoReflect(), func(name protoreflect.FullName, number protoreflect.FieldNumber) bool {

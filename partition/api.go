@@ -40,6 +40,9 @@ type AppendRequest struct {
 	// else it is refused (fault.Conflict, ReasonChanged).
 	Generated bool
 	Base      ids.Offset
+	// Kafka says that the payload is the body of a Kafka record batch without a producer, which can carry headers and timestamps. The batch's
+	// Compression is ignored, and its UncompressedBytes is the size of the unpacked records.
+	Kafka bool
 	// Checked says that this process has compared the payload with its checksum, or made both.
 	Checked bool
 }

@@ -27,6 +27,7 @@ const (
 	formatVersion = 1
 	kafkaVersion  = 2 // of headers and producers' records that version 1 has no room for
 	commitVersion = 3 // of headers of what a transaction of this cluster's own has written: see commit.go
+	sourceVersion = 4 // of such headers whose payload is a Kafka record batch
 
 	headerLen   = 120
 	indexLen    = headerLen + 8

@@ -18,6 +18,9 @@ import (
 //
 // Version 3 is for transactions that this cluster commits over partitions. It has their flags in the upper half of the compression's byte, and
 // the bound where others have the sequence, and markers the schema.
+//
+// Version 4 is for a batch of such a transaction whose payload is a Kafka record batch, as sources write them. It stores the flags as version 2
+// does and the bound as version 3 does.
 type header struct {
 	partition    ids.PartitionID
 	stream       ids.StreamID
@@ -48,7 +51,7 @@ type header struct {
 }
 
 // own tells whether the batch belongs to a transaction that this cluster commits: see commit.go. Its producer is the transaction's id.
-func (h *header) own() bool { return h.flags != 0 && !h.kafka }
+func (h *header) own() bool { return h.flags != 0 && (!h.kafka || h.producer != 0 && isOwn(h.producer)) }
 
 // idempotent tells whether the log remembers the batch's producer, so that a repeat is found.
 func (h *header) idempotent() bool { return h.producer != 0 && !h.own() }
@@ -98,13 +101,17 @@ func (h *header) encode(dst []byte) {
 	switch {
 	case h.kafka:
 		dst[1], uncompressed = compressionOf2, uint32(h.flags)|uint32(uint16(h.epoch))<<16
+		if h.own() {
+			dst[0] = sourceVersion
+		}
 	case h.own():
 		dst[0], dst[1] = commitVersion, byte(h.compression)|byte(h.flags)<<4
-		if h.flags.has(flagControl) {
-			schema = h.boundOfMarker()
-		} else if h.bound != 0 {
-			sequence = sequence&^low48 | uint64(h.bound-h.tick+1)&low48
-		}
+	}
+	switch {
+	case h.own() && h.flags.has(flagControl):
+		schema = h.boundOfMarker()
+	case h.own() && h.bound != 0:
+		sequence = sequence&^low48 | uint64(h.bound-h.tick+1)&low48
 	}
 	le.PutUint32(dst[4:], uint32(h.partition))
 	le.PutUint64(dst[8:], uint64(h.stream))
@@ -144,8 +151,8 @@ func (h *header) decode(src []byte) error {
 	if crc32.Checksum(src[:116], castagnoli) != le.Uint32(src[116:]) {
 		return fault.New(fault.Corrupted, "a batch header fails its checksum")
 	}
-	if src[0] < formatVersion || src[0] > commitVersion {
-		return version.Newer("a batch header", int(src[0]), commitVersion)
+	if src[0] < formatVersion || src[0] > sourceVersion {
+		return version.Newer("a batch header", int(src[0]), sourceVersion)
 	}
 	*h = header{
 		compression:  millracev1.Compression(src[1]),
@@ -169,31 +176,35 @@ func (h *header) decode(src []byte) error {
 	if h.highest = h.timeMicros / 1000; src[0] >= kafkaVersion {
 		h.highest = int64(le.Uint16(src[2:]))<<32 | int64(h.sequence>>48<<16) | int64(h.lsn>>48)
 		h.lsn, h.sequence = h.lsn&low48, h.sequence&low48
-		if src[0] == kafkaVersion && src[1] == compressionOf2 {
+		if src[0] != commitVersion && src[1] == compressionOf2 {
 			h.compression, h.kafka = 0, true
 			h.flags, h.epoch, h.uncompressed = batchFlags(h.uncompressed), int16(h.uncompressed>>16), 0
 		}
 	}
 	if src[0] == commitVersion {
-		h.decodeOwn()
+		h.flags, h.compression = batchFlags(h.compression>>4), h.compression&15
+	}
+	if src[0] >= commitVersion {
+		h.decodeBound()
 	}
 	if h.lsn == 0 || h.count == 0 || h.end() < h.base {
 		return fault.New(fault.Corrupted, "a batch header with LSN %d, offset %d and %d records", h.lsn, h.base, h.count)
 	}
 	switch {
 	case h.flags > knownFlags:
-		return version.Newer("a batch header", commitVersion+1, commitVersion)
-	case src[0] == commitVersion && h.flags&flagTransactional == 0:
-		return fault.New(fault.Corrupted, "a batch header of version %d outside of a transaction", commitVersion)
+		return version.Newer("a batch header", sourceVersion+1, sourceVersion)
+	case src[0] >= commitVersion && h.flags&flagTransactional == 0:
+		return fault.New(fault.Corrupted, "a batch header of version %d outside of a transaction", src[0])
+	case src[0] != commitVersion && h.own() != (src[0] == sourceVersion):
+		return fault.New(fault.Corrupted, "a batch header of version %d has the wrong kind of producer", src[0])
 	case src[0] == kafkaVersion && !h.kafka && h.highest <= h.timeMicros/1000:
 		return fault.New(fault.Corrupted, "a batch header of version %d where version %d would do", kafkaVersion, formatVersion)
 	}
 	return nil
 }
 
-// decodeOwn takes apart what a header of commitVersion has in places of others.
-func (h *header) decodeOwn() {
-	h.flags, h.compression = batchFlags(h.compression>>4), h.compression&15
+// decodeBound moves the bound of a transaction out of the field that it is stored in.
+func (h *header) decodeBound() {
 	switch {
 	case !h.flags.has(flagControl):
 		if h.sequence != 0 {

@@ -339,6 +339,11 @@ func (h *Host) Append(req AppendRequest, done func(AppendResult, error)) {
 			keys: req.Keys, claims: req.Claims, ends: req.Ends, prepares: req.Prepares, urgent: req.Urgent,
 			done: h.counts.counted(req.Stream, len(b.Payload), done),
 		}
+		if req.Kafka {
+			if err := q.useRecordBatch(req.Transaction); err != nil {
+				return nil, err
+			}
+		}
 		if req.Transaction != 0 {
 			q.producer, q.sequence, q.flags = req.Transaction&^kafkaProducer, 0, flagTransactional
 		}
@@ -463,7 +468,7 @@ func checkBatch(req *AppendRequest, limit int) error {
 			len(b.Payload), b.UncompressedBytes, limit)
 	case b.Count > b.UncompressedBytes && !req.Generated:
 		return fault.New(fault.Invalid, "a batch of %d records in %d bytes", b.Count, b.UncompressedBytes)
-	case b.Compression == millracev1.Compression_COMPRESSION_NONE && int(b.UncompressedBytes) != len(b.Payload):
+	case !req.Kafka && b.Compression == millracev1.Compression_COMPRESSION_NONE && int(b.UncompressedBytes) != len(b.Payload):
 		return fault.New(fault.Invalid, "a batch of %d bytes that isn't compressed says it has %d", len(b.Payload), b.UncompressedBytes)
 	case b.Compression < 0 || b.Compression > millracev1.Compression_COMPRESSION_ZSTD:
 		return fault.New(fault.Unsupported, "compression %d isn't known here", b.Compression)

@@ -25,7 +25,7 @@ type missedBatch struct {
 
 // miss notes a batch that was refused.
 func (r *replica) miss(stream ids.StreamID, h *header, wall int64) {
-	if !h.kafka || h.producer == 0 || h.flags.has(flagControl) {
+	if !h.kafka || !h.idempotent() || h.flags.has(flagControl) {
 		return
 	}
 	key := producerKey{stream, h.producer}

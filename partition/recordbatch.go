@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"bytes"
 	"cmp"
 	"time"
 
@@ -97,6 +98,26 @@ func recordHeader(body []byte) (out header, err error) {
 		out.flags |= flagCommits
 	}
 	return out, nil
+}
+
+// useRecordBatch gives q the header for its payload, which is the body of a record batch without a producer. The body of a transaction's batch must name
+// the transaction as its producer, so that Kafka consumers can skip it if it is aborted.
+func (q *appendReq) useRecordBatch(transaction uint64) error {
+	head, err := recordHeader(q.payload)
+	if err != nil {
+		return err
+	}
+	if head.producer != 0 {
+		return fault.New(fault.Invalid, "a record batch that the cluster writes must not have a producer")
+	}
+	head.stream, head.payloadLen, head.payloadCRC = q.stream, q.payloadLen, q.payloadCRC
+	if transaction != 0 {
+		q.payload = bytes.Clone(q.payload) // the caller may send the same batch in another transaction
+		recordbatch.SetTransactional(q.payload, int64(transaction&^kafkaProducer))
+		head.payloadCRC = recordbatch.Checksum(q.payload)
+	}
+	q.header = head
+	return nil
 }
 
 // describe fills in what only Kafka's batches say.

@@ -102,6 +102,9 @@ func (t *together) find() bool {
 			payload: b.Payload, schema: b.Schema, seen: req.SeenTick, since: req.UnchangedSince, keys: req.Keys, wall: wall,
 			done: t.h.counts.counted(req.Stream, len(b.Payload), func(res AppendResult, err error) { t.answered(i, res, err) }),
 		})
+		if req.Kafka && t.queue[i].useRecordBatch(0) != nil {
+			return false
+		}
 	}
 	return true
 }
@@ -152,7 +155,7 @@ func (t *together) append() {
 		}
 		r.primary.together = r.end
 		h.counts.appends.Add(1)
-		h.counts.appendBytes.Add(int64(q.uncompressed))
+		h.counts.appendBytes.Add(int64(t.reqs[i].Batch.UncompressedBytes))
 	}
 	h.writer.enqueueTogether(t.hosts)
 	var out outcome

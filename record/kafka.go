@@ -1,6 +1,9 @@
 package record
 
 import (
+	"strings"
+
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -24,7 +27,10 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *Delta, dead DeadFunc) e
 	for in.Next() {
 		offset := m.BaseOffset + ids.Offset(in.OffsetDelta)
 		it.key, it.hasKey = in.Key, in.Key != nil
-		if it.value, err = d.envelope.Open(in.Value); err != nil {
+		if err = rejection(&in.Record); err == nil {
+			it.value, err = d.envelope.Open(in.Value)
+		}
+		if err != nil {
 			if dead != nil {
 				dead(offset, it.key, it.hasKey, in.Value, err)
 			}
@@ -50,6 +56,22 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *Delta, dead DeadFunc) e
 		d.unpacked = nil
 	}
 	return in.Err()
+}
+
+// RejectedHeader is the name of the header by which a source marks a record as a dead letter, in any format. Its value is the reason.
+const RejectedHeader = "millrace.dead_letter"
+
+// rejection returns the reason why a source rejected a record, or nil.
+func rejection(r *recordbatch.Record) error {
+	if r.Headers.Len() != 1 {
+		return nil
+	}
+	for name, reason := range r.Headers.All() {
+		if string(name) == RejectedHeader {
+			return fault.New(fault.Invalid, "%s", strings.ReplaceAll(strings.ToValidUTF8(string(reason), "?"), "\x00", "?"))
+		}
+	}
+	return nil
 }
 
 // timestampOf is a record's time in microseconds: what its producer says, or else, and where that can't be a time, when it arrived.

@@ -187,12 +187,14 @@ func (a *analyzer) scan(f *syntax.FromItem, obj *Object) (*tree.Rel, []scopeColu
 		}
 	}
 	switch {
-	case f.Kind == syntax.FromDead && obj.Kind != syntax.ObjectStream:
-		return nil, nil, a.Src.Fail(f.NameAt, syntax.StateWrongObject, "", "%q is %s, and dead_letters is of a stream,", f.Name, obj.Kind.One())
+	case f.Kind == syntax.FromDead && obj.Kind != syntax.ObjectStream && obj.Kind != syntax.ObjectTable:
+		return nil, nil, a.Src.Fail(f.NameAt, syntax.StateWrongObject, "", "%q is %s, but dead_letters requires a stream, a table or a sink,", f.Name, obj.Kind.One())
 	case f.Kind == syntax.FromDead && a.Live:
 		return nil, nil, a.Src.Unsupported(f.Pos(), "select from it", "dead_letters in a materialized view is not supported")
 	case f.Kind == syntax.FromDead:
-		s.Kind = plan.ScanDead
+		if s.Kind = plan.ScanDead; obj.Kind == syntax.ObjectTable {
+			s.Object = &tree.Scanned{ID: obj.Stream.Id, Name: obj.Name} // the table's log
+		}
 		add(deadColumns, false)
 		add(record.Schema{{Name: plan.ColPartition, Type: record.BigInt}, {Name: plan.ColOffset, Type: record.BigInt}}, true)
 		n := len(s.Names)

@@ -34,6 +34,7 @@ type Batch struct {
 	*millracev1.Batch
 	Keys   []uint64
 	Claims *partition.Claims // instead of keys and Write.Since; only if Server.KnowsClaims
+	Kafka  bool              // see partition.AppendRequest; only from coordinator.SourcePositionsVersion on
 }
 
 // Result is where a transaction has come to.
@@ -141,6 +142,7 @@ func (t *attempt) prepare(whole context.Context, writes []Write) error {
 		for k, b := range w.Batches {
 			p := piece{i, k, &internalv1.CommitBatch{
 				Partition: uint32(w.Partition), Log: uint64(w.Log), Batch: b.Batch, UnchangedSince: uint64(w.Since), Keys: b.Keys, Claims: claimsMessage(b.Claims), Prepares: k == len(w.Batches)-1,
+				Kafka: b.Kafka,
 			}}
 			if b.Claims != nil {
 				p.msg.UnchangedSince = 0
@@ -311,7 +313,7 @@ func (s *Server) Write(ctx context.Context, req *internalv1.CommitWriteRequest) 
 	for i, b := range req.Batches {
 		s.Logs.Append(partition.AppendRequest{
 			Partition: ids.PartitionID(b.Partition), Stream: ids.StreamID(b.Log), Batch: b.Batch, UnchangedSince: ids.Tick(b.UnchangedSince), Keys: b.Keys,
-			Claims: claimsOf(b.Claims), Transaction: req.Transaction, Prepares: b.Prepares, Ends: streamsOf(b.Ends),
+			Claims: claimsOf(b.Claims), Transaction: req.Transaction, Prepares: b.Prepares, Ends: streamsOf(b.Ends), Kafka: b.Kafka,
 		}, func(res partition.AppendResult, err error) { answers <- answer{i, res, err} })
 	}
 	resp := &internalv1.CommitWriteResponse{Written: make([]*internalv1.CommitWritten, len(req.Batches))}

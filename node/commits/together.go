@@ -23,7 +23,7 @@ func (s *Server) together(ctx context.Context, seen ids.Tick, writes []Write) (r
 			if size += len(b.Payload); b.Claims != nil || size > togetherBytes {
 				return res, false, nil
 			}
-			reqs = append(reqs, partition.AppendRequest{Partition: w.Partition, Stream: w.Log, Batch: b.Batch, SeenTick: seen, UnchangedSince: w.Since, Keys: b.Keys, Checked: true})
+			reqs = append(reqs, partition.AppendRequest{Partition: w.Partition, Stream: w.Log, Batch: b.Batch, SeenTick: seen, UnchangedSince: w.Since, Keys: b.Keys, Kafka: b.Kafka, Checked: true})
 		}
 	}
 	type answer struct {

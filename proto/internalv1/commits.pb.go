@@ -85,6 +85,7 @@ type CommitBatch struct {
 	Prepares       bool                   `protobuf:"varint,6,opt,name=prepares,proto3" json:"prepares,omitempty"`
 	Claims         *CommitClaims          `protobuf:"bytes,7,opt,name=claims,proto3" json:"claims,omitempty"`
 	Ends           []uint64               `protobuf:"varint,8,rep,packed,name=ends,proto3" json:"ends,omitempty"` // logs in which a Kafka producer's transaction ends with this one
+	Kafka          bool                   `protobuf:"varint,9,opt,name=kafka,proto3" json:"kafka,omitempty"`      // see partition.AppendRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -173,6 +174,13 @@ func (x *CommitBatch) GetEnds() []uint64 {
 		return x.Ends
 	}
 	return nil
+}
+
+func (x *CommitBatch) GetKafka() bool {
+	if x != nil {
+		return x.Kafka
+	}
+	return false
 }
 
 // CommitClaims are partition.Claims.
@@ -642,7 +650,7 @@ const file_millrace_internal_v1_commits_proto_rawDesc = "" +
 	"\"millrace/internal/v1/commits.proto\x12\x14millrace.internal.v1\x1a\x17google/rpc/status.proto\x1a\x18millrace/v1/ingest.proto\"s\n" +
 	"\x12CommitWriteRequest\x12 \n" +
 	"\vtransaction\x18\x01 \x01(\x04R\vtransaction\x12;\n" +
-	"\abatches\x18\x02 \x03(\v2!.millrace.internal.v1.CommitBatchR\abatches\"\x90\x02\n" +
+	"\abatches\x18\x02 \x03(\v2!.millrace.internal.v1.CommitBatchR\abatches\"\xa6\x02\n" +
 	"\vCommitBatch\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03log\x18\x02 \x01(\x04R\x03log\x12(\n" +
@@ -651,7 +659,8 @@ const file_millrace_internal_v1_commits_proto_rawDesc = "" +
 	"\x04keys\x18\x05 \x03(\x06R\x04keys\x12\x1a\n" +
 	"\bprepares\x18\x06 \x01(\bR\bprepares\x12:\n" +
 	"\x06claims\x18\a \x01(\v2\".millrace.internal.v1.CommitClaimsR\x06claims\x12\x12\n" +
-	"\x04ends\x18\b \x03(\x04R\x04ends\"T\n" +
+	"\x04ends\x18\b \x03(\x04R\x04ends\x12\x14\n" +
+	"\x05kafka\x18\t \x01(\bR\x05kafka\"T\n" +
 	"\fCommitClaims\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x16\n" +
 	"\x06relies\x18\x02 \x03(\x06R\x06relies\x12\x16\n" +
