@@ -109,11 +109,12 @@ func (a *Agent) inputs() ([]func(context.Context) error, error) {
 		}
 		return queueOf(stream, inlet.CreateLogs(stream))
 	}
+	earlier := map[string][]FileInput{} // by stream
 	for _, f := range a.cfg.File {
-		in := &files{FileInput: f, agent: &a.cfg, queue: texts(f.Stream, f.Format), log: a.log.With("input", "file")}
-		in.begins, _ = f.begins() // they were checked
-		in.encoding, _ = f.encoding()
-		out = append(out, in.run)
+		if q := texts(f.Stream, f.Format); q != nil {
+			out = append(out, newFiles(f, earlier[f.Stream], a.cfg.Host, q, a.log.With("input", "file")).run)
+		}
+		earlier[f.Stream] = append(earlier[f.Stream], f)
 	}
 	for _, c := range a.cfg.Command {
 		in := &command{CommandInput: c, agent: &a.cfg, out: a.output(texts(c.Stream, c.Format), "command")}

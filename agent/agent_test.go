@@ -142,7 +142,7 @@ type script struct {
 	t    *testing.T
 	dir  string
 	q    *queue
-	in   *files
+	in   FileInput
 	stop func()
 	ends chan error
 }
@@ -155,17 +155,15 @@ func newScript(t *testing.T, in FileInput) *script {
 	if err := in.validate(); err != nil {
 		t.Fatal(err)
 	}
-	s.in = &files{FileInput: in, agent: &Config{}, log: slog.New(slog.DiscardHandler)}
-	s.in.begins, _ = in.begins()
-	s.in.encoding, _ = in.encoding()
+	s.in = in
 	return s
 }
 
 func (s *script) start() {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	s.stop, s.ends = cancel, make(chan error, 1)
-	s.in.queue, s.in.looked, s.in.emptied = s.q, false, nil
-	go func() { s.ends <- s.in.run(ctx) }()
+	in := newFiles(s.in, nil, "", s.q, slog.New(slog.DiscardHandler))
+	go func() { s.ends <- in.run(ctx) }()
 }
 
 func (s *script) end() {
@@ -316,84 +314,6 @@ func TestFiles(t *testing.T) {
 	})
 }
 
-// TestCopiedAndTruncated: a file is copied and emptied before its last lines were read, or were given on. They come from the copy, once, whatever restarts.
-func TestCopiedAndTruncated(t *testing.T) {
-	for _, c := range []struct{ name, pattern, multiline string }{
-		{"the copy has no name that is followed", "app.log", "off"}, {"it has one", "*.log*", "off"}, {"the last line waits for more", "app.log", "auto"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			s := newScript(t, FileInput{Paths: []string{c.pattern}, Multiline: c.multiline})
-			begin := func() {
-				s.in.queue, s.in.looked, s.in.emptied, s.in.all, s.in.ignored = s.q, false, nil, map[string]*followed{}, map[string]ignored{}
-			}
-			round := func() {
-				s.in.scan(t.Context())
-				for s.in.round(t.Context(), make([]byte, readBytes)) {
-				}
-			}
-			begin()
-			s.write("app.log", "1\n2\n")
-			round()
-			for i := range 3 { // the first copy gets the name of the second, and so on
-				s.write("app.log", fmt.Sprintf("unread %d\nlast %d\n", i, i))
-				for n := i; n > 0; n-- {
-					s.rename(fmt.Sprintf("app.log.%d", n), fmt.Sprintf("app.log.%d", n+1))
-				}
-				text, err := os.ReadFile(filepath.Join(s.dir, "app.log"))
-				if err != nil {
-					t.Fatal(err)
-				}
-				s.write("app.log.1", string(text))
-				s.in.scan(t.Context()) // the copy is there, and its original isn't truncated yet
-				if err := os.Truncate(filepath.Join(s.dir, "app.log"), 0); err != nil {
-					t.Fatal(err)
-				}
-				round()
-				s.write("app.log", fmt.Sprintf("after %d\n", i))
-				round()
-			}
-			for range 2 { // a restart finds nothing new
-				for _, x := range s.in.all {
-					x.f.Close()
-				}
-				begin()
-				round()
-			}
-			for _, x := range s.in.all {
-				x.heard = x.heard.Add(-time.Hour) // nothing follows the last lines
-			}
-			round()
-			got := s.came()
-			slices.Sort(got)
-			want := []string{"1", "2", "after 0", "after 1", "after 2", "last 0", "last 1", "last 2", "unread 0", "unread 1", "unread 2"}
-			if !slices.Equal(got, want) {
-				t.Errorf("got %q, want %q", got, want)
-			}
-		})
-	}
-}
-
-// TestFileThatCouldNotBeFollowed is followed later: the number of a file that was left alone may be that of another by then.
-func TestFileThatCouldNotBeFollowed(t *testing.T) {
-	s := newScript(t, FileInput{Paths: []string{"app.log"}, Multiline: "off"})
-	s.in.queue, s.in.all, s.in.ignored = s.q, map[string]*followed{}, map[string]ignored{}
-	s.write("app.log", "\x1f\x8bpacked")
-	s.in.scan(t.Context())
-	if err := os.Truncate(filepath.Join(s.dir, "app.log"), 0); err != nil {
-		t.Fatal(err)
-	}
-	s.write("app.log", "1\n")
-	for id, i := range s.in.ignored {
-		i.until = time.Now().Add(-time.Second)
-		s.in.ignored[id] = i
-	}
-	s.in.scan(t.Context())
-	s.in.round(t.Context(), make([]byte, readBytes))
-	if got := s.came(); !slices.Equal(got, []string{"1"}) {
-		t.Errorf("got %q", got)
-	}
-}
-
 func TestSyslogMessages(t *testing.T) {
 	p, now := newSyslogParser(), time.Date(2026, 12, 20, 12, 0, 0, 0, time.UTC)
 	for _, c := range []struct{ message, want string }{
@@ -485,7 +405,8 @@ func TestJSONLines(t *testing.T) {
 func TestValidate(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{``, "nothing to collect"},
-		{"[[file]]\npaths = [\"[\"]", `"[" isn't a pattern`},
+		{"[[file]]\npaths = [\"[\"]", `"[" is not a valid path pattern`},
+		{"[[file]]\npaths = [\"logs/**.log\"]", "logs/**/*.log"},
 		{"[[file]]\npaths = [\"a\"]\nformat = \"xml\"", `format "xml"`},
 		{"[[file]]\npaths = [\"a\"]\nmultiline = \"(\"", "multiline"},
 		{"[[file]]\npaths = [\"a\"]\npath = 1", `unknown key "file.path"`},

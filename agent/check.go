@@ -29,8 +29,7 @@ func Check(ctx context.Context, cfg Config, out io.Writer) error {
 	}
 	say("data", writable(cfg.Data), "%s, up to %d MiB for each stream", cfg.Data, cfg.Buffer>>20)
 	for _, f := range cfg.File {
-		in := &files{FileInput: f}
-		found := in.matching()
+		found := f.matching()
 		var unreadable error
 		for _, path := range found {
 			r, err := os.Open(path)

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -267,8 +266,8 @@ func (in *FileInput) validate() error {
 		return errors.New("paths: name files, such as /var/log/*.log")
 	}
 	for _, p := range slices.Concat(in.Paths, in.Exclude) {
-		if _, err := filepath.Match(p, ""); err != nil {
-			return fmt.Errorf("%q isn't a pattern of paths", p)
+		if err := checkPattern(p); err != nil {
+			return err
 		}
 	}
 	if err := checkFrom(in.From); err != nil {

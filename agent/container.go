@@ -59,7 +59,6 @@ type containerTexts struct {
 // containerText is one of which more may come.
 type containerText struct {
 	text
-	begin int64     // offset of its first line
 	heard time.Time // of its last line
 	open  bool      // the stream's last one
 	part  bool      // its last line isn't whole
@@ -84,8 +83,8 @@ func (c *containerTexts) line(line []byte, begin, end int64, take func(text)) {
 		last.open = false
 	}
 	c.held = append(c.held, &containerText{
-		text:  text{bytes: bytes.Clone(l.text), end: end, at: l.at, stream: l.stream},
-		begin: begin, heard: l.at, open: true, part: l.part, trace: bytes.HasPrefix(l.text, []byte(traceback)),
+		text:  text{bytes: bytes.Clone(l.text), begin: begin, end: end, at: l.at, stream: l.stream},
+		heard: l.at, open: true, part: l.part, trace: bytes.HasPrefix(l.text, []byte(traceback)),
 	})
 	c.give(take)
 }
@@ -132,15 +131,11 @@ func (c *containerTexts) give(take func(text)) {
 // flush gives on all, whatever may still come.
 func (c *containerTexts) flush(take func(text)) { c.drop(len(c.held), take) }
 
-// drop gives on the first texts. All have the end of the furthest one: they reach the queue together.
+// drop emits the first n texts.
 func (c *containerTexts) drop(n int, take func(text)) {
-	end := int64(0)
-	for _, t := range c.held[:n] {
-		end = max(end, t.end)
-	}
 	for _, t := range c.held[:n] {
 		c.size -= len(t.bytes)
-		if t.end = end; len(bytes.TrimSpace(t.bytes)) > 0 {
+		if len(bytes.TrimSpace(t.bytes)) > 0 {
 			take(t.text)
 		}
 	}

@@ -2,208 +2,140 @@ package agent
 
 import (
 	"bytes"
-	"context"
-	"encoding/json"
 	"errors"
-	"io"
 	"os"
 	"time"
-
-	"github.com/millrace/millrace/record"
 )
 
-const (
-	// readBytes is how much of a file is read at once.
-	readBytes = 256 << 10
-	// markBytes is how much of a file's beginning, and of what stands before the position, tells that it is still the same.
-	markBytes = 256
-	// quiet is how long lines wait for others that belong to them.
-	quiet = time.Second
-	// goneFor is how long a file that was renamed or deleted is followed: its writer may still have it.
-	goneFor = 5 * time.Second
+// tracked is one generation of a log. It stays the same while rotation renames, copies or compresses the file that holds it.
+type tracked struct {
+	filePosition
+	key    string // in the queue
+	legacy bool   // an earlier release wrote the position, and no scan has confirmed it
+
+	src    *content // nil while the file is closed
+	cut    *cutter  // nil until reading starts
+	window []byte   // the bytes from markBytes before Offset to the read offset
+
+	active    time.Time // the last time that the file grew, or lost its name
+	live      bool      // the file has the log's name, so its last line may be incomplete
+	deleted   bool      // the file is open but has no name
+	stamp     stamp     // of a closed file that has been read to its end
+	missing   time.Time // since when no file has held the content
+	missed    int       // the number of scans since then
+	container container
+}
+
+// stamp changes whenever a file is written.
+type stamp struct{ size, modified int64 }
+
+func stampOf(info os.FileInfo) stamp { return stamp{info.Size(), info.ModTime().UnixNano()} }
+
+var (
+	errTruncated  = errors.New("the file was truncated")
+	errCompressed = errors.New("the file is compressed")
 )
 
-// filePosition is how far a file was read, and what tells it from others.
-type filePosition struct {
-	Path   string `json:"path"`
-	Offset int64  `json:"offset"`
-	Head   mark   `json:"head"`           // its first bytes
-	Tail   mark   `json:"tail"`           // the bytes before the offset
-	Since  int64  `json:"since"`          // when it was first followed, nanoseconds since 1970
-	Done   bool   `json:"done,omitempty"` // it was renamed, and read to its end
+// orphaned reports whether no known file holds the content.
+func (t *tracked) orphaned() bool { return t.Detached || t.missed > 0 }
+
+// readOffset is how far the file has been read. The cutter holds the bytes between Offset and it.
+func (t *tracked) readOffset() int64 {
+	if t.cut == nil {
+		return t.Offset
+	}
+	return t.cut.offset + int64(len(t.cut.rest))
 }
 
-// mark is a checksum of some bytes.
-type mark struct {
-	Size int    `json:"size"`
-	Sum  uint32 `json:"sum"`
+func (t *tracked) overlap() []byte { return t.window[max(0, len(t.window)-markBytes):] }
+
+// continuesIn reports whether c holds everything that has been read, and returns the number of prefix bytes that it shares.
+func (t *tracked) continuesIn(c *content) (shared int, ok bool, err error) {
+	if shared, err = t.sharedPrefix(c); err != nil || shared == 0 && t.identified() {
+		return 0, false, err
+	}
+	offset, want := t.Offset, t.Tail
+	if t.cut != nil {
+		offset, want = t.readOffset(), markOf(t.overlap())
+	}
+	tail, err := c.before(offset)
+	// A file that was unreadable at the first scan has an offset but no mark.
+	return shared, int64(len(tail)) == min(offset, markBytes) && (want.Size == 0 || markOf(tail) == want), err
 }
 
-func markOf(b []byte) mark { return mark{len(b), record.Checksum(b)} }
-
-// at tells whether the bytes before an offset of a file have the mark.
-func (m mark) at(f io.ReaderAt, end int64) bool {
-	b := make([]byte, m.Size)
-	n, _ := f.ReadAt(b, end-int64(m.Size))
-	return end >= int64(m.Size) && markOf(b[:n]) == m
+// intactIn reports whether the file that held the content still does.
+func (t *tracked) intactIn(c *content) (bool, error) {
+	shared, ok, err := t.continuesIn(c)
+	return ok && shared >= len(t.Prefix), err
 }
 
-// matches tells whether a file is still the one of the position, or a copy of it.
-func (p *filePosition) matches(f *os.File) bool {
-	info, err := f.Stat()
-	return err == nil && info.Size() >= p.Offset && p.Head.at(f, int64(p.Head.Size)) && p.Tail.at(f, p.Offset)
-}
-
-// followed is a file that is read to its end, and on.
-type followed struct {
-	in     *files
-	id     string // of the file, whatever it is called
-	path   string
-	f      *os.File
-	cut    *cutter
-	before []byte    // the last bytes that were read
-	sent   int64     // offset behind the last text that was given on
-	heard  time.Time // when it last had something
-	since  int64     // as in its position
-	gone   time.Time // since when its path has meant another file, or none; zero: it doesn't
-	done   bool
-	of     container // whose log it is
-}
-
-// open begins at an offset.
-func (x *followed) open(offset int64) error {
-	head := make([]byte, 2)
-	n, err := x.f.ReadAt(head, 0)
-	if err != nil && !errors.Is(err, io.EOF) {
+// identify records the first bytes of c and the bytes before Offset, unless c has no data yet.
+func (t *tracked) identify(c *content) error {
+	start, prefix, err := c.firstBytes()
+	if err != nil || len(prefix) == 0 {
 		return err
 	}
-	x.before = make([]byte, min(offset, markBytes))
-	if _, err := x.f.ReadAt(x.before, offset-int64(len(x.before))); err != nil && !errors.Is(err, io.EOF) {
-		return err
+	if start == 0 && hasCompressedMagic(prefix) {
+		return errCompressed
 	}
-	x.sent = offset
-	x.cutFrom(head[:n])
+	if t.Offset <= start || t.Tail.Size == 0 {
+		offset := max(t.Offset, start)
+		tail, err := c.before(offset)
+		if err != nil {
+			return err
+		}
+		t.Offset, t.Tail = offset, markOf(tail)
+	}
+	t.Start, t.Prefix, t.Head = start, prefix, mark{}
 	return nil
 }
 
-// cutFrom begins a text behind what was given on, in the encoding of a file with these first bytes.
-func (x *followed) cutFrom(head []byte) {
-	x.cut = newCutter(head, x.sent, x.in.encoding, x.in.Multiline, x.in.begins)
-	if x.in.Format == formatContainer {
-		x.cut.containers = &containerTexts{joining: x.cut.joining}
-	}
-}
-
-// read is how far the file was read.
-func (x *followed) read() int64 { return x.cut.offset + int64(len(x.cut.rest)) }
-
-// follow reads on, and tells whether there was anything.
-func (x *followed) follow(ctx context.Context, buf []byte) (bool, error) {
-	info, err := x.f.Stat()
+// read returns the next bytes of the file. The cutter must have been started.
+func (t *tracked) read(buf []byte) ([]byte, error) {
+	// One read covers old and new bytes. With a separate check, a truncation in between would splice two generations.
+	offset, overlap := t.readOffset(), t.overlap()
+	data, err := t.src.readAt(buf, offset-int64(len(overlap)))
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	at := x.read()
-	if info.Size() < at || info.Size() > at && !markOf(x.before).at(x.f, at) {
-		return true, x.restart(ctx) // it was emptied, and may have grown since
+	data, same := bytes.CutPrefix(data, overlap)
+	if !same {
+		return nil, errTruncated
 	}
-	var texts []text
-	take := func(t text) { texts = append(texts, t) }
-	n, err := x.f.ReadAt(buf, at)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return false, err
+	if len(data) == 0 {
+		return nil, nil
 	}
-	if n == 0 {
-		if time.Since(x.heard) > quiet {
-			x.cut.flush(take)
+	if t.src.gzip == nil {
+		shared, err := t.sharedPrefix(t.src)
+		if err != nil {
+			return nil, err
 		}
-		return false, x.give(ctx, texts)
-	}
-	if x.heard = time.Now(); at == 0 { // it may have been empty when it was opened
-		x.cutFrom(buf[:min(n, 2)])
-	}
-	x.before = append(x.before, buf[max(0, n-markBytes):n]...)
-	x.before = bytes.Clone(x.before[max(0, len(x.before)-markBytes):])
-	x.cut.add(buf[:n], take)
-	return true, x.give(ctx, texts)
-}
-
-// restart reads a file that was truncated from its beginning. What it had before and wasn't given on is read from the copy that rotation has made. Without one
-// the lines at its end come as they are: what they were waiting for won't.
-func (x *followed) restart(ctx context.Context) error {
-	in, cut := x.in, x.cut
-	in.log.Info("a file was truncated; it is read from its beginning", "path", x.path)
-	before := &emptied{path: x.path, read: x.read(), before: markOf(x.before), sent: x.sent}
-	in.emptied = append(in.emptied[max(0, len(in.emptied)-maxEmptied):], before)
-	if err := x.open(0); err != nil {
-		return err
-	}
-	if err := in.rotated(ctx); err != nil {
-		return err
-	}
-	if before.copied {
-		return nil
-	}
-	var texts []text
-	cut.finish(func(t text) { texts = append(texts, t) })
-	if len(texts) == 0 {
-		return nil
-	}
-	return x.note(ctx, x.records(texts))
-}
-
-// give puts texts into the queue, with the position behind the last one.
-func (x *followed) give(ctx context.Context, texts []text) error {
-	if len(texts) == 0 {
-		return nil
-	}
-	x.sent = texts[len(texts)-1].end
-	return x.note(ctx, x.records(texts))
-}
-
-func (x *followed) records(texts []text) [][]byte {
-	from := source{format: x.in.Format, host: x.in.agent.Host, attributes: []string{"log.file.path", x.path}}
-	if x.in.Format == formatContainer {
-		if x.of.path != x.path {
-			x.of = containerOf(x.path)
+		if shared < len(t.Prefix) {
+			return nil, errTruncated
 		}
-		from.service, from.attributes = x.of.name, append(x.of.attributes, from.attributes...)
 	}
-	records, now := make([][]byte, len(texts)), time.Now()
-	for i, t := range texts {
-		if t.stream == "" {
-			records[i] = from.record(t.bytes, now)
-			continue
-		}
-		one := from
-		one.attributes = append([]string{"log.iostream", t.stream}, from.attributes...)
-		records[i] = one.rowOf(t.bytes, t.at)
-	}
-	return records
-}
-
-// note puts records into the queue with the position.
-func (x *followed) note(ctx context.Context, records [][]byte) error {
-	b := make([]byte, markBytes)
-	n, _ := x.f.ReadAt(b[:min(x.sent, markBytes)], 0)
-	p := filePosition{Path: x.path, Offset: x.sent, Head: markOf(b[:n]), Since: x.since, Done: x.done}
-	size := min(x.sent, markBytes)
-	n, _ = x.f.ReadAt(b[:size], x.sent-size)
-	p.Tail = markOf(b[:n])
-	where, err := json.Marshal(p)
+	info, err := t.src.f.Stat()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return x.in.queue.put(ctx, records, positions{x.id: where}, true, nil)
+	t.Modified = info.ModTime().UnixNano()
+	if known := t.Start + int64(len(t.Prefix)) - offset; known >= 0 && known < int64(len(data)) {
+		t.Prefix = append(t.Prefix, data[known:min(int(known)+markBytes-len(t.Prefix), len(data))]...)
+	}
+	t.window = append(t.window, data...)
+	return data, nil
 }
 
-// finish gives on what is left of a file that is gone. Its position stays, so that it isn't taken for a new one.
-func (x *followed) finish(ctx context.Context) error {
-	var texts []text
-	x.cut.finish(func(t text) { texts = append(texts, t) })
-	x.done = true
-	if err := x.give(ctx, texts); err != nil {
-		return err
+// advance moves Offset past the texts that the cutter has emitted, and reports whether it moved. The mark comes from memory because the file may have
+// been truncated since it was read.
+func (t *tracked) advance() bool {
+	offset := t.cut.emitted()
+	if offset == t.Offset {
+		return false
 	}
-	return errors.Join(x.note(ctx, nil), x.f.Close())
+	end := len(t.window) - int(t.readOffset()-offset)
+	from := max(0, end-markBytes)
+	t.Offset, t.Tail = offset, markOf(t.window[from:end])
+	t.window = bytes.Clone(t.window[from:])
+	return true
 }

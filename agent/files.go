@@ -1,15 +1,13 @@
 package agent
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"maps"
-	"math"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,355 +17,314 @@ import (
 )
 
 const (
-	// scanEvery is how often files are looked for.
 	scanEvery = time.Second
-	// readEvery is how often files without news are looked at.
 	readEvery = 200 * time.Millisecond
-	// maxFiles bounds the files that an input follows at once: each is open.
-	maxFiles = 1000
-	// maxEmptied bounds the files that are remembered from before they were truncated: their copies may come to light later.
-	maxEmptied = 100
-	// timesLag is by how much the times of files may be behind the clock: they follow the kernel's ticks. A copy that rotation makes right after its original was
-	// found would look older than that, and be left alone.
-	timesLag = 10 * time.Millisecond
-	// ignoredFor is how long a file is left alone that couldn't be followed. Its rights may change, and its id may become another file's.
-	ignoredFor = time.Minute
+	// readBytes is the size of one read.
+	readBytes = 256 << 10
+	// quiet is how long a line waits for continuation lines.
+	quiet = time.Second
+	// rotatedIdle is how long a rotated or deleted file must be idle before its unterminated last line is sent. A deleted file is then closed to free its space.
+	rotatedIdle = 5 * time.Second
+	// closeIdle is how long a rotated file must be idle before it is closed. Scans reopen it if it grows.
+	closeIdle = time.Minute
+	// maxOpenFiles bounds the open files of an input. Above crowded, idle files are closed to make room for those that have grown.
+	maxOpenFiles = 1000
+	crowded      = 800
+	// maxTrackedFiles bounds the positions of an input.
+	maxTrackedFiles = 20_000
 )
 
-// files follows files.
+// lineQueue is the part of queue that a file input uses.
+type lineQueue interface {
+	allPositions() positions
+	put(ctx context.Context, records [][]byte, at positions, wait bool, stored func()) error
+}
+
+// files is the input that follows files. DESIGN.md explains how it survives rotation.
 type files struct {
 	FileInput
-	agent    *Config
-	queue    *queue
+	earlier  []FileInput // the preceding inputs of the same stream, which take precedence for the paths that they select
+	host     string
+	queue    lineQueue
 	log      *slog.Logger
+	now      func() time.Time
 	encoding encoding.Encoding
 	begins   *regexp.Regexp
 
-	all     map[string]*followed // by id
-	emptied []*emptied
-	ignored map[string]ignored // by id
-	looked  bool               // for files that were rotated, since the last one was
+	tracked  map[string]*tracked // by key
+	patterns map[string]patternState
+	changed  map[string]any    // the state that the next save writes, by key; nil deletes a key
+	warned   map[string]string // the last warning about each file, by ID
+	open     int               // the number of open files
+	scanned  time.Time         // zero if a scan is due at once
+	buf      []byte
 }
 
-// emptied is a file that was truncated, as it was before.
-type emptied struct {
-	path   string
-	read   int64 // how far
-	before mark  // what stood there, as in followed
-	sent   int64 // how much of that was given on
-	copied bool  // there is a copy, which has the rest
+// newFiles returns an input that resumes from the positions in q. The configuration has passed validate.
+func newFiles(cfg FileInput, earlier []FileInput, host string, q lineQueue, log *slog.Logger) *files {
+	in := &files{
+		FileInput: cfg, earlier: earlier, host: host, queue: q, log: log, now: time.Now, buf: make([]byte, readBytes),
+		tracked: map[string]*tracked{}, patterns: map[string]patternState{}, changed: map[string]any{}, warned: map[string]string{},
+	}
+	in.begins, _ = cfg.begins()
+	in.encoding, _ = cfg.encoding()
+	for key, stored := range q.allPositions() {
+		var state patternState
+		if pattern, ok := strings.CutPrefix(key, patternKeyPrefix); ok && json.Unmarshal(stored, &state) == nil {
+			in.patterns[pattern] = state
+		}
+		t := &tracked{key: key}
+		if strings.HasPrefix(key, fileKeyPrefix) && json.Unmarshal(stored, &t.filePosition) == nil && in.selects(t.Path) && !in.yields(t.Path) {
+			if t.legacy = t.Origin == ""; t.legacy {
+				t.ID, t.Origin = key, resolve(t.Path)
+				t.Location = t.Origin
+			}
+			in.tracked[key] = t
+		}
+	}
+	return in
 }
 
-// ignored is a file that can't be followed.
-type ignored struct {
-	until time.Time
-	why   string // as it was told
+// yields reports whether an earlier input sends the lines of a path to the same stream.
+func (in *files) yields(path string) bool {
+	return slices.ContainsFunc(in.earlier, func(other FileInput) bool { return other.selects(path) })
 }
 
 // run follows files until ctx ends.
 func (in *files) run(ctx context.Context) error {
-	in.all, in.ignored = map[string]*followed{}, map[string]ignored{}
-	defer func() {
-		for _, x := range in.all {
-			x.f.Close()
-		}
-	}()
-	buf := make([]byte, readBytes)
-	var scanned time.Time
+	defer in.closeAll()
 	for ctx.Err() == nil {
-		if time.Since(scanned) > scanEvery {
-			in.scan(ctx)
-			scanned = time.Now()
-		}
-		if !in.round(ctx, buf) {
+		if !in.step(ctx) {
 			wait(ctx, readEvery)
 		}
 	}
 	return nil
 }
 
-// round reads on in each file, and tells whether there was anything.
-func (in *files) round(ctx context.Context, buf []byte) (news bool) {
-	for _, id := range in.inOrder() {
-		x := in.all[id]
-		more, err := x.follow(ctx, buf)
-		if err == nil && !more && !x.gone.IsZero() && time.Since(x.gone) > goneFor && time.Since(x.heard) > goneFor {
-			delete(in.all, id)
-			err = x.finish(ctx)
-		}
-		if ctx.Err() != nil {
-			return false
-		}
-		if err != nil {
-			in.log.Error("a file can't be read", "path", x.path, "error", err)
-			x.f.Close()
-			delete(in.all, id)
-		}
-		news = news || more
+// step scans if a scan is due, reads once from every open file, and reports whether there is more to do at once.
+func (in *files) step(ctx context.Context) (busy bool) {
+	if in.now().Sub(in.scanned) >= scanEvery {
+		in.scan(ctx)
+		in.scanned = in.now()
 	}
-	return news
-}
-
-// inOrder returns the ids of files, those that are gone first: their lines are older than those of their successors.
-func (in *files) inOrder() []string {
-	ids := make([]string, 0, len(in.all))
-	for id := range in.all {
-		ids = append(ids, id)
-	}
-	written := func(x *followed) int64 {
-		if info, err := x.f.Stat(); err == nil && !x.gone.IsZero() {
-			return info.ModTime().UnixNano()
-		}
-		return math.MaxInt64
-	}
-	slices.SortFunc(ids, func(a, b string) int {
-		return cmp.Or(cmp.Compare(written(in.all[a]), written(in.all[b])), cmp.Compare(in.all[a].path, in.all[b].path))
-	})
-	return ids
-}
-
-// scan looks which files there are, and which have gone.
-func (in *files) scan(ctx context.Context) {
-	here := map[string]bool{}
-	for _, path := range in.matching() {
-		info, err := os.Stat(path)
-		if err != nil || !info.Mode().IsRegular() {
+	behind := map[string]bool{} // the paths with an older generation that has not been read to its end
+	for _, t := range in.oldestFirst() {
+		if behind[t.Path] || ctx.Err() != nil {
 			continue
 		}
-		id := fileID(path, info)
-		here[id] = true
-		if x := in.all[id]; x != nil {
-			if own, err := x.f.Stat(); err == nil && os.SameFile(own, info) {
-				x.path, x.gone = path, time.Time{}
-				continue
+		n, err := in.follow(ctx, t)
+		switch {
+		case errors.Is(err, errTruncated):
+			in.log.Info("a file was truncated; reading it from the start", "path", t.Location)
+			in.detach(t)
+			in.scanned = time.Time{}
+		case err != nil:
+			in.warn(t.ID, t.Location, err)
+			if info, statErr := t.src.f.Stat(); statErr == nil && (t.src.gzip != nil || errors.Is(err, errCompressed)) {
+				t.stamp = stampOf(info) // another attempt is pointless until the file changes
 			}
-			// Another file has got the id of one that is gone, which is read to its end under another.
-			delete(in.all, id)
-			x.id, x.gone = id+" before "+time.Now().Format(time.RFC3339Nano), time.Now()
-			in.all[x.id], here[x.id] = x, true
+			in.close(t)
 		}
-		if time.Now().After(in.ignored[id].until) {
-			in.begin(id, path)
-		}
+		behind[t.Path] = n >= readBytes-markBytes
+		busy = busy || n > 0
 	}
-	maps.DeleteFunc(in.ignored, func(id string, i ignored) bool { return !here[id] && time.Now().After(i.until) })
-	for id, x := range in.all {
-		if !here[id] && x.gone.IsZero() {
-			x.gone, in.looked = time.Now(), false
-		}
-	}
-	if in.looked {
-		return
-	}
-	if err := in.rotated(ctx); err != nil {
-		in.log.Error("files that were rotated can't be followed yet", "error", err)
-		return
-	}
-	in.looked = true
+	return busy || in.scanned.IsZero()
 }
 
-// matching returns the paths that are wanted, without what is compressed.
-func (in *files) matching() []string {
-	var out []string
-	for _, pattern := range in.Paths {
-		found, _ := filepath.Glob(pattern) // the pattern was checked
-		for _, path := range found {
-			excluded := slices.ContainsFunc(in.Exclude, func(p string) bool {
-				whole, _ := filepath.Match(p, path)
-				name, _ := filepath.Match(p, filepath.Base(path))
-				return whole || name
-			})
-			if !excluded && !slices.Contains(compressed, strings.ToLower(filepath.Ext(path))) && !slices.Contains(out, path) {
-				out = append(out, path)
-			}
+// oldestFirst returns the open files. Rotated files come first, so that the lines of a log keep their order.
+func (in *files) oldestFirst() []*tracked {
+	open := slices.DeleteFunc(slices.Collect(maps.Values(in.tracked)), func(t *tracked) bool { return t.src == nil })
+	slices.SortFunc(open, func(a, b *tracked) int {
+		if a.live && b.live {
+			return cmp.Compare(a.Path, b.Path)
 		}
-	}
-	// A file comes before what was rotated from it, whose names are longer: by it is seen what is a copy.
-	slices.SortStableFunc(out, func(a, b string) int { return cmp.Compare(len(a), len(b)) })
-	return out
+		return cmp.Or(falseFirst(a.live, b.live), cmp.Compare(a.Modified, b.Modified), cmp.Compare(a.Location, b.Location))
+	})
+	return open
 }
 
-// compressed are the ends of names of files that others have packed: what is in them was read before.
-var compressed = []string{".gz", ".bz2", ".xz", ".zst", ".lz4", ".zip", ".z", ".lzma"}
-
-// packed are how such files begin, whatever they are called.
-var packed = [][]byte{{0x1f, 0x8b}, []byte("BZh"), {0xfd, '7', 'z', 'X', 'Z'}, {0x28, 0xb5, 0x2f, 0xfd}, []byte("PK\x03\x04")}
-
-// begin follows another file, from where it was read to.
-func (in *files) begin(id, path string) {
-	ignore := func(why string, err error) {
-		if in.ignored[id].why != why {
-			in.log.Warn("a file is left alone", "path", path, "why", why, "error", err)
-		}
-		in.ignored[id] = ignored{time.Now().Add(ignoredFor), why}
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
 	}
-	if len(in.all) >= maxFiles {
-		ignore("too many files match at once; give patterns that match fewer", nil)
-		return
+	return 1
+}
+
+// follow reads once from a file, queues the complete texts, and returns the number of bytes read.
+func (in *files) follow(ctx context.Context, t *tracked) (int, error) {
+	var data []byte
+	err := in.startCutter(t)
+	if err == nil && t.cut != nil {
+		data, err = t.read(in.buf)
 	}
-	f, err := os.Open(path)
 	if err != nil {
-		ignore("it can't be opened", err)
-		return
+		return 0, err
 	}
-	head := make([]byte, 8)
-	n, _ := f.ReadAt(head, 0)
-	if slices.ContainsFunc(packed, func(p []byte) bool { return bytes.HasPrefix(head[:n], p) }) {
-		f.Close()
-		ignore("it is compressed", nil)
-		return
+	if len(data) > 0 {
+		t.active = in.now()
+		in.emit(ctx, t, func(c *cutter, take func(text)) { c.add(data, take) })
+		return len(data), nil
 	}
-	x := &followed{in: in, id: id, path: path, f: f, heard: time.Now(), since: time.Now().Add(-timesLag).UnixNano()}
-	offset, since, later := in.start(id, path, f)
-	if later {
-		f.Close()
-		return
+	idle := in.now().Sub(t.active)
+	switch {
+	case t.src.gzip != nil:
+		in.emit(ctx, t, (*cutter).finish)
+		t.Finished = true
+		in.touch(t)
+		in.closeAtEnd(t)
+	case idle > rotatedIdle && !t.live:
+		in.emit(ctx, t, (*cutter).finish)
+		if t.deleted {
+			in.detach(t)
+		} else if idle > closeIdle || in.open >= crowded {
+			in.closeAtEnd(t)
+		}
+	case idle > quiet:
+		in.emit(ctx, t, (*cutter).flush)
+		if in.open >= crowded && !t.deleted {
+			in.closeAtEnd(t)
+		}
 	}
-	if since > 0 {
-		x.since = since
-	}
-	if err := x.open(offset); err != nil {
-		f.Close()
-		ignore("it can't be read", err)
-		return
-	}
-	in.all[id] = x
+	return 0, nil
 }
 
-// start returns where a file is read from, and since when it was followed; 0: it wasn't. later: it is a copy of one that is followed, and has nothing
-// of its own before that one is truncated.
-func (in *files) start(id, path string, f *os.File) (offset, since int64, later bool) {
-	known := in.queue.allPositions()
-	var p filePosition
-	if at := known[id]; at != nil && json.Unmarshal(at, &p) == nil && p.matches(f) {
-		return p.Offset, p.Since, false // else it is another file, which has got the number of one that was deleted
+// startCutter prepares to read from Offset. It leaves the cutter nil while the file has no data.
+func (in *files) startCutter(t *tracked) error {
+	if t.cut != nil {
+		return nil
 	}
-	// Rotation may copy a file and empty it. The copy has another number, a name made of the file's, and what was read already.
-	for _, x := range in.all {
-		if read := x.read(); x.gone.IsZero() && read > 0 && isRotated(x.path, path) && markOf(x.before).at(f, read) {
-			return 0, 0, true
+	if len(t.Prefix) == 0 {
+		if err := t.identify(t.src); err != nil || len(t.Prefix) == 0 {
+			return err
 		}
+		in.touch(t)
 	}
-	for _, e := range slices.Backward(in.emptied) {
-		if !e.copied && e.read > 0 && isRotated(e.path, path) && e.before.at(f, e.read) {
-			e.copied = true
-			return e.sent, 0, false
-		}
+	window, err := t.src.before(t.Offset)
+	if err != nil {
+		return err
 	}
-	for _, at := range known {
-		if json.Unmarshal(at, &p) == nil && p.Offset > 0 && isRotated(p.Path, path) && p.matches(f) {
-			return p.Offset, 0, false
-		}
+	if markOf(window) != t.Tail {
+		return errTruncated
 	}
-	if in.From == "end" && len(known) == 0 {
-		if info, err := f.Stat(); err == nil {
-			return info.Size(), 0, false
-		}
-	}
-	return 0, 0, false
-}
-
-// rotatedAs is what rotation adds to a name: .1, -20261220, -2026-12-20T10-00-00.000, .old.
-var rotatedAs = regexp.MustCompile(`^([-_.][0-9][0-9TZ:._-]*|\.(old|bak|prev))$`)
-
-// isRotated tells whether rotation gives a file such a name, with what it adds at the end or before the file's extension.
-func isRotated(path, other string) bool {
-	if rest, ok := strings.CutPrefix(other, path); ok {
-		return rotatedAs.MatchString(rest)
-	}
-	ext := filepath.Ext(path)
-	rest, ok := strings.CutPrefix(other, strings.TrimSuffix(path, ext))
-	if !ok || !strings.HasSuffix(rest, ext) {
-		return false
-	}
-	return rotatedAs.MatchString(strings.TrimSuffix(rest, ext))
-}
-
-// rotated looks for files that were renamed before they were read to their end, or before anybody saw them under the name that is followed, and for copies of
-// files that were truncated since, and reads them. It forgets the positions of those that are no longer there. Errors are those of the queue.
-func (in *files) rotated(ctx context.Context) error {
-	var known []filePosition
-	ids := map[string]filePosition{}
-	for id, at := range in.queue.allPositions() {
-		var p filePosition
-		if json.Unmarshal(at, &p) == nil && strings.HasPrefix(id, "file ") && in.wants(p.Path) {
-			known, ids[id] = append(known, p), p
-		}
-	}
-	for _, x := range in.all { // also those that have given nothing yet
-		known = append(known, filePosition{Path: x.path, Since: x.since})
-	}
-	dirs := map[string]bool{}
-	for _, p := range known {
-		dirs[filepath.Dir(p.Path)] = true
-	}
-	here := map[string]bool{}
-	for dir := range dirs {
-		entries, err := os.ReadDir(dir)
-		if err != nil {
-			return nil // nothing is known of the positions there
-		}
-		for _, e := range entries {
-			path := filepath.Join(dir, e.Name())
-			info, err := e.Info()
-			if err != nil || !info.Mode().IsRegular() {
-				continue
-			}
-			id := fileID(path, info)
-			here[id] = true
-			if in.all[id] != nil || time.Now().Before(in.ignored[id].until) || slices.Contains(compressed, strings.ToLower(filepath.Ext(path))) {
-				continue
-			}
-			p, seen := ids[id]
-			if !seen {
-				i := slices.IndexFunc(known, func(k filePosition) bool { return isRotated(k.Path, path) && info.ModTime().UnixNano() > k.Since })
-				if i < 0 {
-					continue
-				}
-				p = known[i]
-			} else if p.Done {
-				continue
-			}
-			if err := in.beginRotated(ctx, id, path, p.Path); err != nil {
-				return err
-			}
-		}
-	}
-	for id := range ids {
-		if !here[id] && in.all[id] == nil {
-			in.forget(id)
-		}
+	t.window, t.cut = window, newCutter(t.Prefix, t.Offset, in.encoding, in.Multiline, in.begins)
+	if in.Format == formatContainer {
+		t.cut.containers = &containerTexts{joining: t.cut.joining}
 	}
 	return nil
 }
 
-// beginRotated follows a file to its end that had another name when it was written. Its position is noted at once: from then on it is known, whatever becomes of the others'.
-func (in *files) beginRotated(ctx context.Context, id, path, written string) error {
-	in.begin(id, path)
-	x := in.all[id]
-	if x == nil {
-		return nil
+// emit runs an operation of the file's cutter, and queues the resulting texts together with the position after them.
+func (in *files) emit(ctx context.Context, t *tracked, operation func(*cutter, func(text))) {
+	if t.cut == nil {
+		return
 	}
-	x.path, x.gone = written, time.Now()
-	err := x.note(ctx, nil)
-	if err != nil {
-		x.f.Close()
-		delete(in.all, id)
-	}
-	return err
-}
-
-// forget takes a position out. It comes back when the queue can't be written, and does no harm.
-func (in *files) forget(id string) {
-	if err := in.queue.put(context.Background(), nil, positions{id: nil}, false, nil); err != nil {
-		in.log.Debug("a position stays", "id", id, "error", err)
+	var texts []text
+	operation(t.cut, func(one text) { texts = append(texts, one) })
+	if t.advance() {
+		in.touch(t)
+		in.save(ctx, in.records(t, texts), nil)
 	}
 }
 
-// wants tells whether a path is one of this input's, or that of a file that was rotated from one.
-func (in *files) wants(path string) bool {
-	return slices.ContainsFunc(in.Paths, func(p string) bool {
-		ok, _ := filepath.Match(p, path)
-		return ok || isRotated(p, path)
-	})
+func (in *files) records(t *tracked, texts []text) [][]byte {
+	from := source{format: in.Format, host: in.host, attributes: []string{"log.file.path", t.Path}}
+	if in.Format == formatContainer {
+		if t.container.path != t.Path {
+			t.container = containerOf(t.Path)
+		}
+		from.service, from.attributes = t.container.name, slices.Concat(t.container.attributes, from.attributes)
+	}
+	records, now := make([][]byte, len(texts)), in.now()
+	for i, one := range texts {
+		if one.stream == "" {
+			records[i] = from.record(one.bytes, now)
+			continue
+		}
+		labeled := from
+		labeled.attributes = append([]string{"log.iostream", one.stream}, from.attributes...)
+		records[i] = labeled.rowOf(one.bytes, one.at)
+	}
+	return records
+}
+
+// touch includes a position in the next save.
+func (in *files) touch(t *tracked) { in.changed[t.key] = &t.filePosition }
+
+// save queues records and all changed state atomically. It retries until it succeeds or ctx ends, because the state in memory is already past the records.
+func (in *files) save(ctx context.Context, records [][]byte, stored func()) {
+	if len(in.changed) == 0 {
+		return
+	}
+	at := make(positions, len(in.changed))
+	for key, state := range in.changed {
+		at[key] = nil
+		if state != nil {
+			at[key], _ = json.Marshal(state) // strings and numbers cannot fail
+		}
+	}
+	for ctx.Err() == nil {
+		err := in.queue.put(ctx, records, at, true, stored)
+		if err == nil {
+			clear(in.changed)
+			return
+		}
+		if ctx.Err() == nil {
+			in.log.Error("cannot write to the buffer; reading is paused", "error", err)
+			wait(ctx, longPause)
+		}
+	}
+}
+
+// attach makes src the file of t, or closes it if too many files are open. In that case a later scan opens it again.
+func (in *files) attach(t *tracked, src *content) {
+	if t.src != nil {
+		t.src.close()
+		in.open--
+	}
+	t.src, t.stamp, t.deleted, t.active = src, stamp{}, false, in.now()
+	if in.open++; in.open > maxOpenFiles {
+		in.close(t)
+	}
+}
+
+// close closes the file. The bytes after Offset are read again when it is reopened.
+func (in *files) close(t *tracked) {
+	if t.src != nil {
+		t.src.close()
+		in.open--
+	}
+	t.src, t.cut, t.window = nil, nil, nil
+}
+
+// closeAtEnd closes the file until it changes, provided that all of it has been queued.
+func (in *files) closeAtEnd(t *tracked) {
+	if info, err := t.src.f.Stat(); err == nil && (t.Finished || info.Size() == t.Offset) {
+		in.close(t)
+		t.stamp = stampOf(info)
+	}
+}
+
+// detach records that the file no longer holds the content. The cutter remains, in case the next scan finds a copy that completes its text.
+func (in *files) detach(t *tracked) {
+	cut, window := t.cut, t.window
+	in.close(t)
+	t.cut, t.window, t.Detached, t.deleted, t.live = cut, window, true, false, false
+	in.touch(t)
+}
+
+func (in *files) closeAll() {
+	for _, t := range in.tracked {
+		in.close(t)
+	}
+}
+
+// warn logs why a file is not being read, unless that was the last warning about it or the file has merely moved.
+func (in *files) warn(id, path string, err error) {
+	if !errors.Is(err, errReplaced) && !errors.Is(err, fs.ErrNotExist) && in.warned[id] != err.Error() {
+		in.warned[id] = err.Error()
+		in.log.Warn("cannot read a file", "path", path, "error", err)
+	}
 }

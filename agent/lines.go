@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"regexp"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
@@ -12,7 +13,8 @@ import (
 // text is one that was cut out of a file: a line, or several that belong together.
 type text struct {
 	bytes []byte
-	end   int64 // offset behind it
+	begin int64 // the offset of its first line
+	end   int64 // the offset after its last line
 
 	at     time.Time // when a container's runtime got it; zero: it is none's
 	stream string    // of the container: stdout or stderr
@@ -68,6 +70,9 @@ func (c *cutter) add(data []byte, take func(text)) {
 		n := c.newline()
 		if n == 0 && len(c.rest) > maxRecord {
 			n = maxRecord
+			for c.decoder == nil && n > maxRecord-utf8.UTFMax && !utf8.RuneStart(c.rest[n]) {
+				n--
+			}
 		}
 		if n == 0 {
 			return
@@ -98,11 +103,22 @@ func (c *cutter) line(raw []byte, take func(text)) {
 		return
 	}
 	c.flush(take)
-	c.group = text{bytes: bytes.Clone(line), end: c.offset}
+	c.group = text{bytes: bytes.Clone(line), begin: begin, end: c.offset}
 	c.trace = bytes.HasPrefix(line, []byte(traceback))
 	if c.joining.single {
 		c.flush(take)
 	}
+}
+
+// emitted returns the offset before which all texts have been emitted.
+func (c *cutter) emitted() int64 {
+	switch {
+	case c.containers != nil && len(c.containers.held) > 0:
+		return c.containers.held[0].begin
+	case len(c.group.bytes) > 0:
+		return c.group.begin
+	}
+	return c.offset
 }
 
 // flush gives take the lines that wait for more, if there are any.
