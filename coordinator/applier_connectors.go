@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -209,6 +210,17 @@ func (a *application) dropConnection(c *internalv1.DropConnection) error {
 	a.disown(access.Connection, c.Name)
 	a.changed = true
 	return nil
+}
+
+// captureID returns the ID of the capture that a new table joins: that of an existing table with the same key, or a new one. An ID is never reused, so
+// the cleanup after the last table of a capture cannot remove the replication slot of a later one.
+func (a *application) captureID(key string, log uint64) string {
+	for _, s := range a.st.Streams {
+		if id := s.Connector.GetCapture(); strings.HasSuffix(id, "/"+key) {
+			return id
+		}
+	}
+	return fmt.Sprintf("%s/%d/%s", a.st.ClusterId, log, key)
 }
 
 // checkConnector checks how something new is connected; nil: it isn't.

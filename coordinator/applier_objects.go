@@ -231,6 +231,9 @@ func (a *application) createTable(c *internalv1.CreateTable) error {
 	if err := a.checkConnector(def.Stream.Name, def.Connector); err != nil {
 		return err
 	}
+	if by := def.Connector; by.GetCapture() != "" {
+		by.Capture = a.captureID(by.Capture, log)
+	}
 	if name := def.KeyName; name != "" {
 		if def.KeyName = ""; a.relationNamed(a.schemaPrefix(def.Stream.Name) + name) {
 			return fault.SQL(fault.Exists, sqlDuplicate, "relation %q already exists", oneLine(name))

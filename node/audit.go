@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"strconv"
 	"strings"
 	"time"
@@ -13,8 +12,8 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/catalog"
-	"github.com/millrace/millrace/node/kafka"
 	"github.com/millrace/millrace/node/session"
 	"github.com/millrace/millrace/node/sources"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -117,19 +116,14 @@ func nameIn(m protoreflect.Message, depth int) string {
 	return ""
 }
 
-// auditJob is the source that brings changes of the catalog into the stream, where that is this node's business.
+// auditJob returns the source that writes changes of the catalog to the audit stream, or nil if that stream does not exist.
 func (au auditor) auditJob(c *catalog.Snapshot) *sources.Job {
 	o := c.ByName[auditStream]
-	if !c.Internal(o) || !au.n.responsible(c, sourceKey(o.ID)) {
+	if !c.Internal(o) {
 		return nil
 	}
-	n := au.n
-	return &sources.Job{
-		Stream: o.Stream, Topic: kafka.TopicID(c.State, o.ID), Partitions: c.PartitionsOf(o.Stream), Version: "1",
-		Open: func(context.Context, *slog.Logger) (connect.Source, []string, error) {
-			return catalogChanges{n}, nil, nil
-		},
-	}
+	def := c.Streams[ids.StreamID(o.ID)]
+	return &sources.Job{Key: sources.KeyOf(def), Targets: []*internalv1.StreamDef{def}, Catalog: c, Builtin: catalogChanges(au)}
 }
 
 // catalogChanges implements connect.Source: the changes that the cluster's state remembers.

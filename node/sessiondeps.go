@@ -29,7 +29,7 @@ func (n *Node) sessionDeps() session.Deps {
 			return n.ingest.Append(trusted(ctx), req)
 		},
 		Ready: n.readyOnce, NextState: n.states.next, AllStats: n.allStats, MemberStats: n.memberStats, LetWritersEnd: n.letWritersEnd,
-		Problems: n.triage.problems, ReceiverResults: n.receiverResults, RetryConnector: n.retryConnector, OpenSource: n.openSource,
+		Problems: n.triage.problems, ReceiverResults: n.receiverResults, RetryConnector: n.retryConnector, Sources: n.sources,
 		Cluster: func(ctx context.Context) (*millracev1.DescribeResponse, error) {
 			return (&clusterService{n: n}).Describe(trusted(ctx), &millracev1.DescribeRequest{})
 		},

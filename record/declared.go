@@ -258,6 +258,12 @@ func (d Declared) Holds(old Declared) bool {
 	return d.Kind == old.Kind && d.Scale == old.Scale && d.Size >= old.Size
 }
 
+// Widens is like Holds, but also accepts a NUMERIC with a larger scale, whose values are equal to the old ones but are displayed with more digits.
+func (d Declared) Widens(old Declared) bool {
+	numeric := d.Kind == DeclaredNumeric && old.Kind == DeclaredNumeric && old.Narrows()
+	return d.Holds(old) || numeric && d.Scale >= old.Scale && d.Size-d.Scale >= old.Size-old.Scale
+}
+
 // Fit makes v what the column holds, as an assignment does in PostgreSQL: blanks at the end that are too many are cut, digits that are
 // too many are rounded away. What it writes for that is appended to buf, which v.Bytes may belong to then. Errors: 22001 for a text
 // that is too long, 22003 for a number and 22008 for a time out of range.

@@ -288,7 +288,8 @@ func (x *alteration) retype(a syntax.ColumnAction, at int) (*string, *Narrower, 
 	if a.Type == f.Type && !a.Limit.Holds(f.Declared) && x.obj.Kind == syntax.ObjectTable {
 		less = narrower(f, a.Limit)
 	}
-	if a.Type != f.Type || less == nil && !a.Limit.Holds(f.Declared) {
+	follows := x.obj.Connector != nil && a.Limit.Widens(f.Declared) // the rows of a captured table cannot be rewritten, and need not be
+	if a.Type != f.Type || less == nil && !a.Limit.Holds(f.Declared) && !follows {
 		to := record.Field{Type: a.Type, Declared: a.Limit}
 		return nil, nil, x.s.Src.Unsupported(a.At, "add another column, and UPDATE it", "a change of column %q from %s to %s, which may not hold all its values, is not supported",
 			a.Name, f.TypeName(), to.TypeName())

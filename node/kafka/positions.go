@@ -14,8 +14,8 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// A stream that is read from another system is written by a transactional producer inside a node. How far it has come is in the offsets of a group: the
-// topics are the source's splits, and the offsets' metadata its positions. So both are committed by one transaction.
+// In release bf9dab99, a source was a transactional producer inside a node, and stored its positions as the offsets of a group: the topics are its splits,
+// and the offsets' metadata its positions. Nodes of that release still do so during a rolling upgrade. Afterwards PositionReader reads the positions once.
 
 // SourceID is the transactional id of the source of a stream.
 func SourceID(stream uint64) string { return ownPrefix + strconv.FormatUint(stream, 10) }
@@ -102,10 +102,4 @@ func (s *Server) fetchPositions(ctx context.Context, q kmsg.OffsetFetchRequestGr
 		resp.ErrorCode = err.Code
 	}
 	return resp
-}
-
-// Coordinator returns the node that coordinates a group or transactional id; "": none does now.
-func (s *Server) Coordinator(ctx context.Context, key string) (ids.NodeID, error) {
-	_, node, err := s.journal.Partition(ctx, key)
-	return node, err
 }

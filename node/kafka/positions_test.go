@@ -49,9 +49,6 @@ func TestPositions(t *testing.T) {
 	def.Connector = &internalv1.Connector{Type: "x", Round: 1}
 	stream := k.create(def).def.Stream.Id
 	id, name := SourceID(stream), SourceGroup(stream, 1)
-	if node, err := k.srv.Coordinator(t.Context(), id); node != "n1" || err != nil {
-		t.Fatal(node, err)
-	}
 	begin := kmsg.NewPtrInitProducerIDRequest()
 	begin.TransactionalID, begin.TransactionTimeoutMillis = &id, 10_000
 	if got := tell[*kmsg.InitProducerIDResponse](t, k, 4, begin); got.ErrorCode != kerr.TransactionalIDAuthorizationFailed.Code {
@@ -92,15 +89,13 @@ func TestPositions(t *testing.T) {
 		t.Fatalf("the end: %v", kerr.ErrorForCode(got.ErrorCode))
 	}
 	positions := func() (out []string) {
-		req, group := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
-		group.Group, req.RequireStable = name, true
-		req.Groups = append(req.Groups, group)
-		got := tellInside[*kmsg.OffsetFetchResponse](t, k, 8, req).Groups[0]
-		for got.ErrorCode == kerr.UnstableOffsetCommit.Code {
-			got = tellInside[*kmsg.OffsetFetchResponse](t, k, 8, req).Groups[0]
+		reader := PositionReader{Server: k.srv, Dial: func(context.Context, ids.NodeID) (net.Conn, error) { return k.srv.Dial("test") }}
+		got, err := reader.SourcePositions(t.Context(), stream, 1)
+		if err != nil {
+			t.Fatal(err)
 		}
-		for _, t := range got.Topics {
-			out = append(out, t.Topic+" "+*t.Partitions[0].Metadata)
+		for _, split := range slices.Sorted(maps.Keys(got)) {
+			out = append(out, split+" "+got[split])
 		}
 		return out
 	}

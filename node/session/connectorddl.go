@@ -132,12 +132,18 @@ func (s *Session) createConnection(ctx context.Context, st *syntax.CreateConnect
 
 // newSource opens the source of a stream or table to be and asks it what it reads.
 func (s *Session) newSource(ctx context.Context, st *syntax.CreateStream, key []string, table bool) (*connect.Description, *internalv1.Connector, error) {
-	b, err := s.bound(ctx, st.Name, st.Connector, func(c *connect.Connector) []connect.Option { return c.Source })
+	b, err := s.bound(ctx, st.Name, st.Connector, sourceOptions)
 	if err != nil {
 		return nil, nil, err
 	}
-	if b.connector.OpenSource == nil {
+	if b.connector.OpenSource == nil && b.connector.OpenCapture == nil {
 		return nil, nil, st.Connector.Fail("connector", "CREATE SINK ... WITH (connector = '"+b.connector.Type+"', ...) writes to it", "%s can't be read from", b.connector.Type)
+	}
+	if b.def.NativePositions = true; b.connector.OpenCapture != nil {
+		if !table {
+			return nil, nil, st.Connector.Fail("connector", "use CREATE TABLE; without columns, it gets those of the upstream table", "connector %s captures changes into a table, not a stream", b.connector.Type)
+		}
+		b.def.Capture = captureKey(b.connector, b.def)
 	}
 	if st.Format() == "avro" && connect.OptionNamed(b.connector.Source, "registry") == nil {
 		return nil, nil, st.Connector.Fail("connector", "read a topic of Kafka's with it", "%s has no records in Avro", b.connector.Type)
@@ -146,13 +152,8 @@ func (s *Session) newSource(ctx context.Context, st *syntax.CreateStream, key []
 		ID: s.n.catalog().State.ClusterId + "/new", Name: st.Name, Options: b.options, Columns: st.Schema(), Key: key, Table: table, Format: st.Format(), Log: s.n.Log,
 	}
 	var d *connect.Description
-	err = s.ask(ctx, b, func(ctx context.Context) error {
-		source, err := b.connector.OpenSource(ctx, spec)
-		if err != nil {
-			return err
-		}
-		defer source.Close()
-		d, err = source.Describe(ctx)
+	err = s.ask(ctx, b, func(ctx context.Context) (err error) {
+		d, err = describeSource(ctx, b.connector, spec)
 		return err
 	})
 	if err == nil && !st.Declared() && (d == nil || len(d.Columns) == 0) {
@@ -394,7 +395,7 @@ func (s *Session) checkStart(ctx context.Context, st *syntax.AlterConnector) err
 				by.Options = map[string]string{}
 			}
 			by.Options["start"] = st.Start
-			_, _, err := s.n.Bind(c, by, func(x *connect.Connector) []connect.Option { return x.Source })
+			_, _, err := s.n.Bind(c, by, sourceOptions)
 			var option *connect.OptionError
 			if errors.As(err, &option) {
 				return struct{}{}, st.PlaceStart(fault.SQL(fault.Invalid, "22023", "%s", option.Error()))

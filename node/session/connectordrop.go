@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,17 +14,15 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// leaveOthers takes away what sources and sinks that a statement has dropped keep in other systems: a replication slot, a row of progress. before is the
-// catalog that had them. They are dropped whether or not the other system answers; out hears of what is left there, unless it is nil.
+// leaveOthers removes what the sources and sinks that a statement has dropped keep in other systems, such as a replication slot. before is the catalog
+// that had them. They are dropped whether or not the other system answers; out, unless it is nil, receives a notice about what remains there.
 func (s *Session) leaveOthers(ctx context.Context, before *catalog.Snapshot, out output) error {
 	after := s.n.catalog()
 	for _, def := range before.State.Streams {
-		if def.Connector == nil || after.Streams[ids.StreamID(def.Stream.Id)] != nil {
+		if def.Connector == nil || catalog.IsLane(def) || after.Streams[ids.StreamID(def.Stream.Id)] != nil {
 			continue
 		}
-		if err := s.leave(ctx, def.Stream.Name, out, func(ctx context.Context) (any, []string, error) {
-			return s.n.OpenSource(ctx, before, def, s.n.Log)
-		}); err != nil {
+		if err := s.leave(ctx, def.Stream.Name, out, func(ctx context.Context) error { return s.n.Sources.Drop(ctx, before, def) }); err != nil {
 			return err
 		}
 	}
@@ -31,35 +30,42 @@ func (s *Session) leaveOthers(ctx context.Context, before *catalog.Snapshot, out
 		if slices.ContainsFunc(after.State.Sinks, func(d *internalv1.SinkDef) bool { return d.Id == def.Id }) {
 			continue
 		}
-		if err := s.leave(ctx, def.Name, out, func(ctx context.Context) (any, []string, error) { return s.n.openDropped(ctx, before, def) }); err != nil {
+		if err := s.leave(ctx, def.Name, out, func(ctx context.Context) error { return s.n.dropSink(ctx, before, def) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// leave has one source or sink clear up. An error is one of out's.
-func (s *Session) leave(ctx context.Context, name string, out output, open func(context.Context) (any, []string, error)) error {
+// leave runs the cleanup of one source or sink. Only out can make it fail.
+func (s *Session) leave(ctx context.Context, name string, out output, drop func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	opened, secrets, err := open(ctx)
-	if err == nil {
-		if d, ok := opened.(connect.Dropper); ok {
-			err = d.Drop(ctx)
-		}
-		if c, ok := opened.(interface{ Close() error }); ok {
-			_ = c.Close() // nothing is lost with it
-		}
-	}
+	err := drop(ctx)
 	if err == nil {
 		return nil
 	}
-	text := fmt.Sprintf("%q is dropped, and something of it may be left in the other system: %s", name, connect.Scrub(err.Error(), secrets))
+	text := fmt.Sprintf("%q was dropped, but its objects in the other system could not be removed: %v", name, err)
 	s.n.Log.Warn(text)
 	if out == nil {
 		return nil
 	}
 	return out.notice("01000", text)
+}
+
+// dropSink removes what a dropped sink keeps in its target. The error contains no secrets.
+func (n *Server) dropSink(ctx context.Context, c *catalog.Snapshot, def *internalv1.SinkDef) error {
+	sink, secrets, err := n.openDropped(ctx, c, def)
+	if err == nil {
+		defer sink.Close()
+		if d, ok := sink.(connect.Dropper); ok {
+			err = d.Drop(ctx)
+		}
+	}
+	if err != nil {
+		return errors.New(connect.Scrub(err.Error(), secrets))
+	}
+	return nil
 }
 
 func (n *Server) openDropped(ctx context.Context, c *catalog.Snapshot, def *internalv1.SinkDef) (connect.Sink, []string, error) {

@@ -129,7 +129,11 @@ func (s *Session) accessCommand(changes []*internalv1.AccessChange) *internalv1.
 
 // proposeAccess changes the catalog. Who has closed the cluster by that stays what he was.
 func (s *Session) proposeAccess(ctx context.Context, changes []*internalv1.AccessChange) error {
+	before := s.n.catalog()
 	_, err := s.Propose(ctx, s.accessCommand(changes))
+	if err == nil && slices.ContainsFunc(changes, func(c *internalv1.AccessChange) bool { return c.GetDropOwned() != nil }) {
+		err = s.leaveOthers(ctx, before, nil)
+	}
 	if err == nil && s.who.How == access.Unasked && !s.n.policy().Open() {
 		s.who = access.Founder(s.who.From)
 	}

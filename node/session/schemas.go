@@ -130,13 +130,14 @@ func (s *Session) dropSchema(ctx context.Context, st *syntax.DropSchema, out out
 			return tag, nil
 		}
 	}
+	before := s.n.catalog()
 	res, err := s.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_DropSchema{DropSchema: &internalv1.DropSchema{
 		Names: names, IfExists: st.IfExists, Cascade: st.Cascade,
 	}}})
 	if err != nil {
 		return "", err
 	}
-	return tag, skipped(res, out)
+	return tag, cmp.Or(s.leaveOthers(ctx, before, out), skipped(res, out))
 }
 
 // emptyPublic drops all that is in the schema public, which itself is always there.
@@ -148,7 +149,11 @@ func (s *Session) emptyPublic(ctx context.Context, cascade bool, out output) err
 	if !cascade {
 		return fault.SQL(fault.Conflict, "2BP01", "cannot drop schema public because %q is in it; drop that first, or use CASCADE", inside[0]).WithReason(coordinator.ReasonDependents)
 	}
+	before := s.n.catalog()
 	res, err := s.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{Names: inside, IfExists: true, Cascade: true}}})
+	if err == nil {
+		err = s.leaveOthers(ctx, before, out)
+	}
 	if err != nil || out == nil {
 		return err
 	}

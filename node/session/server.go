@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/node/pgcatalog"
 	"github.com/millrace/millrace/node/pgwire"
 	"github.com/millrace/millrace/node/reading"
+	"github.com/millrace/millrace/node/sources"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
@@ -34,6 +35,13 @@ type Limits struct {
 	MaxStaleness      time.Duration // of what is read, unless the session says otherwise
 	StatementTimeout  time.Duration // for which a statement waits for others
 	TransactionBytes  int64         // of changes that the node has room for: views get them all in one tick
+}
+
+// Sources runs the statements about streams and tables that are read from other systems. See sources.Runner.
+type Sources interface {
+	Drop(ctx context.Context, before *catalog.Snapshot, def *internalv1.StreamDef) error
+	Verify(ctx context.Context, c *catalog.Snapshot, def *internalv1.StreamDef, halted sources.Halted) (*connect.Differences, error)
+	AwaitSnapshot(ctx context.Context, def *internalv1.StreamDef, halted sources.Halted) (ids.Tick, error)
 }
 
 // Deps is what sessions need of their node.
@@ -87,7 +95,7 @@ type Deps struct {
 	ReceiverResults func(context.Context) (map[string]ReceiverResult, error)
 	Cluster         func(context.Context) (*millracev1.DescribeResponse, error)
 	RetryConnector  func(ctx context.Context, object uint64)
-	OpenSource      func(ctx context.Context, c *catalog.Snapshot, def *internalv1.StreamDef, log *slog.Logger) (connect.Source, []string, error)
+	Sources         Sources
 }
 
 // Server has the sessions of a node.

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/catalog"
+	"github.com/millrace/millrace/node/sources"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/ring"
@@ -54,7 +55,10 @@ func ConnectedIn(c *catalog.Snapshot) (sources, sinks []*Connected) {
 
 // runnerOf returns the node that a connector's task belongs to.
 func runnerOf(c *catalog.Snapshot, x *Connected) ids.NodeID {
-	key := x.Kind() + "/" + strconv.FormatUint(x.Status.Object, 10)
+	key := "sink/" + strconv.FormatUint(x.Status.Object, 10)
+	if !x.Sink {
+		key = sources.KeyOf(c.Streams[ids.StreamID(x.Status.Object)])
+	}
 	id, _ := c.Primary(ring.Partition([]byte(key), c.Partitions()))
 	return id
 }

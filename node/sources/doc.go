@@ -1,10 +1,12 @@
 // Package sources runs the sources of streams and tables that are read from other systems (package connect).
 //
-// A source is a transactional producer of Kafka's protocol: what it reads, and how far it has come, are committed by one transaction. So a record is
-// there once, however often its node or the other system ends. Each source has one task in the cluster; a task that begins fences those before it, by
-// the transactional id, which all tasks of a stream share.
+// A job is one source, or one capture that feeds several tables. It has one task in the cluster. The task commits records and positions in one transaction
+// of package commits, so each record is stored once, however often a node or the other system fails:
 //
-//	Source.Read -> intake: a batch for each partition -> queue -> writer: Produce, TxnOffsetCommit, EndTxn -> Source.Confirm
+//	Read -> intake: complete units in a spool -> writer: decode, fill, partition -> commit with the checkpoint -> Confirm
 //
-// The intake goes on with the next transaction while the writer ends the last one.
+// The intake fills the next spool while the writer commits the previous one.
+//
+// Positions are rows of the internal table _source_positions. Every commit also rewrites the job's owner row, on the condition that the row has not changed
+// since the task's previous commit. A new task therefore fences its predecessor by writing that row.
 package sources

@@ -1,287 +1,254 @@
 package sources
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"maps"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/ring"
 )
 
 const (
-	// commitEvery is how long a transaction is gathered. The first one after a pause ends at once.
-	commitEvery = 200 * time.Millisecond
-	// idleEvery is how often positions are committed that brought no records.
-	idleEvery = 5 * time.Second
-	// batchBytes is from what size on a batch is closed, before compression.
-	batchBytes = 512 << 10
-	// openBytes bounds the open batches of all partitions together, and queueBytes the closed ones that wait to be written.
-	openBytes  = 8 << 20
-	queueBytes = 16 << 20
-	// queueItems bounds how many of them there are.
-	queueItems = 4096
+	// sourceInterval and captureInterval are the minimum times between two commits. The first unit after a pause is committed at once.
+	sourceInterval  = 200 * time.Millisecond
+	captureInterval = 25 * time.Millisecond
+	// sourceIdle and captureIdle replace them while only positions change. VERIFY TABLE waits for a capture's position.
+	sourceIdle  = 5 * time.Second
+	captureIdle = time.Second
+
+	// pendingBytes is the size of the complete units at which the connector has to wait for the writer.
+	pendingBytes = 8 << 20
+	// headerBytes is the overhead of a header in a batch.
+	headerBytes = 8
+	// rejectedBytes bounds the part of an oversized record that its dead letter keeps, and the reason of a dead letter.
+	rejectedBytes = 1 << 10
 )
 
-// step is what the writer does next: it writes a batch, clears the table, or commits.
-type step struct {
-	batch     *batch
-	clear     bool
-	positions connect.Positions // of a commit
-	rows      uint64
+// units are complete units that are committed together.
+type units struct {
+	entries spool
+	splits  connect.Positions // that have moved
+	tables  []tableProgress   // of a capture, after the last unit
+	urgent  bool              // they change more than positions
+
+	resets    []reset       // in the order of the entries
+	discarded map[int]int64 // by target: the offset from which its entries are void
+	unchanged map[int]bool  // the targets with records that refer to stored values
 }
 
-// intake implements connect.Intake. The source's goroutine and a timer use it.
+// reset is an entry that makes the earlier records of its target irrelevant.
+type reset struct {
+	target int
+	offset int64
+}
+
+// intake collects what a connector reads until the writer takes it.
 type intake struct {
 	*task
-	ctx     context.Context // of the writer
-	keys    keys
-	steps   chan step
-	room    *semaphore.Weighted
-	commits atomic.Int32 // on their way
-	most    int          // bytes of a record
+	ctx      context.Context // of Read
+	interval time.Duration
+	idle     time.Duration
+	limit    int64         // see pendingBytes
+	wake     chan struct{} // for the writer
 
-	mu      sync.Mutex
-	open    map[int32]*recordbatch.Builder
-	size    int // bytes in all open batches
-	spare   []*recordbatch.Builder
-	loose   int32             // partition of records without a key, until its batch is closed
-	reached connect.Positions // since the last commit
-	whole   bool              // nothing was sent since the last Reached
-	rows    uint64            // since the last commit
-	cut     time.Time         // when that was
-	timer   *time.Timer
+	mu        sync.Mutex
+	pending   *units
+	spare     []byte        // the memory of the previous spool
+	taken     chan struct{} // closed when the writer takes pending
+	open      bool          // a unit has begun
+	unitStart int64         // offset of its first entry
+	moved     bool          // pending has something to commit
+	broken    bool          // a call has failed, so the current unit must never be completed
+	failure   error         // the error of that call, if it could not return it
+	finished  bool
+	waiting   bool   // the writer is idle
+	ready     *units // handed over to the writer
+	lastTake  time.Time
+	splits    connect.Positions // including those that are not committed
+	capture   captureProgress
 }
 
-func newIntake(ctx context.Context, t *task, k keys) *intake {
+func newIntake(ctx context.Context, t *task, at *checkpoint, capture bool) *intake {
 	in := &intake{
-		task: t, ctx: ctx, keys: k, steps: make(chan step, queueItems), room: semaphore.NewWeighted(queueBytes), most: t.runner.MaxRecord,
-		open: map[int32]*recordbatch.Builder{}, reached: connect.Positions{}, whole: true,
+		task: t, ctx: ctx, interval: sourceInterval, idle: sourceIdle, limit: min(pendingBytes, t.runner.MaxTransaction/4),
+		wake: make(chan struct{}, 1), splits: at.copySplits(),
 	}
-	in.timer = time.AfterFunc(time.Hour, in.due)
+	if capture {
+		in.interval, in.idle, in.capture = captureInterval, captureIdle, newCaptureProgress(t.job, at)
+	}
+	in.renew()
 	return in
 }
 
-// Send implements connect.Intake.
-func (in *intake) Send(ctx context.Context, records ...connect.Record) error {
+func (in *intake) renew() {
+	in.pending = &units{entries: spool{dir: in.runner.TempDir, tail: in.spare}, splits: connect.Positions{}, discarded: map[int]int64{}, unchanged: map[int]bool{}}
+	in.spare, in.taken, in.unitStart, in.moved = nil, make(chan struct{}), 0, false
+}
+
+// begin opens a unit unless one is open. It applies backpressure between units only, so a unit of any size makes progress. The caller holds the lock.
+func (in *intake) begin(ctx context.Context) error {
 	in.running()
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.whole = false
+	for !in.open && in.pending.entries.size() >= in.limit && ctx.Err() == nil && in.ctx.Err() == nil {
+		taken := in.taken
+		in.mu.Unlock()
+		select {
+		case <-taken:
+		case <-ctx.Done():
+		case <-in.ctx.Done():
+		}
+		in.mu.Lock()
+	}
+	in.open = true
+	err := cmp.Or(in.ctx.Err(), ctx.Err())
+	in.broken = in.broken || err != nil
+	return err
+}
+
+// send adds records to the current unit. The caller holds the lock.
+func (in *intake) send(ctx context.Context, target int, records []connect.Record) error {
+	if err := in.begin(ctx); err != nil {
+		return err
+	}
 	now := time.Now().UnixMilli()
 	for i := range records {
-		if err := ctx.Err(); err != nil {
-			return err
+		r := &records[i]
+		e := entry{target: target, millis: now, key: r.Key, value: r.Value, oldKey: r.OldKey, headers: r.Headers, unchanged: r.Unchanged}
+		if !r.Time.IsZero() {
+			e.millis = r.Time.UnixMilli()
 		}
-		if err := in.add(&records[i], now); err != nil {
-			return err
+		size := len(r.Key) + len(r.Value)
+		for _, h := range r.Headers {
+			size += len(h.Name) + len(h.Value) + headerBytes
 		}
-	}
-	return nil
-}
-
-func (in *intake) add(r *connect.Record, now int64) error {
-	out := recordbatch.Record{Timestamp: now, Value: r.Value, Key: in.keys.of(r)}
-	if !r.Time.IsZero() {
-		out.Timestamp = r.Time.UnixMilli()
-	}
-	size := sizeOf(&out, r.Headers)
-	switch {
-	case size > in.most:
-		return in.refuse(r, now, fmt.Sprintf("a record of %d bytes is over the limit of %d", size, in.most))
-	case out.Key == nil && in.keys.compact:
-		return in.refuse(r, now, "a record has no key, by which the stream is compacted")
-	}
-	for _, h := range r.Headers {
-		out.Headers.Add(h.Name, h.Value)
-	}
-	return in.put(&out, size)
-}
-
-// put adds a record of a size to the batch of its partition.
-func (in *intake) put(out *recordbatch.Record, size int) error {
-	p := in.loose
-	if out.Key != nil {
-		p = int32(ring.Partition(out.Key, in.keys.partitions))
-	}
-	b := in.open[p]
-	if b == nil {
-		b = in.builder()
-		in.open[p] = b
-	}
-	before := b.Bytes()
-	if before > recordbatch.HeadLen && before+size > batchBytes {
-		if err := in.seal(p); err != nil {
-			return err
+		switch {
+		case r.Invalid != nil:
+			e.kind, e.reason = entryRejected, r.Invalid.Error()
+		case size > in.runner.MaxRecord:
+			e.kind, e.reason = entryRejected, fmt.Sprintf("a record of %d bytes is over the limit of %d: %s", size, in.runner.MaxRecord, in.placeOf(r))
+		case len(r.Unchanged) > 0:
+			in.pending.unchanged[target] = true
 		}
-		return in.put(out, size)
-	}
-	out.OffsetDelta = int32(b.Count())
-	b.Add(out)
-	in.rows++
-	if in.size += b.Bytes() - before; in.size >= openBytes {
-		return in.sealAll()
-	}
-	if b.Bytes() >= batchBytes {
-		return in.seal(p)
-	}
-	return nil
-}
-
-func (in *intake) builder() *recordbatch.Builder {
-	b := &recordbatch.Builder{}
-	if n := len(in.spare); n > 0 {
-		b, in.spare = in.spare[n-1], in.spare[:n-1]
-	}
-	b.Reset(recordbatch.Transactional(recordbatch.Snappy))
-	return b
-}
-
-// seal closes a partition's batch and puts it in the queue. It waits for room there.
-func (in *intake) seal(p int32) error {
-	b := in.open[p]
-	in.size -= b.Bytes() - recordbatch.HeadLen
-	delete(in.open, p)
-	if in.spare = append(in.spare, b); p == in.loose {
-		in.loose = (in.loose + 1) % int32(in.keys.partitions)
-	}
-	out, err := newBatch(b, p)
-	if err != nil {
-		return err
-	}
-	if err := in.room.Acquire(in.ctx, out.claim()); err != nil {
-		return err
-	}
-	return in.push(step{batch: out})
-}
-
-// newBatch makes a batch of what a builder has.
-func newBatch(b *recordbatch.Builder, partition int32) (*batch, error) {
-	body, err := b.Body()
-	if err != nil {
-		return nil, err
-	}
-	out := &batch{partition: partition, framed: make([]byte, recordbatch.FrameLen+len(body)), count: int32(b.Count())}
-	copy(out.framed[recordbatch.FrameLen:], body)
-	return out, nil
-}
-
-// claim is how much of the queue's room a batch takes.
-func (b *batch) claim() int64 { return min(int64(len(b.framed)), queueBytes) }
-
-func (in *intake) sealAll() error {
-	for p := range in.open {
-		if err := in.seal(p); err != nil {
+		if err := in.add(&e); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (in *intake) push(s step) error {
+// placeOf describes where a record is in the other system.
+func (in *intake) placeOf(r *connect.Record) string {
+	if r.Split != "" {
+		return fmt.Sprintf("partition %s, offset %d", r.Split, r.Place)
+	}
+	if position := in.capture.position + showPositions(in.splits); position != "" {
+		return "after position " + position
+	}
+	return "before the first position"
+}
+
+func (in *intake) add(e *entry) error {
+	p := in.pending
+	if e.kind == entryTruncate || e.kind == entryBeginSnapshot {
+		p.resets = append(p.resets, reset{e.target, p.entries.size()})
+	}
+	p.entries.tail = e.appendTo(p.entries.tail)
+	err := p.entries.spill(spoolMemory)
+	in.broken = in.broken || err != nil
+	return err
+}
+
+// rollback discards the entries from an offset on. The caller holds the lock.
+func (in *intake) rollback(offset int64) {
+	in.pending.entries.truncate(offset)
+	in.pending.resets = slices.DeleteFunc(in.pending.resets, func(r reset) bool { return r.offset >= offset })
+}
+
+// end completes the current unit. The caller holds the lock.
+func (in *intake) end() {
+	in.running()
+	in.open, in.unitStart = false, in.pending.entries.size()
+	if in.unitStart > 0 {
+		in.pending.urgent, in.moved = true, true
+	}
+	// A busy connector opens its next unit before the writer gets the lock, so the connector hands the units over itself.
+	in.handOver()
+	in.notify()
+}
+
+func (in *intake) notify() {
 	select {
-	case in.steps <- s:
-		return nil
-	case <-in.ctx.Done():
-		return in.ctx.Err()
+	case in.wake <- struct{}{}:
+	default:
 	}
 }
 
-// Reached implements connect.Intake.
-func (in *intake) Reached(split, position string) {
-	in.running()
+// handOver passes the pending units to the writer if it is idle and they are due. Otherwise it returns the time until they are due, or 0 if that does
+// not depend on time. The caller holds the lock.
+func (in *intake) handOver() time.Duration {
+	if !in.waiting || in.open || !in.moved {
+		return 0
+	}
+	wait := in.idle
+	if in.pending.urgent {
+		wait = in.interval
+	}
+	if wait -= time.Since(in.lastTake); wait > 0 && !in.finished && in.pending.entries.size() < in.limit {
+		return wait
+	}
+	in.ready, in.waiting, in.lastTake = in.pending, false, time.Now()
+	in.ready.tables = in.capture.completed()
+	close(in.taken)
+	in.renew()
+	return 0
+}
+
+// take waits for units to commit. It returns nil after the last ones. previous is what take returned before, and is recycled.
+func (in *intake) take(ctx context.Context, previous *units) (*units, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.reached[split], in.whole = position, true
-	in.consider()
-}
-
-// Behind implements connect.Intake.
-func (in *intake) Behind(split string, records int64, by time.Duration) {
-	in.running()
-	in.progress.lag(split, records, by)
-}
-
-// Tell implements connect.Teller.
-func (in *intake) Tell(text string) {
-	in.health.Note(text)
-	in.log.Warn("a source lacks records", "error", text)
-}
-
-// due is consider for the timer, and for when a commit has ended.
-func (in *intake) due() {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.consider()
-}
-
-// consider commits what there is, or sets the timer for it. One commit is under way at a time: what comes meanwhile is the next.
-func (in *intake) consider() {
-	if !in.whole || len(in.reached) == 0 || in.commits.Load() > 0 {
-		return
+	if in.waiting = true; previous != nil {
+		previous.entries.reset()
+		in.spare = previous.entries.tail
 	}
-	every := commitEvery
-	if in.rows == 0 {
-		every = idleEvery
+	for {
+		var due <-chan time.Time
+		if wait := in.handOver(); wait > 0 {
+			due = time.After(wait)
+		}
+		if ready := in.ready; ready != nil || in.finished {
+			in.ready = nil
+			return ready, nil
+		}
+		in.mu.Unlock()
+		select {
+		case <-in.wake:
+		case <-due:
+		case <-ctx.Done():
+		}
+		in.mu.Lock()
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 	}
-	if wait := every - time.Since(in.cut); wait > 0 {
-		in.timer.Reset(wait)
-		return
-	}
-	_ = in.commit() // an error is the writer's end, which Send and the task hear of
 }
 
-func (in *intake) commit() error {
-	if err := in.sealAll(); err != nil {
-		return err
-	}
-	s := step{positions: maps.Clone(in.reached), rows: in.rows}
-	clear(in.reached)
-	in.rows, in.cut = 0, time.Now()
-	in.commits.Add(1)
-	return in.push(s)
-}
-
-// finish commits what has been reached since the last commit, and tells the writer that this was all. What was sent after that is read again.
+// finish discards an incomplete unit, which will be read again, and lets the writer commit the rest.
 func (in *intake) finish() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.timer.Stop()
-	if in.whole && len(in.reached) > 0 {
-		_ = in.commit()
-	}
-	in.whole = false
-	close(in.steps)
+	in.rollback(in.unitStart)
+	in.open, in.finished = false, true
+	in.notify()
 }
 
-// keys finds out what key a record has in the stream.
-type keys struct {
-	partitions int
-	table      bool
-	compact    bool // the stream takes no record without a key
-	envelope   *record.Envelope
-	extract    func(value []byte) ([]byte, bool)
-}
-
-// of returns the record's own key, and that of the row for a table, where others look for it.
-func (k *keys) of(r *connect.Record) []byte {
-	if r.Key != nil && (!k.table || r.Value == nil) {
-		return r.Key
+// close releases the spools. The writer has ended.
+func (in *intake) close() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.pending.entries.reset(); in.ready != nil {
+		in.ready.entries.reset()
 	}
-	if value, err := k.envelope.Open(r.Value); err == nil && value != nil {
-		if key, ok := k.extract(value); ok {
-			return key
-		}
-	}
-	if r.Key == nil && k.table {
-		return []byte{} // of a dead letter, which needs a place all the same
-	}
-	return r.Key
 }

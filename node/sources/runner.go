@@ -3,45 +3,44 @@ package sources
 import (
 	"context"
 	"log/slog"
-	"net"
 	"sync"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/node/catalog"
+	"github.com/millrace/millrace/node/commits"
+	"github.com/millrace/millrace/node/reading"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
 )
 
-// Cluster tells where things are at this moment; no node: nobody has them.
-type Cluster interface {
-	// Leader returns the node that takes records for a partition of a stream.
-	Leader(stream uint64, partition int) ids.NodeID
-	// Coordinator returns the node that coordinates a group or transactional id.
-	Coordinator(ctx context.Context, key string) (ids.NodeID, error)
+// Statements runs the node's own SQL.
+type Statements interface {
+	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
+	MakeInternal(ctx context.Context, text string) error
+	Bind(c *catalog.Snapshot, def *internalv1.Connector, own func(*connect.Connector) []connect.Option) (*connect.Connector, connect.Options, error)
+}
+
+// Committer commits writes to several logs at one tick.
+type Committer interface {
+	Commit(ctx context.Context, seen ids.Tick, writes []commits.Write, claims ...commits.Claim) (commits.Result, error)
 }
 
 // Deps is what the runner needs of its node.
 type Deps struct {
-	Cluster
-	// Dial returns a connection of Kafka's protocol to a node; ctx is that of the whole connection.
-	Dial func(ctx context.Context, node ids.NodeID) (net.Conn, error)
-	// RowKey lends what finds the key of a record's row; release gives it back.
-	RowKey    func(*millracev1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
-	MaxRecord int // bytes
-	Log       *slog.Logger
-}
+	Statements
+	Applied  *catalog.Applied
+	Commits  Committer
+	Gateway  reading.Gateway
+	Follower reading.Follower
+	Legacy   LegacyPositions
+	// Upgraded reports whether all nodes understand coordinator.SourcePositionsVersion.
+	Upgraded func() bool
 
-// Job is a source that this node is to run.
-type Job struct {
-	Stream     *millracev1.Stream
-	Topic      [16]byte // id of the stream in Kafka's protocol
-	Partitions int
-	Compact    bool // of a stream: it is compacted by its records' keys
-	Round      uint64
-	// Version is another one when the source has to be opened anew: as its options have changed, or the stream's columns.
-	Version string
-	// Open opens the source. secrets must stand in no text, and are told with an error too.
-	Open func(ctx context.Context, log *slog.Logger) (src connect.Source, secrets []string, err error)
+	TempDir        string
+	MaxRecord      int   // bytes
+	MaxTransaction int64 // bytes of records that views can process at one tick
+	Log            *slog.Logger
 }
 
 // Runner runs the sources that belong on this node.
@@ -52,56 +51,53 @@ type Runner struct {
 	all  sync.WaitGroup
 
 	mu    sync.Mutex
-	tasks map[uint64]*task // by the stream's id
+	tasks map[string]*task // by Job.Key
 }
 
 // New returns a runner without sources.
 func New(d Deps) *Runner {
-	r := &Runner{Deps: d, tasks: map[uint64]*task{}}
+	r := &Runner{Deps: d, tasks: map[string]*task{}}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	return r
 }
 
-// Set tells which sources belong on this node. Tasks of others end, and one whose source has changed begins anew when the old one has ended.
-func (r *Runner) Set(jobs []*Job) {
+// Set replaces the jobs of this node. A job that has changed restarts after its previous task has ended.
+func (r *Runner) Set(jobs map[string]*Job) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	wanted := map[uint64]bool{}
-	for _, j := range jobs {
-		id := j.Stream.Id
-		wanted[id] = true
-		old := r.tasks[id]
-		if old != nil && old.job.Version == j.Version && old.job.Round == j.Round && old.job.Compact == j.Compact || r.ctx.Err() != nil {
-			continue
-		}
-		r.tasks[id] = r.begin(j, old)
-	}
-	for id, t := range r.tasks {
-		if !wanted[id] {
+	for key, t := range r.tasks {
+		if j := jobs[key]; j == nil || j.paused() {
 			t.cancel()
-			delete(r.tasks, id)
+			delete(r.tasks, key)
+		}
+	}
+	for key, j := range jobs {
+		if old := r.tasks[key]; !j.paused() && r.ctx.Err() == nil && (old == nil || old.version != j.version()) {
+			r.tasks[key] = r.start(j, old)
 		}
 	}
 }
 
-func (r *Runner) begin(j *Job, old *task) *task {
-	t := &task{runner: r, job: j, log: r.Log.With("source", j.Stream.Name), ended: make(chan struct{})}
+func (r *Runner) start(j *Job, old *task) *task {
+	t := newTask(r, j)
 	var ctx context.Context
 	ctx, t.cancel = context.WithCancel(r.ctx)
 	if old != nil {
 		old.cancel()
+		t.status.inherit(old.status)
 	}
 	r.all.Go(func() {
 		defer close(t.ended)
 		if old != nil {
 			<-old.ended
+			pause(ctx, restartPause) // a script that creates many tables restarts their capture only a few times
 		}
 		t.health.Keep(ctx, t.log, t.secrets, t.run)
 	})
 	return t
 }
 
-// Stop ends all tasks. What they have read is committed as far as that takes no time.
+// Stop ends all tasks. Each has a moment to commit what it has read.
 func (r *Runner) Stop() {
 	r.mu.Lock()
 	r.stop()
@@ -109,22 +105,22 @@ func (r *Runner) Stop() {
 	r.all.Wait()
 }
 
-// Retry has the source of a stream try again at once, should it run here and wait for its next try.
+// Retry makes the source of a stream or table try again immediately, if it runs on this node and has failed.
 func (r *Runner) Retry(stream uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if t := r.tasks[stream]; t != nil {
-		t.health.Retry()
+	for _, t := range r.tasks {
+		t.retry(stream)
 	}
 }
 
-// Status tells how the sources do that run here.
+// Status returns the status of each stream and table whose source runs on this node.
 func (r *Runner) Status() []*internalv1.ConnectorStatus {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out []*internalv1.ConnectorStatus
 	for _, t := range r.tasks {
-		out = append(out, t.status())
+		out = append(out, t.report()...)
 	}
 	return out
 }

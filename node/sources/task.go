@@ -2,44 +2,56 @@ package sources
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"runtime/debug"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
 )
 
-// silence is after what time without an answer another system counts as away.
-const silence = 15 * time.Second
+const (
+	// silence is the time without an answer after which the other system counts as unreachable.
+	silence = 15 * time.Second
+	// shutdownGrace is how long a canceled task may continue to commit what it has read.
+	shutdownGrace = 3 * time.Second
+	// fencedPause is how long a fenced task waits to learn that its job has moved, before it takes the job back.
+	fencedPause = 5 * time.Second
+	// restartPause precedes a restart that is not caused by an error.
+	restartPause = 100 * time.Millisecond
+	// failedRetry is the interval at which a capture is reopened to retry its failed tables.
+	failedRetry = time.Minute
+)
 
-// lastWords is how long a task that has to end goes on to commit what it has read, or to abort it.
-const lastWords = 3 * time.Second
-
-// task reads one source.
+// task runs one job.
 type task struct {
-	runner *Runner
-	job    *Job
-	log    *slog.Logger
-	cancel context.CancelFunc
-	ended  chan struct{}
+	runner  *Runner
+	job     *Job
+	version [sha256.Size]byte
+	log     *slog.Logger
+	cancel  context.CancelFunc
+	ended   chan struct{}
 
-	health   connect.Health
-	progress progress
-	flows    atomic.Bool // the source has said something since it was opened
-	hidden   atomic.Pointer[[]string]
-	waiter   atomic.Pointer[connect.Waiter] // the source, if it is one, while it is read
+	health  connect.Health
+	status  *status
+	retries chan struct{} // requests to retry failed tables
+	flows   atomic.Bool   // the source has reported something since it was opened
+	hidden  atomic.Pointer[[]string]
+	waiter  atomic.Pointer[connect.Waiter] // set while a source that implements it is read
 }
 
-// secrets returns what must stand in no text.
+func newTask(r *Runner, j *Job) *task {
+	return &task{
+		runner: r, job: j, version: j.version(), log: r.Log.With("source", j.Targets[0].Stream.Name),
+		ended: make(chan struct{}), retries: make(chan struct{}, 1), status: newStatus(j),
+	}
+}
+
 func (t *task) secrets() []string {
 	if s := t.hidden.Load(); s != nil {
 		return *s
@@ -47,161 +59,163 @@ func (t *task) secrets() []string {
 	return nil
 }
 
-// running notes that the source is there.
+// running notes that the other system has answered.
 func (t *task) running() {
 	if !t.flows.Load() && !t.flows.Swap(true) {
 		t.health.Set(connect.Running)
 	}
 }
 
-// fencedPause is how long a task whose place another has taken waits for the news that it isn't this node's any more, before it takes the place back.
-const fencedPause = 5 * time.Second
-
-// run reads the source until ctx ends or something fails. What another system sends may find a defect in a connector, which mustn't end the node.
-func (t *task) run(ctx context.Context) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			t.log.Error("a source failed by a defect of ours; please report it", "panic", p, "stack", string(debug.Stack()))
-			err = fault.New(fault.Internal, "internal error (%v); the node's log says where", p)
+func (t *task) retry(stream uint64) {
+	for i, def := range t.job.Targets {
+		if def.Stream.Id != stream {
+			continue
 		}
-	}()
-	err = t.once(ctx)
-	if fault.ReasonOf(err) == reasonFenced {
-		select {
-		case <-ctx.Done():
-		case <-time.After(fencedPause):
+		t.health.Retry()
+		if t.status.hasFailed(i) {
+			select {
+			case t.retries <- struct{}{}:
+			default:
+			}
 		}
 	}
-	return err
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// run reads the source until ctx ends or something fails.
+func (t *task) run(ctx context.Context) error {
+	for {
+		err := t.guarded(func() error { return t.once(ctx) })
+		if errors.Is(err, errFenced) {
+			pause(ctx, fencedPause)
+		}
+		if !errors.Is(err, connect.ErrRestart) || ctx.Err() != nil {
+			return err
+		}
+		pause(ctx, restartPause)
+	}
+}
+
+// guarded turns a panic into an error. Data from another system may trigger a defect in a connector, which must not stop the node.
+func (t *task) guarded(fn func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			t.log.Error("a source failed because of a defect in Millrace; please report it", "panic", p, "stack", string(debug.Stack()))
+			err = fault.New(fault.Internal, "internal error (%v); see the node's log for details", p)
+		}
+	}()
+	return fn()
 }
 
 func (t *task) once(ctx context.Context) error {
 	t.flows.Store(false)
-	// What is under way when ctx ends has a moment to end well.
-	late, end := context.WithCancel(context.WithoutCancel(ctx))
-	defer end()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, end) })()
-
-	links := newLinks(late, func(ctx context.Context, node ids.NodeID) (net.Conn, error) { return t.runner.Dial(ctx, node) })
-	defer links.close()
-	p := newProducer(t.runner.Cluster, links, t.job)
-	from, err := p.begin(ctx) // before the source is opened: a transaction that was left open would hold up the stream's readers
+	store, err := t.runner.takeOver(ctx, t.job)
 	if err != nil {
 		return err
 	}
-	t.progress.begin(from)
-	src, secrets, err := t.job.Open(ctx, t.log)
+	t.status.load(store.checkpoint)
+	opened, secrets, err := t.runner.open(ctx, t.job, store.checkpoint, t.log)
 	t.hidden.Store(&secrets)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if err := src.Close(); err != nil {
-			t.log.Debug("a source isn't closed in order", "error", connect.Scrub(err.Error(), secrets))
+		if err := opened.close(); err != nil {
+			t.log.Debug("could not close a source", "error", connect.Scrub(err.Error(), secrets))
 		}
 	}()
-	if w, ok := src.(connect.Waiter); ok {
+	var either any = opened.source
+	if opened.capture != nil {
+		either = opened.capture
+	}
+	if w, ok := either.(connect.Waiter); ok {
 		t.waiter.Store(&w)
 		defer t.waiter.Store(nil)
 	}
-	extract, release, err := t.runner.RowKey(t.job.Stream)
+	return t.read(ctx, opened, store)
+}
+
+// read runs the connector and the writer until one of them ends.
+func (t *task) read(ctx context.Context, opened reader, store *positionStore) error {
+	w, err := newWriter(t, store, opened)
 	if err != nil {
 		return err
 	}
-	defer release()
-	return t.read(ctx, late, src, p, from, keys{
-		partitions: t.job.Partitions, compact: t.job.Compact, table: len(t.job.Stream.PrimaryKey) > 0, envelope: record.NewEnvelope(t.job.Stream), extract: extract,
-	})
-}
+	defer w.close()
+	// The writer outlives ctx by a moment, so that a pause or a shutdown does not discard complete units.
+	writing, stopWriting := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopWriting()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, stopWriting) })()
+	reading, stopReading := context.WithCancelCause(ctx)
+	defer stopReading(nil)
 
-// read has the source read, and a writer beside it.
-func (t *task) read(ctx, late context.Context, src connect.Source, p *producer, from connect.Positions, k keys) error {
-	late, end := context.WithCancel(late)
-	defer end()
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	in := newIntake(late, t, k)
+	in := newIntake(reading, t, store.checkpoint, opened.capture != nil)
+	defer in.close()
+	splits := store.checkpoint.copySplits() // before the writer starts to change them
 	written := make(chan error, 1)
 	go func() {
-		err := in.write(p, src.Confirm)
-		if err != nil {
-			end() // the source may wait for room
-			stop()
-		}
+		err := t.guarded(func() error { return w.run(writing, in) })
+		stopReading(err)
 		written <- err
 	}()
-	err := src.Read(ctx, from, in)
-	itself := ctx.Err() == nil
-	in.finish()
-	failed := <-written
-	if p.open {
-		abort, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
-		defer cancel()
-		if err := p.end(abort, false); err != nil {
-			t.log.Debug("a transaction isn't aborted; the source's next task does that", "error", err)
+	watched := make(chan struct{})
+	go func() {
+		defer close(watched)
+		t.awaitRetry(reading)
+		stopReading(connect.ErrRestart)
+	}()
+	err = t.guarded(func() error {
+		if opened.capture != nil {
+			return opened.capture.Read(reading, captureIntake{in})
 		}
+		return opened.source.Read(reading, splits, sourceIntake{in})
+	})
+	if reading.Err() != nil {
+		err = context.Cause(reading)
 	}
-	switch {
-	case !itself && failed != nil && !errors.Is(failed, context.Canceled):
+	stopReading(nil)
+	<-watched
+	in.finish()
+	if failed := <-written; failed != nil && (err == nil || errors.Is(err, connect.ErrRestart)) {
 		return failed
-	case err == nil && itself:
+	}
+	if err == nil {
 		return fault.New(fault.Unavailable, "the source has ended")
 	}
 	return err
 }
 
-func (t *task) status() *internalv1.ConnectorStatus {
+// awaitRetry returns when failed tables are to be retried, or ctx ends.
+func (t *task) awaitRetry(ctx context.Context) {
+	every := time.NewTicker(failedRetry)
+	defer every.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.retries:
+			return
+		case <-every.C:
+			if t.status.retryIsDue() {
+				return
+			}
+		}
+	}
+}
+
+// report returns the status of each target.
+func (t *task) report() []*internalv1.ConnectorStatus {
 	state, text, at, retries := t.health.Report()
 	if w := t.waiter.Load(); w != nil && state == connect.Running {
 		if waits := (*w).Waits(); waits > silence {
 			state, text, at = connect.Away, fmt.Sprintf("no answer for %v", waits.Round(time.Second)), time.Now()
 		}
 	}
-	out := &internalv1.ConnectorStatus{Object: t.job.Stream.Id, State: state, Error: text, Retries: retries}
-	if !at.IsZero() {
-		out.ErrorUs = at.UnixMicro()
-	}
-	t.progress.report(out)
-	if state == connect.Away { // how far it was from the end says nothing
-		out.Behind, out.BehindUs = -1, -1
-	}
-	return out
-}
-
-// progress is how far a source has come.
-type progress struct {
-	mu        sync.Mutex
-	positions connect.Positions // committed
-	behind    map[string]lag
-	rows      uint64
-	refused   uint64
-}
-
-type lag struct {
-	records int64
-	by      time.Duration
-}
-
-func (p *progress) begin(from connect.Positions) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.positions, p.behind = connect.Positions{}, map[string]lag{}
-	for split, position := range from {
-		p.positions[split] = position
-	}
-}
-
-func (p *progress) committed(s step) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for split, position := range s.positions {
-		p.positions[split] = position
-	}
-	p.rows += s.rows
-}
-
-func (p *progress) lag(split string, records int64, by time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.behind[split] = lag{records, by}
+	return t.status.report(state, notice{text, at}, retries)
 }

@@ -13,11 +13,10 @@ type waiting time.Duration
 
 func (w waiting) Waits() time.Duration { return time.Duration(w) }
 
-// TestNoAnswer: a source that has been waiting for a word of its system for long doesn't count as running, nor as being at its end.
+// A source that has waited long for an answer is neither running nor caught up.
 func TestNoAnswer(t *testing.T) {
-	task := &task{job: &Job{Stream: &millracev1.Stream{Id: 7}}}
-	task.progress.begin(connect.Positions{"changes": "0/1"})
-	task.progress.lag("changes", 0, 0)
+	task := &task{status: newStatus(&Job{Targets: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 7}}}})}
+	task.status.setLag("changes", lag{})
 	task.health.Set(connect.Running)
 	for _, c := range []struct {
 		waits time.Duration
@@ -29,7 +28,7 @@ func TestNoAnswer(t *testing.T) {
 	} {
 		w := connect.Waiter(waiting(c.waits))
 		task.waiter.Store(&w)
-		if got := task.status(); got.State != c.want.State || got.Error != c.want.Error || got.Behind != c.want.Behind || got.BehindUs != c.want.BehindUs {
+		if got := task.report()[0]; got.State != c.want.State || got.Error != c.want.Error || got.Behind != c.want.Behind || got.BehindUs != c.want.BehindUs {
 			t.Errorf("after %v: %v", c.waits, got)
 		}
 	}

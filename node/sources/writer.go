@@ -1,90 +1,162 @@
 package sources
 
 import (
-	"cmp"
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/node/commits"
 )
 
-// writer takes an intake's steps, in their order.
+// writer commits the units of one run of a task.
 type writer struct {
-	*intake
-	p       *producer
-	confirm func(context.Context, connect.Positions) error
-	round   []*batch // that are written at once: one for each partition at most
-	there   map[int32]bool
+	*task
+	store    *positionStore
+	reader   reader
+	encoders []*encoder // by target
+	size     int64      // bytes of the records that were encoded since the last commit
+	split    bool       // a part of the current units has been committed
 }
 
-// write goes on until there are no more steps.
-func (in *intake) write(p *producer, confirm func(context.Context, connect.Positions) error) error {
-	w := &writer{intake: in, p: p, confirm: confirm, there: map[int32]bool{}}
-	for {
-		select {
-		case s, more := <-in.steps:
-			if !more {
-				return nil
-			}
-			if err := w.take(s); err != nil {
-				return err
-			}
-		case <-in.ctx.Done():
-			return in.ctx.Err()
+func newWriter(t *task, store *positionStore, opened reader) (*writer, error) {
+	w := &writer{task: t, store: store, reader: opened}
+	for _, def := range t.job.Targets {
+		e, err := newEncoder(w, def)
+		if err != nil {
+			return nil, err
 		}
+		w.encoders = append(w.encoders, e)
+	}
+	return w, nil
+}
+
+func (w *writer) close() {
+	for _, e := range w.encoders {
+		e.sent.close()
 	}
 }
 
-func (w *writer) take(s step) error {
-	switch {
-	case s.clear:
-		err := w.send()
-		if w.p.open = true; err == nil {
-			err = w.p.clear(w.ctx, w.keys.partitions)
+// run commits units until the intake has finished or something fails.
+func (w *writer) run(ctx context.Context, in *intake) error {
+	var u *units
+	for {
+		var err error
+		if u, err = in.take(ctx, u); u == nil {
+			return err
 		}
-		return err
-	case s.batch == nil:
-		return w.commit(s)
-	case w.there[s.batch.partition]:
-		if err := w.send(); err != nil {
+		if err = w.encode(ctx, u); err == nil {
+			err = w.commit(ctx, u)
+		}
+		if err != nil {
+			u.entries.reset()
 			return err
 		}
 	}
-	w.round, w.there[s.batch.partition] = append(w.round, s.batch), true
-	if len(w.steps) == 0 {
-		return w.send()
-	}
-	return nil
 }
 
-// send writes the round.
-func (w *writer) send() error {
-	w.p.open = w.p.open || len(w.round) > 0
-	err := w.p.append(w.ctx, w.round)
-	for _, b := range w.round {
-		w.room.Release(b.claim())
+// encode passes the entries to the encoders of their targets.
+func (w *writer) encode(ctx context.Context, u *units) error {
+	superseded := map[int]int64{}
+	for _, r := range u.resets {
+		superseded[r.target] = r.offset
 	}
-	clear(w.there)
-	w.round = w.round[:0]
-	return err
+	now := time.Now()
+	for i, e := range w.encoders {
+		e.begin(now, u.unchanged[i])
+	}
+	w.split = false
+	entries := readEntries(&u.entries, 0)
+	for entries.next() {
+		if from, ok := u.discarded[entries.target]; ok && entries.offset >= from {
+			continue
+		}
+		var err error
+		switch e := w.encoders[entries.target]; {
+		case entries.kind == entryTruncate:
+			err = e.truncate(ctx)
+		case entries.kind == entryBeginSnapshot:
+			err = e.beginSnapshot(ctx)
+		case entries.kind == entryEndSnapshot:
+			err = e.endSnapshot(ctx)
+		case entries.offset < superseded[entries.target]: // otherwise a reset would have to find these rows too
+		default:
+			err = e.add(ctx, &entries.entry, lookahead{&u.entries, entries.offset})
+		}
+		if err == nil {
+			err = w.makeRoom(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return entries.err
 }
 
-// commit ends the transaction, and tells the source.
-func (w *writer) commit(s step) error {
-	w.p.open = true
-	positions := make(chan error, 1)
-	go func() { positions <- w.p.pend(w.ctx, s.positions) }()
-	if err := cmp.Or(w.send(), <-positions); err != nil {
+// makeRoom commits the encoded records without advancing any position, once they exceed what views can process at one tick. Repeating the changes of a
+// table after a crash is harmless. Repeating the records of a stream is not, so a stream fails instead.
+func (w *writer) makeRoom(ctx context.Context) error {
+	limit := w.runner.MaxTransaction
+	if w.size < limit {
+		return nil
+	}
+	if !w.encoders[0].table {
+		return fault.New(fault.TooLarge, "the source delivered more than %d MiB that must be committed together; raise the node's --memory", limit>>20)
+	}
+	if !w.split {
+		w.split = true
+		text := fmt.Sprintf("a change of more than %d MiB was applied over several ticks, so readers may have seen a part of it", limit>>20)
+		w.health.Note(text)
+		w.log.Warn(text)
+	}
+	return w.flush(ctx, changes{}, nil)
+}
+
+// commit commits the encoded records with the positions after the units, and confirms these to the connector.
+func (w *writer) commit(ctx context.Context, u *units) error {
+	changed := changes{}
+	for split, position := range u.splits {
+		w.store.setSplit(changed, split, position)
+	}
+	var positions []string
+	for i, t := range u.tables {
+		w.encoders[i].setProgress(t)
+		w.store.positions[w.encoders[i].stream.Id] = t.position
+		positions = append(positions, t.position)
+	}
+	if err := w.flush(ctx, changed, u.splits); err != nil {
 		return err
 	}
-	if err := w.p.end(w.ctx, true); err != nil {
-		return err
-	}
-	w.progress.committed(s)
 	w.health.Progress()
-	if err := w.confirm(w.ctx, s.positions); err != nil {
+	if w.reader.capture != nil {
+		w.reader.capture.Confirm(positions)
+		return nil
+	}
+	return w.reader.source.Confirm(ctx, u.splits)
+}
+
+func (w *writer) flush(ctx context.Context, changed changes, splits connect.Positions) error {
+	var writes []commits.Write
+	for _, e := range w.encoders {
+		more, err := e.batches.writes(w.runner.Applied.Current.Load())
+		if err != nil {
+			return err
+		}
+		writes = append(writes, more...)
+		if e.dirty {
+			w.store.setTarget(changed, e.stream.Id, e.state)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, clusterPatience+time.Duration(w.size>>20)*time.Second)
+	defer cancel()
+	if err := w.store.commit(ctx, writes, changed); err != nil {
 		return err
 	}
-	w.commits.Add(-1)
-	go w.due() // it may have to wait for room, which the writer makes
+	w.status.committed(w.store.checkpoint, splits, w.encoders)
+	w.size = 0
+	for _, e := range w.encoders {
+		e.committed()
+	}
 	return nil
 }

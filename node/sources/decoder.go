@@ -1,0 +1,54 @@
+package sources
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/recordbatch"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+)
+
+// rowDecoder decodes single records exactly as views will, so that a source knows which of its records are dead letters.
+type rowDecoder struct {
+	row *record.Delta // the last record, unless it was invalid or has no value in a stream
+
+	decoder *record.Decoder
+	meta    record.Meta
+	batch   recordbatch.Builder
+	invalid error
+	onDead  record.DeadFunc
+}
+
+func newRowDecoder(stream *millracev1.Stream, columns []string) (*rowDecoder, error) {
+	decoder, err := dataflow.NewDecoder(stream, columns)
+	if err != nil {
+		return nil, err
+	}
+	d := &rowDecoder{decoder: decoder, row: record.NewDelta(decoder.Schema(), 1), meta: record.Meta{Schema: stream.Schema, Kafka: true}}
+	d.onDead = func(_ ids.Offset, _ []byte, _ bool, _ []byte, err error) { d.invalid = err }
+	d.setTime(time.Now())
+	return d, nil
+}
+
+// setTime sets the arrival time, against which event times are checked.
+func (d *rowDecoder) setTime(now time.Time) {
+	d.meta.Tick, d.meta.TimeMicros = ids.Tick(now.UnixMicro()), now.UnixMicro()
+}
+
+// decode returns the reason why a record is invalid, or nil.
+func (d *rowDecoder) decode(key, value []byte, millis int64) error {
+	d.row.Reset()
+	d.batch.Reset(recordbatch.Plain(recordbatch.None))
+	d.batch.Add(&recordbatch.Record{Timestamp: millis, Key: key, Value: value})
+	body, err := d.batch.Body()
+	if err != nil {
+		return err
+	}
+	d.invalid = nil
+	if err := d.decoder.Decode(body, d.meta, d.row, d.onDead); err != nil {
+		return err
+	}
+	return d.invalid
+}
