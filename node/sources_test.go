@@ -330,7 +330,7 @@ func oddRecords(t *testing.T, n *inProcess) {
 		{"json", "(id BIGINT)", "", 9, 4},
 		{"csv", "(id BIGINT)", "", 1, 12}, // the empty record
 		{"protobuf", "(id BIGINT)", ", message = 'p.M', descriptor = 'CiUKB2EucHJvdG8SAXAiDwoBTRIKCgJpZBgBIAEoA2IGcHJvdG8z'", 1, 12},
-		{"raw", "", "", 12, 0},
+		{"raw", "", "", 12, 3},
 	} {
 		name := "odd_" + c.format
 		n.rows(t, "CREATE STREAM "+name+" "+c.columns+" WITH (connector = 'odd', format = '"+c.format+"'"+c.options+")")
@@ -338,19 +338,10 @@ func oddRecords(t *testing.T, n *inProcess) {
 			got := n.rows(t, "SELECT count(*) FROM "+name+" UNION ALL SELECT count(*) FROM dead_letters('"+name+"')")
 			return differs(got, fmt.Sprintf("[%d %d]", c.there, c.dead))
 		})
-		if got := n.rows(t, "SELECT count(*) FROM dead_letters('"+name+"') WHERE raw LIKE '%a record of % bytes is over the limit of %: partition 3, offset 1_'"); c.dead > 0 && got[0] != "3" {
+		if got := n.rows(t, "SELECT count(*) FROM dead_letters('"+name+"') WHERE error LIKE 'a record of % bytes is over the limit of %: partition 3, offset 1_'"); got[0] != "3" {
 			t.Errorf("%s: %v dead letters tell of the 3 records that were too large", name, got)
 		}
-		eventually(t, func() string { // a source tells of itself once its records are there
-			got := n.rows(t, "SHOW SOURCES")
-			if slices.ContainsFunc(got, func(line string) bool {
-				movedSince := strings.Contains(line, " starting ") && strings.Contains(line, " read ") // to a node that was sent no record
-				return strings.HasPrefix(line, name+" ") && (strings.Contains(line, "offset 19") || movedSince)
-			}) {
-				return ""
-			}
-			return fmt.Sprintf("%s: no source tells of the record at offset 19: %v", name, got)
-		})
+		awaitSource(t, n, name, "a record was stored in dead_letters('"+name+"')")
 	}
 }
 
