@@ -43,8 +43,9 @@ var build = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	// The path is fixed so that go build skips linking when the binary is current. The lock serializes the packages of one go test run.
+	// It must not be on go.mod, which the go command locks itself.
 	path := filepath.Join(root, "bin", "millrace-test")
-	cmd := exec.Command("flock", "go.mod", "go", "build", "-ldflags=-s -w", "-tags", "invariants", "-o", path, "./cmd/millrace")
+	cmd := exec.Command("flock", "test/process", "go", "build", "-ldflags=-s -w", "-tags", "invariants", "-o", path, "./cmd/millrace")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building millrace: %w\n%s", err, out)
