@@ -11,20 +11,26 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/test/systems"
 )
 
 var (
-	sourceKafka   = flag.String("source.kafka", "", "address of a Kafka broker whose topics TestKafkaTransactions/sources reads; else they are the cluster's own")
 	sourceRecords = flag.Int("source.records", 30_000, "how many records it reads")
 	sourceKills   = flag.Int("source.kills", 1, "how often the cluster is disturbed: the first time the node that reads is killed")
 )
 
+func TestSystemKafkaSource(t *testing.T) {
+	systems.RequireAll(t)
+	kafkaSource(t, cluster(t, 3), systems.Start(t, "kafka").Get("KAFKA_BOOTSTRAP"))
+}
+
 // kafkaSource reads a topic's numbered records while they come, and while the node that reads is killed: each is there once, in order for each key.
-func kafkaSource(t *testing.T, nodes []*server) {
+// The topic is in the broker at upstream, or in the cluster itself if that is empty.
+func kafkaSource(t *testing.T, nodes []*server, upstream string) {
 	const keys = 10
 	ctx, cancel := context.WithTimeout(t.Context(), 10*stepTimeout)
 	defer cancel()
-	upstream := *sourceKafka
 	p := kafkaClient(t, nodes, kgo.DefaultProduceTopic("numbers"))
 	if upstream == "" {
 		upstream = strings.Join([]string{nodes[0].kafka, nodes[1].kafka, nodes[2].kafka}, ",")

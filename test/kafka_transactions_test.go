@@ -30,7 +30,7 @@ func TestKafkaTransactions(t *testing.T) {
 	t.Run("fencing", func(t *testing.T) { transactionFencing(t, nodes) })
 	t.Run("ends", func(t *testing.T) { transactionEnds(t, nodes) })
 	t.Run("one tick", func(t *testing.T) { transactionTicks(t, nodes) })
-	t.Run("sources", func(t *testing.T) { kafkaSource(t, nodes) })
+	t.Run("sources", func(t *testing.T) { kafkaSource(t, nodes, "") })
 	t.Run("sinks", func(t *testing.T) { kafkaSink(t, nodes) })
 	t.Run("exactly once", func(t *testing.T) { transactionsExactlyOnce(t, nodes) })
 }

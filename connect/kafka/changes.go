@@ -2,79 +2,110 @@ package kafka
 
 import (
 	"bytes"
-	"encoding/json"
+	"errors"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/connect"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/debezium"
 )
 
-// changes makes rows of a table out of a topic's records.
+// changes turns a topic's records into changes of a table.
 type changes struct {
-	debezium bool
+	debezium *debezium.Converter // nil if the records are plain rows
 	keyOf    func(value []byte) ([]byte, bool)
 	payload  *record.Envelope
 }
 
 func newChanges(spec *connect.SourceSpec) (*changes, error) {
-	def := &millracev1.Stream{Name: spec.Name, Format: record.FormatJSON, PrimaryKey: spec.Key}
+	def := &millracev1.Stream{Name: spec.Name, Format: record.FormatJSON, PrimaryKey: spec.Key, Reading: record.NewestReading()}
+	def.Reading.TimeUnit, def.Reading.DateOrder = spec.Unit.String(), spec.Dates.String()
 	for _, f := range spec.Columns {
 		def.Columns = append(def.Columns, &millracev1.Column{Name: f.Name, Type: f.Type.String(), Declared: f.Declared.String()})
 	}
 	keyOf, err := record.NewKeyExtractor(def)
-	return &changes{debezium: spec.Options.Text("envelope") == "debezium", keyOf: keyOf, payload: record.NewEnvelope(def)}, err
-}
-
-// change is what Debezium says of a row.
-type change struct {
-	Op            string
-	Before, After json.RawMessage
-}
-
-// meaning is what a record says.
-type meaning uint8
-
-const (
-	ofRow     meaning = iota
-	ofNoRow           // such as a message in the database's log
-	truncated         // all rows have gone
-)
-
-// row makes the record what the table takes: a row, or the key of one that has gone.
-func (c *changes) row(r *connect.Record) meaning {
-	if c.debezium && r.Value != nil {
-		value, err := c.payload.Open(r.Value)
-		var of change
-		if err != nil || json.Unmarshal(value, &of) != nil || of.Op == "" {
-			return ofRow // a dead letter, which shows what came
-		}
-		switch {
-		case of.Op == "m":
-			return ofNoRow
-		case of.Op == "t":
-			return truncated
-		case !isNull(of.After):
-			r.Value = of.After
-			return ofRow
-		}
-		if r.Value = nil; len(r.Key) == 0 {
-			r.Key = of.Before
-		}
+	c := &changes{keyOf: keyOf, payload: record.NewEnvelope(def)}
+	if spec.Options.Text("envelope") == "debezium" {
+		c.debezium = debezium.ForTable(def)
 	}
-	if r.Value == nil {
-		r.Key = c.key(r.Key)
-	}
-	return ofRow
+	return c, err
 }
 
-func isNull(v json.RawMessage) bool { return len(v) == 0 || bytes.Equal(v, []byte("null")) }
+// convert rewrites a record as a row, a deletion or a dead letter. For debezium.Truncate and debezium.Ignore the record must not be sent.
+func (c *changes) convert(r *connect.Record) debezium.Kind {
+	if c.debezium != nil {
+		return c.event(r)
+	}
+	if value, err := c.payload.Open(r.Value); err != nil || len(value) > 0 {
+		return debezium.Upsert
+	}
+	if r.Value = nil; r.Key == nil {
+		r.Value, r.Invalid = []byte{}, connect.ErrNoKey
+	} else {
+		r.Key = c.plainKey(r.Key)
+	}
+	return debezium.Delete
+}
 
-// key returns the key of a row that has gone: a JSON object with the key's columns, as Debezium and Connect write it, or the text itself.
-func (c *changes) key(key []byte) []byte {
-	if value, err := c.payload.Open(key); err == nil && len(value) > 0 && value[0] == '{' {
+// plainKey returns the row key for the key of a tombstone: a JSON object with the key's columns, a value in Kafka Connect's wrapper, or the text itself.
+func (c *changes) plainKey(key []byte) []byte {
+	value, err := c.payload.Open(key)
+	switch {
+	case err != nil || len(value) == 0:
+	case value[0] == '{':
 		if row, ok := c.keyOf(value); ok {
-			return bytes.Clone(row)
+			return append([]byte{}, row...)
 		}
+	case len(value) < len(key):
+		if text, err := jsontext.AppendUnquote([]byte{}, value); err == nil {
+			return text
+		}
+		return value
 	}
 	return key
+}
+
+var errNoRowKey = errors.New("the deletion has the table's primary key neither in its key nor in \"before\"; declare the upstream table's primary key")
+
+func (c *changes) event(r *connect.Record) debezium.Kind {
+	e, tombstone := debezium.Event{Kind: debezium.Delete}, len(r.Value) == 0
+	if !tombstone {
+		if e, r.Invalid = c.debezium.Event(r.Value); r.Invalid != nil {
+			return debezium.Upsert
+		}
+	}
+	switch e.Kind {
+	case debezium.Upsert:
+		r.Value, r.Unchanged = e.Row, e.Unchanged
+	case debezium.Delete:
+		key, err := c.deletedKey(r.Key, e.Row)
+		switch {
+		case err == nil:
+			r.Key, r.Value = key, nil
+		case tombstone: // it only repeats the preceding deletion, for log compaction
+			return debezium.Ignore
+		default:
+			r.Invalid = err
+		}
+	}
+	return e.Kind
+}
+
+// deletedKey returns the row key of a deletion. The record's key comes first, because the old row has arbitrary values in columns outside the replica identity.
+func (c *changes) deletedKey(key, before []byte) ([]byte, error) {
+	row, err := c.debezium.KeyRow(key)
+	if err != nil {
+		return nil, err
+	}
+	for _, candidate := range [][]byte{row, before} {
+		if found, ok := c.keyOf(candidate); ok {
+			return append([]byte{}, found...), nil
+		}
+	}
+	if key == nil || bytes.HasPrefix(key, []byte("{")) || bytes.HasPrefix(key, []byte("Struct{")) {
+		return nil, errNoRowKey
+	}
+	return key, nil
 }

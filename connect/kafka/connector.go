@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -30,13 +31,13 @@ func Connector() *connect.Connector {
 }
 
 // connection are the options of a connection, with the names that Kafka's clients, Flink and RisingWave have for them.
-var connection = append([]connect.Option{
+var connection = slices.Concat([]connect.Option{
 	{Name: "url", Aliases: names("bootstrap.servers", "brokers", "bootstrap_servers"), Kind: connect.List, Required: true, Help: "one or more brokers: url = 'broker1:9092,broker2:9092'"},
 	{Name: "security_protocol", Aliases: names("security.protocol"), Choices: []string{"plaintext", "ssl", "sasl_plaintext", "sasl_ssl"}, Help: "as Kafka's clients call it; tls = true says the same"},
-	{Name: "mechanism", Aliases: names("sasl.mechanism", "sasl_mechanism"), Choices: []string{"plain", "scram-sha-256", "scram-sha-512"}, Default: "plain", Help: "how user and password are checked (SASL)"},
+	{Name: "mechanism", Aliases: names("sasl.mechanism", "sasl_mechanism"), Choices: []string{"plain", "scram-sha-256", "scram-sha-512", "oauthbearer"}, Default: "plain", Help: "the SASL mechanism"},
 	{Name: "user", Aliases: names("username", "sasl.username"), Help: "the name to log in with"},
 	{Name: "password", Aliases: names("sasl.password"), Secret: true, Help: "the password of the user"},
-}, connect.TLSOptions...)
+}, oauthOptions, connect.TLSOptions)
 
 // names returns names, and each as it stands in Flink's and RisingWave's statements.
 func names(all ...string) (out []string) {
@@ -74,7 +75,13 @@ func dial(o connect.Options, more ...kgo.Opt) (*kgo.Client, error) {
 		}
 		opts = append(opts, kgo.DialTLSConfig(c))
 	}
-	if user := o.Text("user"); user != "" {
+	if usesOAuth(o) {
+		mechanism, err := oauthMechanism(o)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, kgo.SASL(mechanism))
+	} else if user := o.Text("user"); user != "" {
 		switch o.Text("mechanism") {
 		case "plain":
 			opts = append(opts, kgo.SASL(plain.Auth{User: user, Pass: o.Text("password")}.AsMechanism()))
@@ -102,21 +109,32 @@ func check(ctx context.Context, o connect.Options) error {
 	return explain(err, o)
 }
 
-// explain makes an error of the client what a user can act on, and says whether it passes by itself.
+// explain adds the remedy to an error of the client, and classifies it as an outage or a failure.
 func explain(err error, o connect.Options) error {
 	var own *fault.Error
 	var wrong *connect.OptionError
 	var untrusted *tls.CertificateVerificationError
-	servers := strings.Join(o.List("url"), ", ")
+	servers, user := strings.Join(o.List("url"), ", "), fmt.Sprintf("user %q", o.Text("user"))
+	if usesOAuth(o) {
+		user = "the OAuth token"
+	}
 	switch {
-	case err == nil, errors.As(err, &own), errors.As(err, &wrong):
+	case err == nil, errors.As(err, &wrong):
 		return err
+	case errors.As(err, &own):
+		return own
 	case errors.As(err, &untrusted):
-		return fault.Wrap(fault.Invalid, err, "the certificate of Kafka at %s can't be trusted; option ca takes the one that it is signed with", servers)
+		return fault.Wrap(fault.Invalid, err, "the certificate of Kafka at %s is not trusted; set option ca to the certificate of its CA", servers)
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return fault.Wrap(fault.Invalid, err, "Kafka at %s refuses the login of user %q", servers, o.Text("user"))
+		return fault.Wrap(fault.Invalid, err, "Kafka at %s refuses the login of %s", servers, user)
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.GroupAuthorizationFailed):
-		return fault.Wrap(fault.Invalid, err, "Kafka at %s doesn't allow this to user %q", servers, o.Text("user"))
+		return fault.Wrap(fault.Invalid, err, "Kafka at %s denies this operation to %s", servers, user)
+	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.RecordListTooLarge):
+		return fault.Wrap(fault.Invalid, err, "Kafka at %s rejects a batch as too large; raise the topic's max.message.bytes, or allow DescribeConfigs on the topic to %s", servers, user)
+	case errors.Is(err, kerr.InvalidTimestamp):
+		return fault.Wrap(fault.Invalid, err, "Kafka at %s rejects a record's timestamp; raise the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms", servers)
+	case errors.Is(err, kerr.InvalidRecord), errors.Is(err, kerr.PolicyViolation):
+		return fault.Wrap(fault.Invalid, err, "Kafka at %s rejects the request; check the topic's settings and the broker's log", servers)
 	}
 	return connect.Outage(err, "Kafka at %s can't be reached", servers)
 }

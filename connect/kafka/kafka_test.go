@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/debezium"
 )
 
 func options(t *testing.T, given map[string]string) connect.Options {
@@ -41,19 +42,31 @@ func TestChanges(t *testing.T) {
 		{"debezium", "", `{"op":"t"}`, "truncated"},
 		{"debezium", "", `{"op":"m","message":{}}`, "nothing"},
 		{"debezium", "7", `{"id":7}`, `row 7 {"id":7}`}, // no envelope: a dead letter, unless it is a row after all
-		{"debezium", "7", `{`, `row 7 {`},
+		{"debezium", "7", `{`, "dead letter"},
+		{"debezium", `{"id":7}`, `{"op":"u","before":{"id":7},"after":null}`, "dead letter"},
+		{"debezium", "Struct{id=7}", `{"op":"d","before":{"id":7}}`, "row 7 gone"},
+		{"debezium", "Struct{id=7}", "", "nothing"},
+		{"debezium", `{"other":1}`, `{"op":"d","before":{"other":1}}`, "dead letter"},
+		{"debezium", `{"ID":7}`, `{"id":7,"__deleted":"true"}`, "row 7 gone"},
+		{"none", `{"schema":{"type":"string"},"payload":"7"}`, "", "row 7 gone"},
+		{"none", "", "", "dead letter"},
 	} {
 		spec := connect.SourceSpec{Name: "t", Columns: columns, Key: []string{"id"}, Table: true, Options: options(t, map[string]string{"envelope": c.envelope})}
 		of, err := newChanges(&spec)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := connect.Record{Key: []byte(c.key)}
+		var r connect.Record
+		if c.key != "" {
+			r.Key = []byte(c.key)
+		}
 		if c.value != "" {
 			r.Value = []byte(c.value)
 		}
-		got := map[meaning]string{ofNoRow: "nothing", truncated: "truncated"}[of.row(&r)]
-		if got == "" && r.Value == nil {
+		got := map[debezium.Kind]string{debezium.Ignore: "nothing", debezium.Truncate: "truncated"}[of.convert(&r)]
+		if r.Invalid != nil {
+			got = "dead letter"
+		} else if got == "" && r.Value == nil {
 			got = fmt.Sprintf("row %s gone", r.Key)
 		} else if got == "" {
 			got = fmt.Sprintf("row %s %s", r.Key, r.Value)
@@ -85,6 +98,8 @@ func TestOptions(t *testing.T) {
 		"a start that is none":      {map[string]string{"start": "soon"}, "start"},
 		"Debezium into a stream":    {map[string]string{"envelope": "debezium"}, "envelope"},
 		"SASL without a user":       {map[string]string{"security_protocol": "SASL_SSL"}, "user"},
+		"OAUTHBEARER without token": {map[string]string{"mechanism": "oauthbearer"}, "token_url"},
+		"a token URL that isn't":    {map[string]string{"token_url": "file:///token", "client_id": "c"}, "token_url"},
 		"a certificate that isn't":  {map[string]string{"tls": "true", "ca": "x"}, "ca"},
 		"a certificate without key": {map[string]string{"tls": "true", "certificate": "x"}, "certificate"},
 	} {

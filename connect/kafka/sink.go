@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,8 +28,8 @@ var sink = append([]connect.Option{
 const (
 	// transactionTime is the longest that brokers take unless told otherwise. A new writer ends the transaction of an old one at once.
 	transactionTime = 15 * time.Minute
-	// recordBytes is what a record may have, less than the megabyte that brokers take unless told otherwise.
-	recordBytes = 1_000_000 - 1024
+	// defaultBatchBytes is the limit for a topic whose max.message.bytes is unknown. batchOverhead is reserved for the headers of a batch and a record.
+	defaultBatchBytes, batchOverhead = 1_000_000, 512
 	// bufferedBytes bounds what waits to be sent.
 	bufferedBytes = 16 << 20
 )
@@ -34,10 +37,13 @@ const (
 // writer writes a view's changes to a topic. Each commit is one transaction, with a record in the progress topic that names its tick.
 type writer struct {
 	connect.SinkSpec
-	topic, notes string
-	encoder      *connect.Encoder
-	cl           *kgo.Client
-	admin        *kadm.Client
+	topic   *topic
+	notes   string // the progress topic
+	encoder *connect.Encoder
+
+	producer    *kgo.Client // nil until the first transaction
+	recordBytes int         // the limit for one record
+	index       *index      // nil outside a comparison
 }
 
 // note is the value of a sink's record in the progress topic. Its key is the sink's id.
@@ -49,19 +55,35 @@ type note struct {
 }
 
 func openSink(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) {
-	w := &writer{SinkSpec: spec, topic: spec.Options.Text("topic"), notes: spec.Options.Text("progress"), encoder: connect.NewEncoder(spec)}
-	if w.topic == w.notes {
-		return nil, &connect.OptionError{Option: "topic", Message: "the topic \"" + w.topic + "\" is the one that says how far sinks are", Hint: "name another one"}
+	w := &writer{SinkSpec: spec, notes: spec.Options.Text("progress"), encoder: connect.NewEncoder(spec)}
+	if spec.Options.Text("topic") == w.notes {
+		return nil, &connect.OptionError{Option: "topic", Message: "topic \"" + w.notes + "\" stores the progress of sinks", Hint: "name another one"}
 	}
 	var err error
-	w.cl, err = dial(spec.Options, kgo.TransactionalID("millrace/"+spec.ID), kgo.TransactionTimeout(transactionTime), kgo.MaxBufferedBytes(bufferedBytes),
-		kgo.RecordPartitioner(partitioner{kgo.UniformBytesPartitioner(64<<10, true, true, nil), w.notes}),
-		kgo.ProducerLinger(5*time.Millisecond), kgo.UnknownTopicRetries(2), kgo.RecordRetries(30)) // a delivery timeout would count from the records' own time
-	if err != nil {
+	if w.topic, err = openTopic(spec.Options); err != nil {
 		return nil, err
 	}
-	w.admin = kadm.NewClient(w.cl)
 	return w, nil
+}
+
+// startProducer creates the producer with the topic's size limit, so that a row above the limit becomes a dead letter instead of failing every transaction.
+func (w *writer) startProducer(ctx context.Context) (err error) {
+	limit, err := strconv.Atoi(w.topic.configs(ctx)["max.message.bytes"])
+	if err != nil {
+		limit = defaultBatchBytes
+	}
+	limit = min(max(limit, 2*batchOverhead), bufferedBytes)
+	w.recordBytes = limit - batchOverhead
+	batchBytes := func(topic string) int32 {
+		if topic == w.topic.name {
+			return int32(limit)
+		}
+		return defaultBatchBytes
+	}
+	w.producer, err = dial(w.Options, kgo.TransactionalID("millrace/"+w.ID), kgo.TransactionTimeout(transactionTime), kgo.MaxBufferedBytes(bufferedBytes),
+		kgo.RecordPartitioner(partitioner{kgo.UniformBytesPartitioner(64<<10, true, true, nil), w.notes}), kgo.ProducerBatchMaxBytesFn(batchBytes),
+		kgo.ProducerLinger(5*time.Millisecond), kgo.UnknownTopicRetries(2), kgo.RecordRetries(30)) // a delivery timeout would count from the records' own time
+	return err
 }
 
 // partitioner brings all that a progress topic has to its first partition, in case it was made with more: what a sink has noted has to be found again.
@@ -79,13 +101,19 @@ func (p partitioner) ForTopic(topic string) kgo.TopicPartitioner {
 
 // Close implements connect.Sink.
 func (w *writer) Close() error {
-	w.cl.Close()
+	if w.producer != nil {
+		w.producer.Close()
+	}
+	w.topic.client.Close()
 	return nil
 }
 
 // Check implements connect.Sink.
 func (w *writer) Check(ctx context.Context) error {
-	if err := w.make(ctx, true, w.topic, int32(w.Options.Int("partitions")), w.settings()); err != nil {
+	if len(w.Key) == 0 && strings.Contains(w.topic.configs(ctx)["cleanup.policy"], "compact") {
+		return &connect.OptionError{Option: "topic", Message: "topic \"" + w.topic.name + "\" is compacted, but the rows have no key", Hint: "name another topic, or set the option key"}
+	}
+	if err := w.make(ctx, true, w.topic.name, int32(w.Options.Int("partitions")), w.settings()); err != nil {
 		return err
 	}
 	return w.make(ctx, true, w.notes, 1, noteSettings)
@@ -108,7 +136,7 @@ var noteSettings = map[string]*string{
 func (w *writer) make(ctx context.Context, dry bool, topic string, partitions int32, settings map[string]*string) error {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	there, err := w.admin.ListTopics(ctx, topic)
+	there, err := w.topic.admin.ListTopics(ctx, topic)
 	if err != nil {
 		return explain(err, w.Options)
 	}
@@ -118,9 +146,9 @@ func (w *writer) make(ctx context.Context, dry bool, topic string, partitions in
 	if partitions == 0 {
 		partitions = -1 // the cluster's default
 	}
-	call := w.admin.CreateTopics
+	call := w.topic.admin.CreateTopics
 	if dry {
-		call = w.admin.ValidateCreateTopics
+		call = w.topic.admin.ValidateCreateTopics
 	}
 	made, err := call(ctx, partitions, -1, settings, topic)
 	if err == nil {
@@ -137,7 +165,7 @@ func (w *writer) make(ctx context.Context, dry bool, topic string, partitions in
 
 // Position implements connect.Sink. From here on a writer from before can't commit any more, and what it hadn't committed is gone.
 func (w *writer) Position(ctx context.Context) (tick uint64, kept bool, err error) {
-	if err := w.make(ctx, false, w.topic, int32(w.Options.Int("partitions")), w.settings()); err != nil {
+	if err := w.make(ctx, false, w.topic.name, int32(w.Options.Int("partitions")), w.settings()); err != nil {
 		return 0, true, err
 	}
 	if err := w.make(ctx, false, w.notes, 1, noteSettings); err != nil {
@@ -148,58 +176,89 @@ func (w *writer) Position(ctx context.Context) (tick uint64, kept bool, err erro
 	if err := w.commit(ctx, func(send func(*kgo.Record)) error { send(mark); return nil }); err != nil {
 		return 0, true, err
 	}
+	if tick, err = w.storedTick(ctx, mark); err != nil || tick > 0 {
+		return tick, true, err
+	}
+	// If the topic has records all the same, the progress topic may have been deleted. The node's own progress then avoids writing everything again.
+	first, ends, err := w.topic.extent(ctx)
+	return 0, maps.Equal(first, ends), err
+}
+
+// storedTick reads the progress topic up to the mark, and returns the tick of this sink, or 0.
+func (w *writer) storedTick(ctx context.Context, mark *kgo.Record) (tick uint64, err error) {
 	cl, err := dial(w.Options, kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{w.notes: {mark.Partition: kgo.NewOffset().AtStart()}}))
 	if err != nil {
-		return 0, true, err
+		return 0, err
 	}
 	defer cl.Close()
 	for {
-		fetches := cl.PollFetches(ctx)
-		if err := fetches.Err(); err != nil {
-			return 0, true, explain(err, w.Options)
+		wait, cancel := context.WithTimeout(ctx, indexPatience)
+		fetches := cl.PollFetches(wait)
+		cancel()
+		if err := fetches.Err(); errors.Is(err, context.DeadlineExceeded) {
+			return 0, connect.Outage(err, "topic %q cannot be read to its end; another sink's transaction may be open, which ends within %v", w.notes, transactionTime)
+		} else if err != nil {
+			return 0, explain(err, w.Options)
 		}
-		for it := fetches.RecordIter(); !it.Done(); {
-			r := it.Next()
+		for r := range fetches.RecordsAll() {
 			if string(r.Key) == w.ID {
 				var n note
-				if err := json.Unmarshal(r.Value, &n); err != nil {
-					return 0, true, fault.Wrap(fault.Corrupted, err, "topic %q, offset %d doesn't say how far the sink is", w.notes, r.Offset)
+				if err := json.Unmarshal(r.Value, &n); err != nil && r.Value != nil {
+					return 0, fault.Wrap(fault.Corrupted, err, "the record at offset %d of topic %q is not the progress of a sink", r.Offset, w.notes)
 				}
 				tick = n.Tick
 			}
 			if r.Offset >= mark.Offset {
-				return tick, true, nil
+				return tick, nil
 			}
 		}
 	}
 }
 
+// Identity implements connect.Identified.
+func (w *writer) Identity(ctx context.Context) (string, error) {
+	id, _, err := w.topic.id(ctx)
+	return id, err
+}
+
+// Filled implements connect.Identified. Writing all rows again does no harm.
+func (w *writer) Filled(context.Context) (bool, error) { return false, nil }
+
 func (w *writer) note(tick uint64) []byte {
-	text, _ := json.Marshal(note{Tick: tick, Epoch: w.Epoch, Name: w.Name, Topic: w.topic}) // it has no value that can't be written
+	text, _ := json.Marshal(note{Tick: tick, Epoch: w.Epoch, Name: w.Name, Topic: w.topic.name}) // it has no value that can't be written
 	return text
 }
 
 // Write implements connect.Sink.
 func (w *writer) Write(ctx context.Context, c *connect.Commit) error {
-	changes, err := w.encoder.Due(c)
+	var extra map[string][16]byte
+	var err error
+	if w.index = nil; c.Resync {
+		extra, err = w.extraKeys(ctx, c)
+	} else {
+		_, err = w.encoder.Due(c)
+	}
 	if err != nil {
 		return err
 	}
 	return w.commit(ctx, func(send func(*kgo.Record)) error {
-		for ch, err := range changes {
+		for key := range extra {
+			send(&kgo.Record{Topic: w.topic.name, Key: []byte(key), Headers: []kgo.RecordHeader{{Key: "tick", Value: strconv.AppendUint(nil, c.Tick, 10)}}})
+		}
+		for ch, err := range c.Changes {
 			if err != nil {
 				return err
 			}
 			m := w.encoder.Encode(ch)
-			r := &kgo.Record{Topic: w.topic, Key: m.Key, Value: m.Value, Timestamp: time.UnixMicro(int64(ch.Tick))}
+			r := &kgo.Record{Topic: w.topic.name, Key: m.Key, Value: m.Value, Timestamp: time.UnixMicro(int64(ch.Tick))}
 			size := len(m.Key) + len(m.Value)
 			for _, h := range m.Headers {
 				r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name, Value: h.Value})
 				size += len(h.Name) + len(h.Value)
 			}
-			if size > recordBytes {
-				if err := c.Refuse(ch, fault.New(fault.TooLarge, "the record has %d bytes, and Kafka takes %d", size, recordBytes)); err != nil {
+			if size > w.recordBytes {
+				if err := c.Refuse(ch, fault.New(fault.TooLarge, "the record has %d bytes, but the topic accepts %d; raise its max.message.bytes", size, w.recordBytes)); err != nil {
 					return err
 				}
 				continue
@@ -223,7 +282,12 @@ func (w *writer) Drop(ctx context.Context) error {
 // commit brings records to the cluster in one transaction. After an error the writer is of no more use: whether they are there is told by the next one's
 // Position.
 func (w *writer) commit(ctx context.Context, produce func(send func(*kgo.Record)) error) error {
-	if err := w.cl.BeginTransaction(); err != nil {
+	if w.producer == nil {
+		if err := w.startProducer(ctx); err != nil {
+			return err
+		}
+	}
+	if err := w.producer.BeginTransaction(); err != nil {
 		return w.fenced(err)
 	}
 	ctx, cancel := context.WithCancelCause(ctx) // ends what waits to be sent with the first error
@@ -231,7 +295,7 @@ func (w *writer) commit(ctx context.Context, produce func(send func(*kgo.Record)
 	var mu sync.Mutex
 	var failed error
 	err := produce(func(r *kgo.Record) {
-		w.cl.Produce(ctx, r, func(_ *kgo.Record, err error) {
+		w.producer.Produce(ctx, r, func(_ *kgo.Record, err error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil && failed == nil {
@@ -241,17 +305,33 @@ func (w *writer) commit(ctx context.Context, produce func(send func(*kgo.Record)
 		})
 	})
 	if err == nil {
-		err = w.cl.Flush(ctx)
+		err = w.producer.Flush(ctx)
 	}
 	mu.Lock()
-	defer mu.Unlock()
 	if failed != nil {
 		err = failed
 	}
+	mu.Unlock()
 	if err == nil {
-		err = w.cl.EndTransaction(ctx, kgo.TryCommit)
+		err = w.producer.EndTransaction(ctx, kgo.TryCommit)
+	} else {
+		w.abort(ctx)
 	}
 	return w.fenced(err)
+}
+
+// abort ends a failed transaction. Left open, it would block all read_committed consumers of the topic until the next writer starts, which a paused sink
+// never does. If the broker is unreachable, the transaction's timeout ends it.
+func (w *writer) abort(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dialWithin)
+	defer cancel()
+	err := w.producer.AbortBufferedRecords(ctx)
+	if err == nil {
+		err = w.producer.EndTransaction(ctx, kgo.TryAbort)
+	}
+	if err != nil {
+		w.Log.Debug("cannot abort a Kafka transaction; the sink's next writer will", "error", err)
+	}
 }
 
 // fenced explains an error of a transaction.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record/debezium"
 )
 
 // source are the options of a stream or table that reads a topic.
@@ -44,22 +43,23 @@ const (
 // reader reads a topic.
 type reader struct {
 	connect.SourceSpec
-	topic string
-	cl    *kgo.Client
-	admin *kadm.Client
-	table *changes // of Debezium's envelopes, or of keys; nil: the records are taken as they are
-	avro  *schemas // of records in Avro; nil: there is no registry
+	topic *topic
+	start start
+	table *changes // nil for a stream
+	avro  *schemas // nil without a registry
 
-	next map[int32]int64 // by partition: the offset to go on at
-	out  []connect.Record
+	id     string          // of the topic that the offsets belong to
+	next   map[int32]int64 // the next offset of each partition
+	epochs map[int32]int32 // the leader epoch that is stored for each partition
+	out    []connect.Record
 }
 
 func openSource(_ context.Context, spec connect.SourceSpec) (connect.Source, error) {
-	r := &reader{SourceSpec: spec, topic: spec.Options.Text("topic"), next: map[int32]int64{}}
-	if _, err := startOf(spec.Options); err != nil {
+	r := &reader{SourceSpec: spec, next: map[int32]int64{}, epochs: map[int32]int32{}}
+	var err error
+	if r.start, err = startOf(spec.Options); err != nil {
 		return nil, err
 	}
-	var err error
 	if spec.Options.Text("envelope") == "debezium" && !spec.Table {
 		return nil, &connect.OptionError{Option: "envelope", Message: "envelope = 'debezium' is for tables", Hint: "CREATE TABLE with a PRIMARY KEY has the rows; a stream takes the changes as they are"}
 	}
@@ -75,10 +75,9 @@ func openSource(_ context.Context, spec connect.SourceSpec) (connect.Source, err
 	} else if spec.Format == "avro" {
 		return nil, &connect.OptionError{Option: "format", Message: "format = 'avro' needs the schema registry that the records' schemas are in", Hint: "add registry = 'http://127.0.0.1:7080', which is a node's own"}
 	}
-	if r.cl, err = dial(spec.Options); err != nil {
+	if r.topic, err = openTopic(spec.Options); err != nil {
 		return nil, err
 	}
-	r.admin = kadm.NewClient(r.cl)
 	return r, nil
 }
 
@@ -86,7 +85,7 @@ func openSource(_ context.Context, spec connect.SourceSpec) (connect.Source, err
 func (r *reader) Describe(ctx context.Context) (*connect.Description, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	ends, err := r.offsets(ctx, r.admin.ListEndOffsets)
+	ends, err := r.topic.offsets(ctx, r.topic.admin.ListEndOffsets)
 	if err == nil && r.avro != nil {
 		err = r.avro.check(ctx)
 	}
@@ -98,39 +97,11 @@ func (r *reader) Describe(ctx context.Context) (*connect.Description, error) {
 
 // Close implements connect.Source.
 func (r *reader) Close() error {
-	r.cl.Close()
+	r.topic.client.Close()
 	if r.avro != nil {
 		r.avro.client.Close()
 	}
 	return nil
-}
-
-// offsets asks for an offset of each partition.
-func (r *reader) offsets(ctx context.Context, ask func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[int32]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
-	defer cancel()
-	listed, err := ask(ctx, r.topic)
-	if err != nil {
-		return nil, explain(err, r.Options)
-	}
-	out := map[int32]int64{}
-	for p, o := range listed[r.topic] {
-		if errors.Is(o.Err, kerr.UnknownTopicOrPartition) {
-			topics, err := r.admin.ListTopics(ctx)
-			if err != nil {
-				return nil, explain(err, r.Options)
-			}
-			return nil, topicError(r.topic, topics.Names())
-		}
-		if o.Err != nil {
-			return nil, explain(o.Err, r.Options)
-		}
-		out[p] = o.Offset
-	}
-	if len(out) == 0 {
-		return nil, explain(kerr.LeaderNotAvailable, r.Options)
-	}
-	return out, nil
 }
 
 // start is where a source without a position begins.
@@ -158,126 +129,79 @@ func startOf(o connect.Options) (start, error) {
 	return start{}, &connect.OptionError{Option: "start", Message: fmt.Sprintf("option start: %q can't be read", text), Hint: "write earliest, latest, or a time such as 2026-05-01 12:00:00, which is UTC"}
 }
 
-// begin finds out where to go on in each partition. Positions that are gone are refused, or with on_gap = 'skip' passed over.
-func (r *reader) begin(ctx context.Context, from connect.Positions, to connect.Intake) error {
-	first, err := r.offsets(ctx, r.admin.ListStartOffsets)
-	if err != nil {
-		return err
-	}
-	ends, err := r.offsets(ctx, r.admin.ListEndOffsets)
-	if err != nil {
-		return err
-	}
-	fresh := first
-	if s, _ := startOf(r.Options); s.latest { // it was read before
-		fresh = ends
-	} else if !s.at.IsZero() {
-		after := func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-			return r.admin.ListOffsetsAfterMilli(ctx, s.at.UnixMilli(), topics...)
-		}
-		if fresh, err = r.offsets(ctx, after); err != nil {
-			return err
-		}
-	}
-	if len(from) > 0 {
-		fresh = first // a partition that the topic has got since
-	}
-	var gaps []string
-	for _, p := range slices.Sorted(maps.Keys(first)) {
-		position, known := from[split(p)]
-		if !known {
-			r.next[p] = fresh[p]
-			to.Reached(split(p), strconv.FormatInt(fresh[p], 10)) // else "latest" would be another place after a crash
-			continue
-		}
-		at, err := strconv.ParseInt(position, 10, 64)
-		if err != nil {
-			return fault.New(fault.Internal, "partition %d: %q is no offset", p, position)
-		}
-		if at > ends[p] {
-			return fault.New(fault.Invalid, "topic %q: partition %d ends at offset %d, and was read up to %d: it was made anew, or has lost records; "+
-				"ALTER ... %s RESUME WITH (start = 'earliest') reads it from its beginning", r.topic, p, ends[p], at, r.Name)
-		}
-		if r.next[p] = at; at < first[p] {
-			gaps = append(gaps, fmt.Sprintf("partition %d: offsets %d to %d", p, at, first[p]-1))
-			r.next[p] = first[p]
-		}
-	}
-	if len(gaps) == 0 {
-		return nil
-	}
-	text := strings.Join(gaps[:min(len(gaps), 10)], ", ")
-	if r.Options.Text("on_gap") == "stop" {
-		return fault.New(fault.Invalid, "topic %q has removed records before they were read (%s); on_gap = 'skip' goes on behind them, RESUME WITH (start = 'earliest') reads anew all that is there", r.topic, text)
-	}
-	r.Log.Warn("a topic has removed records before they were read; going on behind them", "topic", r.topic, "missing", text)
-	return nil
-}
-
-func split(partition int32) string { return strconv.Itoa(int(partition)) }
-
 // Read implements connect.Source.
 func (r *reader) Read(ctx context.Context, from connect.Positions, to connect.Intake) error {
 	if err := r.begin(ctx, from, to); err != nil {
 		return err
 	}
-	at := map[int32]kgo.Offset{}
-	for p, offset := range r.next {
-		at[p] = kgo.NewOffset().At(offset)
-		to.Behind(split(p), -1, 0) // it is there, though nothing may come for long
+	if r.table != nil && r.table.debezium != nil {
+		r.table.debezium.Warn = func(text string) { connect.Warn(to, "%s", text) }
 	}
-	consumer, err := dial(r.Options, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.topic: at}), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxBytes(fetchBytes), kgo.FetchMaxPartitionBytes(partitionBytes),
-		kgo.BrokerMaxReadBytes(4*fetchBytes))
+	for p := range r.next {
+		to.Behind(split(p), -1, 0) // the source is running, although no record may arrive for a long time
+	}
+	consumer, err := r.topic.consume(r.next)
 	if err != nil {
 		return err
 	}
 	defer consumer.Close()
-	probe := time.Time{}
-	for {
-		if time.Since(probe) > probeEvery {
+	for probed := (time.Time{}); ; {
+		if time.Since(probed) > probeEvery {
 			if err := r.probe(ctx, consumer, to); err != nil {
 				return err
 			}
-			probe = time.Now()
+			probed = time.Now()
 		}
-		within, cancel := context.WithTimeout(ctx, probeEvery)
-		fetches := consumer.PollRecords(within, pollRecords)
-		cancel()
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		for _, f := range fetches.Errors() {
-			if errors.Is(f.Err, context.DeadlineExceeded) && f.Topic == "" {
-				continue // nothing came
-			}
-			if errors.Is(f.Err, kerr.OffsetOutOfRange) { // begin tells what is missing
-				return connect.Outage(f.Err, "topic %q, partition %d: the records after offset %d have gone", r.topic, f.Partition, r.next[f.Partition])
-			}
-			return explain(f.Err, r.Options)
-		}
-		for _, f := range fetches {
-			for _, t := range f.Topics {
-				for i := range t.Partitions {
-					if err := r.pass(ctx, &t.Partitions[i], to); err != nil {
-						return err
-					}
-				}
-			}
+		if err := r.poll(ctx, consumer, to); err != nil {
+			return err
 		}
 	}
 }
 
-// pass hands over what came of a partition.
+func (r *reader) poll(ctx context.Context, consumer *kgo.Client, to connect.Intake) error {
+	within, cancel := context.WithTimeout(ctx, probeEvery)
+	defer cancel()
+	fetches := consumer.PollRecords(within, pollRecords)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	for _, f := range fetches.Errors() {
+		var lost *kgo.ErrDataLoss
+		switch {
+		case errors.Is(f.Err, context.DeadlineExceeded) && f.Topic == "": // no record arrived
+		case errors.Is(f.Err, kerr.OffsetOutOfRange), errors.Is(f.Err, kerr.UnknownTopicID), errors.As(f.Err, &lost): // the next begin finds the cause
+			return connect.Outage(f.Err, "partition %d of topic %q no longer has offset %d", f.Partition, r.topic.name, r.next[f.Partition])
+		default:
+			return explain(f.Err, r.Options)
+		}
+	}
+	for _, f := range fetches {
+		for _, t := range f.Topics {
+			// The consumer looks the topic up for itself, possibly after it was recreated.
+			if err := r.checkID(idText(t.TopicID)); err != nil {
+				return err
+			}
+			for i := range t.Partitions {
+				if err := r.pass(ctx, &t.Partitions[i], to); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// pass sends the records that were fetched from a partition.
 func (r *reader) pass(ctx context.Context, p *kgo.FetchPartition, to connect.Intake) error {
 	if len(p.Records) == 0 {
 		return nil
 	}
+	name, last := split(p.Partition), p.Records[len(p.Records)-1]
+	r.noteEpoch(last, to)
 	r.out = r.out[:0]
-	name := split(p.Partition)
 	for _, in := range p.Records {
 		if in.Attrs.IsControl() {
-			continue // the end of a transaction, which takes an offset
+			continue
 		}
 		out := connect.Record{Key: in.Key, Value: in.Value, Time: in.Timestamp, Split: name, Place: in.Offset}
 		for _, h := range in.Headers {
@@ -288,19 +212,15 @@ func (r *reader) pass(ctx context.Context, p *kgo.FetchPartition, to connect.Int
 				return err
 			}
 		}
-		of := ofRow
+		kind := debezium.Upsert
 		if r.table != nil {
-			of = r.table.row(&out)
+			kind = r.table.convert(&out)
 		}
-		switch of {
-		case ofRow:
+		switch kind {
+		case debezium.Upsert, debezium.Delete:
 			r.out = append(r.out, out)
-		case truncated:
-			if err := to.Send(ctx, r.out...); err != nil {
-				return err
-			}
-			r.out = r.out[:0]
-			if err := to.(connect.Clearer).Clear(ctx); err != nil { // a table's Intake is one
+		case debezium.Truncate:
+			if err := r.truncate(ctx, in, to); err != nil {
 				return err
 			}
 		}
@@ -308,7 +228,6 @@ func (r *reader) pass(ctx context.Context, p *kgo.FetchPartition, to connect.Int
 	if err := to.Send(ctx, r.out...); err != nil {
 		return err
 	}
-	last := p.Records[len(p.Records)-1]
 	r.next[p.Partition] = last.Offset + 1
 	to.Reached(name, strconv.FormatInt(last.Offset+1, 10))
 	left, by := max(0, p.HighWatermark-last.Offset-1), time.Duration(0)
@@ -319,16 +238,37 @@ func (r *reader) pass(ctx context.Context, p *kgo.FetchPartition, to connect.Int
 	return nil
 }
 
-// probe asks where the topic ends, and begins to read partitions that it has got since.
+// truncate applies Debezium's event for TRUNCATE. Debezium writes it to one partition only, so with several it is unknown which rows came before it.
+func (r *reader) truncate(ctx context.Context, event *kgo.Record, to connect.Intake) error {
+	if len(r.next) > 1 && !event.Timestamp.After(r.start.at) { // the table starts at this event, as the error below advises
+		return nil
+	}
+	if err := to.Send(ctx, r.out...); err != nil {
+		return err
+	}
+	r.out = r.out[:0]
+	if len(r.next) == 1 {
+		return to.(connect.Clearer).Clear(ctx) // the intake of a table is a Clearer
+	}
+	to.Reached(split(event.Partition), strconv.FormatInt(event.Offset, 10))
+	return fault.New(fault.Conflict, "the upstream table was truncated (partition %d, offset %d), but the %d partitions of topic %q have no common order; "+
+		"drop table %q and create it again with start = '%s'", event.Partition, event.Offset, len(r.next), r.topic.name, r.Name,
+		event.Timestamp.UTC().Format("2006-01-02 15:04:05.000"))
+}
+
+// probe checks the topic's ID, updates the lag, and starts to read partitions that were added.
 func (r *reader) probe(ctx context.Context, consumer *kgo.Client, to connect.Intake) error {
-	ends, err := r.offsets(ctx, r.admin.ListEndOffsets)
+	if err := r.sameTopic(ctx); err != nil {
+		return err
+	}
+	ends, err := r.topic.offsets(ctx, r.topic.admin.ListEndOffsets)
 	if err != nil {
 		return err
 	}
 	for p, end := range ends {
 		if at, known := r.next[p]; !known {
 			r.next[p] = 0
-			consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{r.topic: {p: kgo.NewOffset().At(0)}})
+			consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{r.topic.name: {p: kgo.NewOffset().At(0)}})
 		} else if at >= end {
 			to.Behind(split(p), 0, 0)
 		}
@@ -344,17 +284,23 @@ func (r *reader) Confirm(ctx context.Context, done connect.Positions) error {
 	}
 	var offsets kadm.Offsets
 	for name, position := range done {
+		if strings.HasPrefix(name, connect.HiddenSplit) {
+			continue
+		}
 		p, err := strconv.ParseInt(name, 10, 32)
 		at, err2 := strconv.ParseInt(position, 10, 64)
 		if err = errors.Join(err, err2); err != nil {
 			return err
 		}
-		offsets.AddOffset(r.topic, int32(p), at, -1)
+		offsets.AddOffset(r.topic.name, int32(p), at, -1)
+	}
+	if len(offsets) == 0 {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	if err := r.admin.CommitAllOffsets(ctx, group, offsets); err != nil { // others only look at it
-		r.Log.Warn("a consumer group can't be told how far a source is", "group", group, "error", err)
+	if err := r.topic.admin.CommitAllOffsets(ctx, group, offsets); err != nil { // the group only serves monitoring
+		r.Log.Warn("cannot commit a source's offsets to its consumer group", "group", group, "error", err)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/debezium"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -54,7 +55,11 @@ func (s *Server) checkPlaces(t *topic, i int, body []byte) error {
 	}
 	defer release()
 	envelope := record.NewEnvelope(t.def.Stream)
+	direct := debezium.ForTable(t.def.Stream)
 	for it.Next() {
+		if err := direct.CheckDirect(it.Value); err != nil {
+			return refused("table %q: %v", t.name, err)
+		}
 		value, err := envelope.Open(it.Value)
 		if err != nil {
 			continue // a dead letter

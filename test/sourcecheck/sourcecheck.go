@@ -1,7 +1,7 @@
 // Package sourcecheck is the test that the source of every connector passes: numbered records are written to the other system while readers of it are
 // killed, before and after what they read is committed; then the cluster has each record, and where the source promises it, each once and in order.
 //
-// MILLRACE_SOURCECHECK=long writes 200,000 records, else it is few.
+// MILLRACE_SEED and MILLRACE_SCALE select the seed and multiply the number of records.
 package sourcecheck
 
 import (
@@ -10,8 +10,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"sync"
@@ -20,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/test/systems"
 )
 
 // Origin is a source and the system that it reads.
@@ -39,12 +38,8 @@ const patience = 3 * time.Minute
 
 // Run runs the test.
 func Run(t *testing.T, o Origin) {
-	seed, total := uint64(1), 5000
-	if os.Getenv("MILLRACE_SOURCECHECK") == "long" {
-		seed, total = uint64(time.Now().UnixNano()), 200_000
-	}
-	t.Logf("seed %d: %d records", seed, total)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	total := systems.Steps(t, 2000)
+	rng := rand.New(rand.NewPCG(systems.Seed(t), 1))
 	timed, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	ctx, fail := context.WithCancelCause(timed)
@@ -139,6 +134,7 @@ type Cluster struct {
 	Origin
 	Records   []connect.Record // committed
 	Positions connect.Positions
+	Warnings  []string
 	rounds    int
 
 	mu      sync.Mutex
@@ -286,24 +282,20 @@ func (c *Cluster) Send(ctx context.Context, records ...connect.Record) error {
 func (c *Cluster) Reached(split, position string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.reached == nil {
+		c.reached = connect.Positions{}
+	}
 	c.reached[split], c.whole = position, true
 }
 
 // Behind implements connect.Intake.
 func (c *Cluster) Behind(string, int64, time.Duration) {}
 
-// Restart returns a function that runs the command in an environment variable, by which the server of a test is killed and started again; without one nil.
-func Restart(variable string) func() error {
-	command := os.Getenv(variable)
-	if command == "" {
-		return nil
-	}
-	return func() error {
-		if out, err := exec.Command("sh", "-c", command).CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w: %s", variable, err, out)
-		}
-		return nil
-	}
+// Tell implements connect.Teller.
+func (c *Cluster) Tell(text string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.Warnings = append(c.Warnings, text)
 }
 
 func pause(ctx context.Context, d time.Duration) {

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Apache Kafka from Maven: one node, broker and controller, with transactions.
+# A second listener, KAFKA_OAUTH, requires OAUTHBEARER with unsigned tokens. PROXY=HOST:PORT adds a third one on PROXIED_PORT, which advertises that address.
 # Kafka's own tools: java -cp "$(cat $MILLRACE_SYSTEMS_CACHE/kafka/classpath)" org.apache.kafka.tools.TopicCommand --help
 . "$(dirname "$0")/service.sh"
 
@@ -10,16 +11,19 @@ install() {
 }
 
 start() {
-    local broker controller java
-    broker=$(port "${PORT:-}") controller=$(port)
+    local broker controller oauth java
+    broker=$(port "${PORT:-}") controller=$(port) oauth=$(port)
     cat > "$dir/server.properties" <<EOT
 process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@127.0.0.1:$controller
-listeners=PLAINTEXT://127.0.0.1:$broker,CONTROLLER://127.0.0.1:$controller
-advertised.listeners=PLAINTEXT://127.0.0.1:$broker
+listeners=PLAINTEXT://127.0.0.1:$broker,CONTROLLER://127.0.0.1:$controller,OAUTH://127.0.0.1:$oauth${PROXY:+,PROXIED://127.0.0.1:$PROXIED_PORT}
+advertised.listeners=PLAINTEXT://127.0.0.1:$broker,OAUTH://127.0.0.1:$oauth${PROXY:+,PROXIED://$PROXY}
 controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,OAUTH:SASL_PLAINTEXT,PROXIED:PLAINTEXT
+listener.name.oauth.sasl.enabled.mechanisms=OAUTHBEARER
+listener.name.oauth.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";
+listener.name.oauth.oauthbearer.connections.max.reauth.ms=3600000
 log.dirs=$dir/data
 num.partitions=4
 offsets.topic.replication.factor=1
@@ -35,11 +39,12 @@ EOT
   <Loggers><Root level="INFO"><AppenderRef ref="out"/></Root></Loggers>
 </Configuration>
 EOT
-    java=(java -Xmx512m -Djava.awt.headless=true "-Dlog4j2.configurationFile=$dir/log4j2.xml" -cp "$(classpath)")
-    "${java[@]}" kafka.tools.StorageTool format --ignore-formatted -t TWlsbHJhY2VQZWVyMDAwMA -c "$dir/server.properties"
+    java=(java -Xmx512m -XX:TieredStopAtLevel=1 -Djava.awt.headless=true "-Dlog4j2.configurationFile=$dir/log4j2.xml" -cp "$(classpath)")
+    [ -d "$dir/data" ] || "${java[@]}" kafka.tools.StorageTool format --ignore-formatted -t TWlsbHJhY2VQZWVyMDAwMA -c "$dir/server.properties"
     run "${java[@]}" kafka.Kafka "$dir/server.properties"
     await logged 'Kafka Server started'
     url KAFKA_BOOTSTRAP "127.0.0.1:$broker"
+    url KAFKA_OAUTH "127.0.0.1:$oauth"
 }
 
 service "$@"

@@ -1,0 +1,182 @@
+package debezium
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/record"
+)
+
+// encoding is the meaning of an integer: a number of units since 1970 or since midnight, or a duration.
+type encoding struct {
+	typ  record.Type
+	unit record.TimeUnit
+}
+
+// encodings are the logical types that Debezium and Kafka Connect write as integers.
+var encodings = map[string]encoding{
+	"io.debezium.time.Date":                   {record.Date, record.Days},
+	"org.apache.kafka.connect.data.Date":      {record.Date, record.Days},
+	"io.debezium.time.Time":                   {record.Time, record.Milliseconds},
+	"org.apache.kafka.connect.data.Time":      {record.Time, record.Milliseconds},
+	"io.debezium.time.MicroTime":              {record.Time, record.Microseconds},
+	"io.debezium.time.NanoTime":               {record.Time, record.Nanoseconds},
+	"io.debezium.time.Timestamp":              {record.Timestamp, record.Milliseconds},
+	"org.apache.kafka.connect.data.Timestamp": {record.Timestamp, record.Milliseconds},
+	"io.debezium.time.MicroTimestamp":         {record.Timestamp, record.Microseconds},
+	"io.debezium.time.NanoTimestamp":          {record.Timestamp, record.Nanoseconds},
+	"io.debezium.time.MicroDuration":          {record.IntervalT, record.Microseconds},
+	"io.debezium.time.NanoDuration":           {record.IntervalT, record.Nanoseconds},
+}
+
+// infinities are the integers that stand for PostgreSQL's infinite values.
+var infinities = map[record.Type]map[int64]int64{
+	record.Timestamp: {
+		9223372036825200000: record.Infinity, math.MaxInt64: record.Infinity,
+		-9223372036832400000: record.MinusInfinity, math.MinInt64: record.MinusInfinity,
+	},
+	record.Date: {math.MaxInt32: record.Infinity, math.MinInt32: record.MinusInfinity},
+}
+
+const (
+	dayMillis = 24 * 60 * 60 * 1000
+	// lastMillis is the end of the year 9999, the limit of all supported databases except PostgreSQL.
+	lastMillis = 253402300800000
+	// recentFrom and recentTo are the years 2001 and 2100 in milliseconds.
+	recentFrom, recentTo = 1_000_000_000_000, 4_102_444_800_000
+)
+
+// integer appends an integer for a column that is not numeric.
+func (c *Converter) integer(dst []byte, n int64, f record.Field, s *schema) ([]byte, error) {
+	var e encoding
+	if s != nil {
+		e = encodings[s.Name]
+	} else {
+		e = c.encodingOf(n, f)
+	}
+	if e.typ == record.Unknown { // the rules for all JSON records apply
+		return strconv.AppendInt(dst, n, 10), nil
+	}
+	if e.typ == record.Time && f.Type == record.IntervalT { // MySQL's TIME is a duration
+		e.typ = record.IntervalT
+	}
+	v, ok := e.value(n)
+	if !ok {
+		return nil, fmt.Errorf("%d (in %s) is out of range for type %s", n, e.unit, e.typ)
+	}
+	return appendString(dst, string(record.AppendTextValue(nil, v))), nil
+}
+
+func (e encoding) value(n int64) (v record.Value, ok bool) {
+	v.Type = e.typ
+	if v.Int, ok = infinities[e.typ][n]; ok {
+		return v, true
+	}
+	switch e.unit {
+	case record.Milliseconds:
+		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
+			return v, false
+		}
+		n *= 1000
+	case record.Nanoseconds:
+		n = n/1000 + n%1000/500 // rounded to the nearest microsecond
+	}
+	switch v.Int = n; e.typ {
+	case record.Date:
+		return v, n >= record.MinDate && n <= record.MaxDate
+	case record.Time:
+		return v, n >= 0 && n <= dayMillis*1000
+	case record.IntervalT:
+		return record.Value{Type: e.typ, Interval: record.Interval{Micros: n}}, true
+	}
+	return v, n >= record.MinTimestamp && n <= record.MaxTimestamp
+}
+
+// encodingOf returns the encoding that Debezium uses by default for an upstream column of the same type as f.
+func (c *Converter) encodingOf(n int64, f record.Field) encoding {
+	switch f.Type {
+	case record.Date:
+		if n >= math.MinInt32 && n <= math.MaxInt32 {
+			return encoding{record.Date, record.Days}
+		}
+	case record.IntervalT:
+		return encoding{record.IntervalT, record.Microseconds}
+	case record.Time:
+		return encoding{record.Time, c.timeUnit(n, f)}
+	case record.Timestamp, record.TimestampTZ:
+		if _, infinite := infinities[record.Timestamp][n]; infinite || c.Unit == record.UnitBySize || c.Unit == record.Days {
+			return encoding{record.Timestamp, c.timestampUnit(n, f)}
+		}
+	}
+	return encoding{}
+}
+
+func hasPrecision(f record.Field) bool { return f.Declared.Kind != record.DeclaredNothing }
+
+func (c *Converter) timeUnit(n int64, f record.Field) record.TimeUnit {
+	switch {
+	case c.origin == "mysql" || c.origin == "mariadb":
+	case n > dayMillis*1000 && !c.fromPostgreSQL():
+		return record.Nanoseconds
+	case n > dayMillis:
+	case hasPrecision(f) && f.Declared.Size <= 3:
+		return record.Milliseconds
+	case !hasPrecision(f) && n > 0:
+		c.warn(n, f, record.Microseconds)
+	}
+	return record.Microseconds
+}
+
+func (c *Converter) fromPostgreSQL() bool { return c.origin == "" || c.origin == "postgresql" }
+
+// timestampUnit depends on the database, because a timestamp without a stated precision has six digits in PostgreSQL, but at most three in MySQL and SQL Server.
+func (c *Converter) timestampUnit(n int64, f record.Field) record.TimeUnit {
+	beyond := func(limit int64) bool { return !c.fromPostgreSQL() && (n >= limit || n <= -limit) }
+	millis := !c.fromPostgreSQL()
+	if hasPrecision(f) {
+		millis = f.Declared.Size <= 3
+	}
+	switch {
+	case beyond(lastMillis * 1000):
+		return record.Nanoseconds
+	case beyond(lastMillis):
+	case millis:
+		if n > 2*recentTo && n < lastMillis-dayMillis || n >= recentFrom*1000 && n < recentTo*1000 {
+			c.warn(n, f, record.Milliseconds)
+		}
+		return record.Milliseconds
+	case !hasPrecision(f) && n >= recentFrom && n < recentTo:
+		c.warn(n, f, record.Microseconds)
+	}
+	return record.Microseconds
+}
+
+func (c *Converter) warn(n int64, f record.Field, unit record.TimeUnit) {
+	if c.Warn == nil || c.warned[f.Name] {
+		return
+	}
+	if c.warned == nil {
+		c.warned = map[string]bool{}
+	}
+	c.warned[f.Name] = true
+	c.Warn(fmt.Sprintf("column %q: the records have no schema, so %d was read in %s, as the type %s implies; if the upstream column has another precision, "+
+		"recreate the table with that precision, or set value.converter.schemas.enable=true in the Debezium connector", f.Name, n, unit, f.TypeName()))
+}
+
+// withEra rewrites the years of ISO 8601 that PostgreSQL's syntax lacks: +12345 is 12345, and -0043 is 44 BC.
+func withEra(text string) string {
+	if len(text) < len("0000-00-00") {
+		return text
+	}
+	end := 1 + strings.IndexByte(text[1:], '-')
+	year, err := strconv.ParseInt(text[:end], 10, 32)
+	switch {
+	case err != nil || end < 4:
+		return text
+	case year <= 0:
+		return fmt.Sprintf("%04d%s BC", 1-year, text[end:])
+	}
+	return strings.TrimPrefix(text, "+")
+}
