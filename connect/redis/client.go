@@ -75,13 +75,14 @@ func word(r rune) rune {
 
 // use makes the connection ready for a few calls, until done is called. It ends when ctx does, so that none of them waits any longer.
 func (c *client) use(ctx context.Context) (done func(), err error) {
-	if time.Since(c.used) > idle {
-		_ = c.Close()
+	if c.Conn == nil || time.Since(c.used) > idle {
+		_ = c.close()
 		if err := c.dial(ctx, c); err != nil {
 			return nil, err
 		}
 	}
-	stop := context.AfterFunc(ctx, func() { _ = c.wire.Close() })
+	wire := c.wire
+	stop := context.AfterFunc(ctx, func() { _ = wire.Close() })
 	return func() {
 		stop()
 		c.used = time.Now()
@@ -109,6 +110,19 @@ func (c *client) together(calls ...[]any) ([]any, error) {
 		return nil, err
 	}
 	return redis.Values(c.Do("EXEC"))
+}
+
+// pipeline sends calls without waiting for each answer, and returns the answers, each of which may be an error.
+func (c *client) pipeline(calls [][]any) ([]any, error) {
+	if len(calls) == 0 {
+		return []any{}, nil
+	}
+	for _, call := range calls {
+		if err := c.Send(call[0].(string), call[1:]...); err != nil {
+			return nil, err
+		}
+	}
+	return redis.Values(c.Do(""))
 }
 
 // close ends the connection, if there is one: one that has failed is closed already.

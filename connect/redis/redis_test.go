@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -18,14 +17,12 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/sourcecheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
 // server returns the URL of an empty Redis.
 func server(t *testing.T) string {
-	url := os.Getenv("MILLRACE_TEST_REDIS")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_REDIS=redis://127.0.0.1:6379/0 names a Redis for this test, which it empties")
-	}
+	url := systems.Shared(t, "redis").Get("REDIS_URL")
 	if _, err := ask(t.Context(), url, []any{"FLUSHDB"}); err != nil {
 		t.Fatal(err)
 	}
@@ -56,11 +53,10 @@ func ask(ctx context.Context, url string, calls ...[]any) (any, error) {
 	return answers[len(answers)-1], nil
 }
 
-func TestSource(t *testing.T) {
+func TestSystemSource(t *testing.T) {
 	url := server(t)
 	sourcecheck.Run(t, sourcecheck.Origin{
 		Connector: Connector(), Options: map[string]string{"url": url, "stream": "numbers", "field": "n"}, Exactly: true,
-		Disturb: sourcecheck.Restart("MILLRACE_TEST_REDIS_RESTART"),
 		Write: func(ctx context.Context, values []string) error {
 			calls := make([][]any, len(values))
 			for i, v := range values {
@@ -72,7 +68,7 @@ func TestSource(t *testing.T) {
 	})
 }
 
-func TestEntries(t *testing.T) {
+func TestSystemEntries(t *testing.T) {
 	url := server(t)
 	large := strings.Repeat("0123456789", 1_000_000)
 	for _, values := range [][]any{{"b", "é\n", "a", "1", "a", "\x00\""}, {"v", "\xff", "key", "k", "x", "1"}, {"v", "", "key", "gone"}, {"v", large}} {
@@ -85,14 +81,17 @@ func TestEntries(t *testing.T) {
 		t.Errorf("all fields: %s", got)
 	}
 	got := sourcecheck.Read(t, sourcecheck.Origin{Connector: Connector(), Options: map[string]string{"url": url, "stream": "s", "field": "v"}, Table: true}, 4)
+	if got[0].Invalid == nil || string(all[1].Value) != `{"key":"k","v":"\\xff","x":"1"}` {
+		t.Errorf("an entry without the field is %+v, and bytes are %s", got[0], all[1].Value)
+	}
 	if !bytes.Equal(got[1].Value, []byte{0xff}) || string(got[1].Key) != "k" || fmt.Sprintf("%s", got[1].Headers) != "[{x 1}]" ||
 		got[2].Value != nil || string(got[2].Key) != "gone" || string(got[3].Value) != large {
 		t.Errorf("got %.1000v", got)
 	}
 }
 
-// TestGone: entries that are trimmed before they were read are told, not skipped.
-func TestGone(t *testing.T) {
+// TestSystemGone: entries that are trimmed before they were read are told, not skipped.
+func TestSystemGone(t *testing.T) {
 	url := server(t)
 	for i := range 20 {
 		if _, err := ask(t.Context(), url, []any{"XADD", "s", "MAXLEN", 5, fmt.Sprintf("%d-1", i+1), "n", "1"}); err != nil {
@@ -100,9 +99,11 @@ func TestGone(t *testing.T) {
 		}
 	}
 	for position, want := range map[string]string{
-		"15-1 15": "", "17-1 17": "", "9-1": "",
-		"30-1 30": "stream s was made anew since its entry 30-1 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from its beginning",
-		"9-1 9":   "6 entries behind 9-1 of stream s were deleted before they were read; ALTER STREAM clicks RESUME WITH (start = 'earliest') goes on behind them",
+		"15-1 15":          "",
+		"17-1 17 00000000": "stream s was recreated or lost data after its entry 17-1 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from the beginning",
+		"17-1 17":          "", "9-1": "",
+		"30-1 30": "stream s was recreated or lost data after its entry 30-1 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from the beginning",
+		"9-1 9":   "6 entries after 9-1 of stream s were deleted before they were read; ALTER STREAM clicks RESUME WITH (start = 'earliest') continues with the oldest remaining message",
 	} {
 		o, err := connect.ParseOptions(append(Connector().Connection, Connector().Source...), map[string]string{"url": url, "stream": "s"})
 		if err != nil {
@@ -116,7 +117,7 @@ func TestGone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err = src.(*source).next(&at, 10); want == "" && err != nil || want != "" && (fmt.Sprint(err) != want || connect.IsOutage(err)) {
+		if _, _, err = src.(*source).next(&at, 10, &sourcecheck.Cluster{}); want == "" && err != nil || want != "" && (fmt.Sprint(err) != want || connect.IsOutage(err)) {
 			t.Errorf("%s: %v\nwant %s", position, err, want)
 		}
 		if err := src.Close(); err != nil {
@@ -164,21 +165,20 @@ return out`, 0, strconv.FormatBool(text)}))
 	return rows, nil
 }
 
-func TestSink(t *testing.T) {
+func TestSystemSink(t *testing.T) {
 	for _, value := range []string{"hash", "string"} {
 		t.Run(value, func(t *testing.T) {
 			url := server(t)
 			sinkcheck.Run(t, sinkcheck.Target{
 				Connector: Connector(), Options: map[string]string{"url": url, "value": value}, Rule: sinkcheck.Atomic,
-				Disturb: sourcecheck.Restart("MILLRACE_TEST_REDIS_RESTART"),
-				Rows:    func(ctx context.Context) ([]sinkcheck.Row, error) { return rowsOf(ctx, url, value == "string") },
+				Rows: func(ctx context.Context) ([]sinkcheck.Row, error) { return rowsOf(ctx, url, value == "string") },
 			})
 		})
 	}
 }
 
-// TestEmptyRow: a row that would be a hash without a field is refused, and spoils nothing.
-func TestEmptyRow(t *testing.T) {
+// TestSystemEmptyRow: a row that would be a hash without a field is refused, and spoils nothing.
+func TestSystemEmptyRow(t *testing.T) {
 	url := server(t)
 	for value, want := range map[string]int{"hash": 1, "string": 0} {
 		o, err := connect.ParseOptions(append(Connector().Connection, Connector().Sink...), map[string]string{"url": url, "value": value, "key_format": value + ":{a}"})
@@ -205,12 +205,11 @@ func TestEmptyRow(t *testing.T) {
 	}
 }
 
-// TestStreamSink: each change is in the stream once, whatever happens to the writers.
-func TestStreamSink(t *testing.T) {
+// TestSystemStreamSink: each change is in the stream once, whatever happens to the writers.
+func TestSystemStreamSink(t *testing.T) {
 	url := server(t)
 	sinkcheck.Run(t, sinkcheck.Target{
 		Connector: Connector(), Options: map[string]string{"url": url, "stream": "changes"}, Rule: sinkcheck.Atomic,
-		Disturb: sourcecheck.Restart("MILLRACE_TEST_REDIS_RESTART"),
 		Rows: func(ctx context.Context) ([]sinkcheck.Row, error) {
 			entries, err := redis.Values(ask(ctx, url, []any{"XRANGE", "changes", "-", "+"}))
 			if err != nil {
@@ -244,8 +243,8 @@ func TestStreamSink(t *testing.T) {
 	})
 }
 
-// TestIdle: a connection that the server has ended, as it was idle for long, isn't seen as an outage.
-func TestIdle(t *testing.T) {
+// TestSystemIdle: a connection that the server has ended, as it was idle for long, isn't seen as an outage.
+func TestSystemIdle(t *testing.T) {
 	url := server(t)
 	o, err := connect.ParseOptions(append(Connector().Connection, Connector().Sink...), map[string]string{"url": url, "stream": "s"})
 	if err != nil {
@@ -262,5 +261,82 @@ func TestIdle(t *testing.T) {
 	s.(*sink).client.used = time.Now().Add(-2 * idle)
 	if _, _, err := s.Position(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+func do(t *testing.T, url string, call ...any) string {
+	t.Helper()
+	answer, err := ask(t.Context(), url, call)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n, ok := answer.(int64); ok {
+		return fmt.Sprint(n)
+	}
+	return fmt.Sprintf("%s", answer)
+}
+
+// TestSystemDeletedEntries checks that XDEL neither hides later trimming nor removes an unread entry silently.
+func TestSystemDeletedEntries(t *testing.T) {
+	url := server(t)
+	for i := range 6 {
+		do(t, url, "XADD", "s", fmt.Sprintf("%d-1", i+1), "n", "1")
+	}
+	c := &sourcecheck.Cluster{Origin: sourcecheck.Origin{Connector: Connector(), Options: map[string]string{"url": url, "stream": "s"}}}
+	src, err := openSource(t.Context(), c.Spec(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer src.Close()
+	readAfterSecond := func() (int, error) {
+		entries, _, err := src.(*source).next(&position{last: id{2, 1}, count: 2}, 10, c)
+		return len(entries), err
+	}
+	do(t, url, "XDEL", "s", "2-1")
+	if n, err := readAfterSecond(); n != 4 || err != nil || len(c.Warnings) > 0 {
+		t.Errorf("after deleting an entry that was read: %d entries, %v, %q", n, err, c.Warnings)
+	}
+	do(t, url, "XDEL", "s", "4-1")
+	if n, err := readAfterSecond(); n != 3 || err != nil || len(c.Warnings) != 1 {
+		t.Errorf("after deleting an unread entry: %d entries, %v, %q", n, err, c.Warnings)
+	}
+	do(t, url, "XTRIM", "s", "MAXLEN", 1)
+	if _, err := readAfterSecond(); !strings.Contains(fmt.Sprint(err), "3 entries after 2-1") {
+		t.Errorf("after trimming: %v", err)
+	}
+}
+
+// TestSystemForeignKeys checks that a sink changes only keys that hold its own rows.
+func TestSystemForeignKeys(t *testing.T) {
+	for _, value := range []string{"hash", "string"} {
+		url := server(t)
+		do(t, url, "SET", "k:text:", "foreign")
+		do(t, url, "HSET", "k:hash:", "a", "hash", "b", "", "password", "foreign")
+		do(t, url, "RPUSH", "k:list:", "foreign")
+		options := map[string]string{"url": url, "key_format": "k:{a}:{b}", "value": value}
+		first, second := sourcecheck.OpenWriter(t, Connector(), "c/1", options), sourcecheck.OpenWriter(t, Connector(), "c/2", options)
+		expect := func(w *sourcecheck.Writer, refused string, rows ...string) {
+			t.Helper()
+			if got := strings.Join(w.Write(rows...), " "); got != refused {
+				t.Errorf("%s: of %q the sink refuses %q, want %q", value, rows, got, refused)
+			}
+		}
+		expect(first, "text hash list x", "text,,1", "hash,,1", "list,,1", "own,,1", "x:y,z,1", "x,y:z,1")
+		expect(first, "x", "x,y:z,2")
+		expect(first, "", "text,", "hash,", "list,", "x,y:z")
+		expect(second, "own", "own,,2")
+		expect(second, "", "own,")
+		got := do(t, url, "GET", "k:text:") + do(t, url, "HGET", "k:hash:", "password") + do(t, url, "LINDEX", "k:list:", 0) + do(t, url, "EXISTS", "k:own:", "k:x:y:z")
+		if got != "foreignforeignforeign2" {
+			t.Errorf("%s: other writers' keys hold %s", value, got)
+		}
+		expect(first, "", "x,y:z,3", "x:y,z") // the deletion frees the name, whatever the order
+		if err := first.Sink.(connect.Dropper).Drop(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		expect(second, "", "own,,3", "x,y:z") // a successor adopts the keys of a dropped sink
+		if got := do(t, url, "EXISTS", "k:own:") + do(t, url, "EXISTS", "k:x:y:z"); got != "10" {
+			t.Errorf("%s: after the successor's changes the keys exist: %s", value, got)
+		}
 	}
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
 )
 
 const (
@@ -29,6 +28,8 @@ type sink struct {
 	text    bool   // rows are strings
 	stream  string // instead of keys
 	client  *client
+	reader  *client // reads while client is in a transaction; it connects when it is first used
+	notice  string
 
 	// progress is the key of a hash with the epoch of the writer and the tick of the rows. written is that of a set with the keys of all rows, so that those
 	// can be deleted that a Whole commit lacks; listed is the set that it is compared with.
@@ -37,10 +38,10 @@ type sink struct {
 
 func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) {
 	o := spec.Options
-	progress := "millrace:sink:" + spec.ID
+	progress := progressKey(spec.ID)
 	s := &sink{
 		spec: spec, encoder: connect.NewEncoder(spec), text: o.Text("value") == "string", stream: o.Text("stream"),
-		progress: progress, written: progress + ":keys", listed: progress + ":listed",
+		progress: progress, written: writtenKey(spec.ID), listed: progress + ":listed",
 	}
 	var err error
 	if s.stream == "" {
@@ -53,15 +54,18 @@ func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) 
 	} else if o.Has("key_format") {
 		return nil, &connect.OptionError{Option: "key_format", Message: "the options key_format and stream can't stand together"}
 	}
-	s.client, err = dial(ctx, o, "sink-"+spec.Name)
-	return s, err
+	if s.client, err = dial(ctx, o, "sink-"+spec.Name); err != nil {
+		return nil, err
+	}
+	s.reader = &client{dial: s.client.dial}
+	return s, nil
 }
 
 // format returns the option key_format: without one the name of the sink and the columns of the key.
 func (s *sink) format() string {
 	text := s.spec.Options.Text("key_format")
 	if text == "" {
-		text = s.spec.Name
+		text = strings.NewReplacer("{", "{{", "}", "}}").Replace(s.spec.Name)
 		for _, col := range s.spec.Key {
 			text += ":{" + s.spec.Columns[col].Name + "}"
 		}
@@ -71,6 +75,10 @@ func (s *sink) format() string {
 
 // Check implements connect.Sink.
 func (s *sink) Check(ctx context.Context) error {
+	// INFO may be forbidden, which only costs the notice.
+	if info, _ := redis.String(s.client.one(ctx, "INFO", "memory")); strings.Contains(info, "maxmemory_policy:allkeys") && !strings.Contains(info, "maxmemory:0\r") {
+		s.notice = "this Redis evicts keys when its memory is full, and the sink does not notice that; VERIFY SINK finds missing rows, and maxmemory-policy noeviction prevents them"
+	}
 	if s.stream == "" {
 		if _, fixed := s.keys.Fixed(); fixed {
 			return &connect.OptionError{Option: "key_format", Message: "all rows would have the same key", Hint: "write a column of the key into it: 'hot:{id}'"}
@@ -83,6 +91,9 @@ func (s *sink) Check(ctx context.Context) error {
 	}
 	return s.isStream(kind)
 }
+
+// Notice implements connect.Noticer.
+func (s *sink) Notice() string { return s.notice }
 
 // isStream refuses a key that has something else.
 func (s *sink) isStream(kind string) error {
@@ -123,14 +134,25 @@ func (s *sink) Position(ctx context.Context) (tick uint64, kept bool, err error)
 	defer done()
 	_, tick, err = s.progressed()
 	if err == nil {
-		_, err = s.client.together([]any{"HSET", s.progress, "epoch", s.spec.Epoch})
+		calls := [][]any{{"HSET", s.progress, "epoch", s.spec.Epoch}}
+		if s.stream == "" {
+			calls = append(calls, []any{"SADD", registry, s.spec.ID})
+		}
+		_, err = s.client.together(calls...)
 	}
 	return tick, true, s.explain(err)
 }
 
-// explain makes the error of what went wrong. A transaction without an answer wasn't done, as another writer has taken over.
+// callerError is an error of the node, which must not be reported as one of Redis.
+type callerError struct{ error }
+
+// explain classifies an error. EXEC answers with nil if a watched key has changed, which means that another writer has taken over.
 func (s *sink) explain(err error) error {
-	if errors.Is(err, redis.ErrNil) {
+	var caller callerError
+	switch {
+	case errors.As(err, &caller):
+		return caller.error
+	case errors.Is(err, redis.ErrNil):
 		return errTaken
 	}
 	return explain(err, "Redis")
@@ -138,43 +160,26 @@ func (s *sink) explain(err error) error {
 
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	done, err := s.client.use(ctx)
-	if err != nil {
-		return err
-	}
-	defer done()
-	changes, gone := c.Changes, []string(nil)
+	write, clients := (*transaction).writeKeys, []*client{s.client, s.reader}
 	if s.stream != "" {
-		changes, err = s.encoder.Due(c)
-	} else if c.Whole {
-		gone, err = s.missing(c)
+		if _, err := s.encoder.Due(c); err != nil {
+			return err
+		}
+		write, clients = (*transaction).writeEntries, clients[:1]
 	}
-	if err != nil {
-		return err
-	}
-	t := &transaction{sink: s}
-	t.begin()
-	for _, key := range gone {
-		t.add("DEL", key)
-		t.add("SREM", s.written, key)
-	}
-	for change, err := range changes {
+	for _, client := range clients {
+		done, err := client.use(ctx)
 		if err != nil {
 			return err
 		}
-		if s.empty(change) {
-			if err := c.Refuse(change, errEmpty); err != nil {
-				return err
-			}
-			continue
-		}
-		if s.write(t, change); t.size >= txBytes || t.commands >= txCommands {
-			t.end()
-			t.begin()
-		}
-		if t.err != nil {
-			return s.explain(t.err)
-		}
+		defer done()
+	}
+	t := &transaction{sink: s, pending: map[string]string{}}
+	if t.begin(); t.err != nil { // a writer that was replaced must not touch the set of listed keys
+		return s.explain(t.err)
+	}
+	if err := write(t, c); err != nil {
+		return s.explain(err)
 	}
 	t.add("DEL", s.listed)
 	t.add("HSET", s.progress, "tick", strconv.FormatUint(c.Tick, 10), "sink", s.spec.Name)
@@ -182,11 +187,25 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	return s.explain(t.err)
 }
 
-// transaction is one that fails if the writer isn't the sink's any more. Commands go out as they are added. After an error it does nothing.
+// transaction is a Redis transaction that fails if another writer has taken over. Commands are sent as they are added. After an error it does nothing.
 type transaction struct {
 	*sink
 	commands, size int
 	err            error
+	split          bool // a part of the commit has taken effect
+	// pending has the identities of the rows that this transaction writes under names that may collide, and "" for the names that it deletes.
+	pending map[string]string
+}
+
+// splitIfFull executes a transaction that has reached its bounds, and starts the next one.
+func (t *transaction) splitIfFull() error {
+	if t.size >= txBytes || t.commands >= txCommands {
+		t.end()
+		t.begin()
+		t.split = true
+		clear(t.pending)
+	}
+	return t.err
 }
 
 func (t *transaction) begin() {
@@ -239,18 +258,14 @@ func (t *transaction) end() {
 	}
 }
 
-var errEmpty = errors.New("all columns are NULL, and Redis has no hash without a field; value = 'string' would take the row")
-
-// empty tells whether a row would be a hash without a field, which would spoil the whole transaction.
-func (s *sink) empty(c *connect.Change) bool {
-	return s.stream == "" && !s.text && !c.Delete && !slices.ContainsFunc(c.Row, func(v record.Value) bool { return !v.Null })
-}
-
-// write adds the commands of a change.
-func (s *sink) write(t *transaction, c *connect.Change) {
-	if s.stream != "" {
-		m := s.encoder.Encode(c)
-		args := []any{s.stream, "*"}
+// writeEntries adds an entry to the stream for each change.
+func (t *transaction) writeEntries(c *connect.Commit) error {
+	for change, err := range c.Changes {
+		if err != nil {
+			return callerError{err}
+		}
+		m := t.encoder.Encode(change)
+		args := []any{t.stream, "*"}
 		if m.Key != nil {
 			args = append(args, connect.KeyHeader, m.Key)
 		}
@@ -259,70 +274,21 @@ func (s *sink) write(t *transaction, c *connect.Change) {
 			args = append(args, h.Name, h.Value)
 		}
 		t.add("XADD", args...)
-		return
-	}
-	key := s.keys.Of(c.Row)
-	switch {
-	case c.Delete:
-		t.add("DEL", key)
-		t.add("SREM", s.written, key)
-		return
-	case s.text:
-		t.add("SET", key, connect.AppendJSON(nil, s.spec.Columns, c.Row))
-	default:
-		args := []any{key}
-		for i, f := range s.spec.Columns {
-			if v := c.Row[i]; !v.Null {
-				args = append(args, f.Name, record.AppendTextValue(nil, v))
-			}
-		}
-		t.add("DEL", key) // columns that are NULL have no field
-		t.add("HSET", args...)
-	}
-	t.add("SADD", s.written, key)
-}
-
-// missing returns the keys that were written once and aren't in a commit of all rows.
-func (s *sink) missing(c *connect.Commit) ([]string, error) {
-	if c.Previous == 0 {
-		if there, err := redis.Bool(s.client.Do("EXISTS", s.written)); err != nil || !there {
-			return nil, s.explain(err)
+		if err := t.splitIfFull(); err != nil {
+			return err
 		}
 	}
-	if _, err := s.client.Do("DEL", s.listed); err != nil {
-		return nil, s.explain(err)
-	}
-	list := []any{s.listed}
-	flush := func() error {
-		if len(list) == 1 {
-			return nil
-		}
-		_, err := s.client.Do("SADD", list...)
-		list = list[:1]
-		return s.explain(err)
-	}
-	for change, err := range c.Changes {
-		if err != nil {
-			return nil, err
-		}
-		if list = append(list, s.keys.Of(change.Row)); len(list) > manyKeys {
-			if err := flush(); err != nil {
-				return nil, err
-			}
-		}
-	}
-	if err := flush(); err != nil {
-		return nil, err
-	}
-	gone, err := redis.Strings(s.client.Do("SDIFF", s.written, s.listed))
-	return gone, s.explain(err)
+	return nil
 }
 
 // Drop implements connect.Dropper. The rows stay.
 func (s *sink) Drop(ctx context.Context) error {
-	_, err := s.client.one(ctx, "DEL", s.progress, s.written, s.listed)
+	if _, err := s.client.one(ctx, "DEL", s.progress, s.written, s.listed); err != nil {
+		return err
+	}
+	_, err := s.client.one(ctx, "SREM", registry, s.spec.ID)
 	return err
 }
 
 // Close implements connect.Sink.
-func (s *sink) Close() error { return s.client.close() }
+func (s *sink) Close() error { return errors.Join(s.client.close(), s.reader.close()) }

@@ -2,19 +2,23 @@ package redis
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record"
 )
 
 const (
@@ -86,13 +90,16 @@ func (i id) before(other id) bool {
 // position is how far a stream was read.
 type position struct {
 	last id
-	// count is how many entries the stream had got when it got the last one, as Redis counts them (7 and later); -1: unknown.
+	// count is the number of entries that were ever added up to the last one, as Redis 7 and later count them, or -1 if it is unknown.
 	count int64
+	// sum is the checksum of the last entry, or empty. It reveals a recreated stream whose writer reuses IDs.
+	sum string
 }
 
 func parsePosition(text string) (position, error) {
-	last, count, _ := strings.Cut(text, " ")
-	p := position{count: -1}
+	last, rest, _ := strings.Cut(text, " ")
+	count, sum, _ := strings.Cut(rest, " ")
+	p := position{count: -1, sum: sum}
 	if n, err := strconv.ParseInt(count, 10, 64); err == nil {
 		p.count = n
 	}
@@ -101,10 +108,15 @@ func parsePosition(text string) (position, error) {
 	return p, err
 }
 
-func (p position) String() string { return p.last.String() + " " + strconv.FormatInt(p.count, 10) }
+func (p position) String() string {
+	return strings.TrimSpace(fmt.Sprintf("%s %d %s", p.last, p.count, p.sum))
+}
 
 // Read implements connect.Source. The only split is the stream.
 func (s *source) Read(ctx context.Context, from connect.Positions, to connect.Intake) error {
+	if err := connect.Halted(from); err != nil {
+		return err
+	}
 	done, err := s.client.use(ctx)
 	if err != nil {
 		return err
@@ -114,16 +126,18 @@ func (s *source) Read(ctx context.Context, from connect.Positions, to connect.In
 	if err != nil {
 		return err
 	}
-	to.Behind(s.stream, -1, 0)
-	most := 100
-	for {
-		entries, end, err := s.next(&at, most)
+	for most := 100; ; {
+		before := at
+		entries, end, err := s.next(&at, most, to)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err != nil:
 			return err
 		case len(entries) == 0:
+			if at != before {
+				to.Reached(s.stream, at.String())
+			}
 			to.Behind(s.stream, 0, 0)
 			// What comes is read again, together with what comes at once behind it.
 			if _, err := s.client.Do("XREAD", "COUNT", 1, "BLOCK", blockFor.Milliseconds(), "STREAMS", s.stream, at.last.String()); err != nil && ctx.Err() == nil {
@@ -160,7 +174,7 @@ func (s *source) begin(from string, to connect.Intake) (position, error) {
 		to.Reached(s.stream, at.String()) // so that what comes while this node is away is read too
 		return at, nil
 	case !s.start.At.IsZero():
-		return position{id{uint64(max(1, s.start.At.UnixMilli()) - 1), math.MaxUint64}, -1}, nil
+		return position{last: id{uint64(max(1, s.start.At.UnixMilli()) - 1), math.MaxUint64}, count: -1}, nil
 	}
 	return position{count: -1}, nil
 }
@@ -170,7 +184,8 @@ type info struct {
 	there         bool
 	end           id    // of the last entry that was added
 	length, added int64 // entries that there are, and that were added ever; added is 0 before Redis 7
-	deleted       bool  // entries were deleted one by one
+	first         id    // of the oldest remaining entry
+	deleted       id    // the highest that XDEL has removed
 }
 
 // parseInfo reads the answer to XINFO STREAM. A stream that isn't there has nothing in it.
@@ -201,8 +216,14 @@ func parseInfo(answer any, err error) (info, error) {
 			out.added, err = redis.Int64(value, nil)
 		case "max-deleted-entry-id":
 			var text string
-			text, err = redis.String(value, nil)
-			out.deleted = text != "0-0"
+			if text, err = redis.String(value, nil); err == nil {
+				out.deleted, err = parseID(text)
+			}
+		case "recorded-first-entry-id":
+			var text string
+			if text, err = redis.String(value, nil); err == nil {
+				out.first, err = parseID(text)
+			}
 		}
 	}
 	return out, err
@@ -230,7 +251,12 @@ func parseEntries(answer any) ([]entry, error) {
 	if len(stream) != 2 {
 		return nil, errEntry
 	}
-	found, err := redis.Values(stream[1], nil)
+	return parseRange(stream[1])
+}
+
+// parseRange reads a list of entries, as XRANGE returns it.
+func parseRange(answer any) ([]entry, error) {
+	found, err := redis.Values(answer, nil)
 	out := make([]entry, len(found))
 	for i := range out {
 		pair, _ := found[i].([]any)
@@ -253,78 +279,103 @@ func parseEntries(answer any) ([]entry, error) {
 
 var errEntry = fault.New(fault.Corrupted, "Redis has answered with what isn't an entry of a stream")
 
-// next reads the entries behind a position, moves it behind them, and returns the id of the stream's end. All comes from the same moment, so that it shows
-// whether entries are missing in between.
-func (s *source) next(at *position, most int) (entries []entry, end id, err error) {
+func (e entry) checksum() string {
+	sum := crc32.NewIEEE()
+	for _, field := range e.fields {
+		sum.Write(binary.AppendUvarint(nil, uint64(len(field))))
+		sum.Write(field)
+	}
+	return fmt.Sprintf("%08x", sum.Sum32())
+}
+
+// next reads the entries after a position, advances the position, and returns the ID at the stream's end. It uses one transaction, so that the counters
+// describe the same state as the entries.
+func (s *source) next(at *position, most int, to connect.Intake) (entries []entry, end id, err error) {
 	answers, err := s.client.together(
 		[]any{"XINFO", "STREAM", s.stream},
+		[]any{"XRANGE", s.stream, at.last.String(), at.last.String()},
 		[]any{"XREAD", "COUNT", most, "STREAMS", s.stream, at.last.String()},
 	)
 	if err != nil {
 		return nil, end, explain(err, "Redis")
 	}
 	about, err := parseInfo(answers[0], nil)
-	if err != nil || !about.there {
+	var last []entry
+	if err == nil {
+		last, err = parseRange(answers[1])
+	}
+	if err == nil {
+		entries, err = parseEntries(answers[2])
+	}
+	if err != nil {
 		return nil, end, explain(err, "Redis")
 	}
-	if err := s.there(&about, at); err != nil {
-		return nil, end, err
+	if at.last == (id{}) && at.count < 0 { // reading starts with the oldest remaining entry
+		at.count = about.added - about.length
 	}
-	if entries, err = parseEntries(answers[1]); err != nil {
-		return nil, end, explain(err, "Redis")
+	if recreated(&about, at, last) {
+		return nil, end, connect.Halt(to, s.spec.Anew("stream "+s.stream, "entry "+at.last.String()))
 	}
-	if len(entries) > 0 {
-		at.last = entries[len(entries)-1].at
+	// Once no entry up to the position remains, every further removed entry is an unread one.
+	if lost := about.added - about.length - at.count; at.count >= 0 && lost > 0 && (about.length == 0 || at.last.before(about.first)) {
+		return nil, end, s.spec.Gone(fmt.Sprintf("%d entries after %s of stream %s", lost, at.last, s.stream))
+	}
+	s.advance(at, &about, entries, most, to)
+	return entries, about.end, nil
+}
+
+// recreated reports whether the stream is not the one in which the position was taken. last is the entry that now has the position's ID, if any.
+func recreated(about *info, at *position, last []entry) bool {
+	counted := about.added > 0 && at.count >= 0
+	switch {
+	case at.last == (id{}) || at.count < 0 && at.sum == "": // no entry was read
+		return false
+	case !about.there, about.end.before(at.last):
+		return true
+	case len(last) > 0:
+		return at.sum != "" && at.sum != last[0].checksum()
+	}
+	// Only trimming removes an entry above the highest one that XDEL removed, and it removes all earlier ones too. After an XDEL the count may be too high.
+	return counted && about.deleted == (id{}) && about.added-about.length < at.count
+}
+
+// advance moves the position past entries. At the stream's end, the counters show whether XDEL removed entries that were never read.
+func (s *source) advance(at *position, about *info, entries []entry, most int, to connect.Intake) {
+	if n := len(entries); n > 0 {
+		at.last, at.sum = entries[n-1].at, entries[n-1].checksum()
 	}
 	if at.count >= 0 {
 		at.count += int64(len(entries))
 	}
-	if at.last == about.end {
-		at.count = about.added
+	if at.last != about.end && (len(entries) == most || about.end.before(at.last)) {
+		return
 	}
-	return entries, about.end, nil
+	if lost := about.added - at.count; at.count >= 0 && lost > 0 {
+		connect.Warn(to, "%d entries of stream %s up to %s were removed by XDEL before they were read", lost, s.stream, about.end)
+	}
+	if at.count = about.added; at.last != about.end {
+		at.last, at.sum = about.end, ""
+	}
 }
 
-// there returns an error if the stream was trimmed beyond what was read. Redis counts what it has added, not what was trimmed: that can't be told while entries
-// are missing that were deleted one by one.
-func (s *source) there(about *info, at *position) error {
-	if at.count >= 0 && about.end.before(at.last) { // where ids are times, new ones are later all the same
-		return s.spec.Anew("stream "+s.stream, "entry "+at.last.String())
-	}
-	if about.added == 0 { // Redis before 7
-		return nil
-	}
-	trimmed := about.added - about.length
-	if at.last == (id{}) { // it begins with what there is
-		at.count = trimmed
-	}
-	if about.deleted || at.count < 0 || trimmed <= at.count {
-		return nil
-	}
-	return s.spec.Gone(fmt.Sprintf("%d entries behind %s of stream %s", trimmed-at.count, at.last, s.stream))
-}
-
-// record makes the record of an entry. Of fields with the same name the last one counts.
+// record returns the record for an entry. If a field occurs twice, its last value counts.
 func (s *source) record(e entry) connect.Record {
 	when := time.UnixMilli(int64(min(e.at.ms, math.MaxInt64)))
 	fields := map[string][]byte{}
 	for i := 0; i+1 < len(e.fields); i += 2 {
 		fields[string(e.fields[i])] = e.fields[i+1]
 	}
-	names := slices.Sorted(maps.Keys(fields))
 	if s.field == "" {
-		value := []byte{'{'}
-		for i, name := range names {
-			if i > 0 {
-				value = append(value, ',')
-			}
-			value = append(connect.AppendJSONText(value, name), ':')
-			value = connect.AppendJSONText(value, string(fields[name]))
-		}
-		return s.spec.Received(nil, append(value, '}'), nil, when)
+		value, err := s.object(fields)
+		return connect.Record{Value: value, Time: when, Invalid: err}
+	}
+	body, ok := fields[s.field]
+	if !ok { // in a table, an empty body would delete a row
+		value, _ := s.object(fields)
+		return connect.Record{Value: value, Time: when, Invalid: fmt.Errorf("entry %s has no field %q", e.at, s.field)}
 	}
 	var headers []connect.Header
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if name != s.field && name != connect.KeyHeader {
 			headers = append(headers, connect.Header{Name: name, Value: fields[name]})
 		}
@@ -333,7 +384,26 @@ func (s *source) record(e entry) connect.Record {
 	if s.field != connect.KeyHeader {
 		key = fields[connect.KeyHeader]
 	}
-	return s.spec.Received(key, fields[s.field], headers, when)
+	return s.spec.Received(key, body, headers, when)
+}
+
+// object returns fields as a JSON object of strings. JSON cannot hold bytes that are not UTF-8, so these are written as BYTEA is, and no other column accepts them.
+func (s *source) object(fields map[string][]byte) (value []byte, invalid error) {
+	value = []byte{'{'}
+	for i, name := range slices.Sorted(maps.Keys(fields)) {
+		if i > 0 {
+			value = append(value, ',')
+		}
+		v := record.Value{Type: record.Text, Bytes: fields[name]}
+		if !utf8.Valid(v.Bytes) {
+			v.Type = record.Bytea
+			if slices.ContainsFunc(s.spec.Columns, func(f record.Field) bool { return strings.EqualFold(f.Name, name) && f.Type != record.Bytea }) && s.spec.Format == record.FormatJSON {
+				invalid = fmt.Errorf("field %q is not valid UTF-8; declare its column BYTEA", name)
+			}
+		}
+		value = record.AppendJSONValue(append(connect.AppendJSONText(value, name), ':'), v)
+	}
+	return append(value, '}'), invalid
 }
 
 // Confirm implements connect.Source: the stream is trimmed by those who write it.

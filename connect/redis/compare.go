@@ -1,0 +1,72 @@
+package redis
+
+import (
+	"context"
+
+	"github.com/gomodule/redigo/redis"
+
+	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/fault"
+)
+
+var errNotComparable = fault.New(fault.Unsupported, "a Redis stream cannot be read by key; only a sink that writes a key for each row can be compared")
+
+// Compare implements connect.Comparer. A key that the sink has not written counts as missing, whatever it holds.
+func (s *sink) Compare(ctx context.Context, changes []connect.Change) ([]connect.Comparison, error) {
+	if s.stream != "" {
+		return nil, errNotComparable
+	}
+	done, err := s.reader.use(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	rows := make([]*row, len(changes))
+	for i := range changes {
+		rows[i] = s.rowOf(&changes[i])
+	}
+	if err := s.inspect(rows, false); err != nil {
+		return nil, explain(err, "Redis")
+	}
+	contents, err := s.contents(rows)
+	if err != nil {
+		return nil, explain(err, "Redis")
+	}
+	out := make([]connect.Comparison, len(rows))
+	for i, r := range rows {
+		found := r.exists && r.owned && r.conflict == nil
+		out[i] = connect.Comparison{Found: found, Equal: found && contents[i].equal(r.content), Key: r.name}
+	}
+	return out, nil
+}
+
+// Keys implements connect.Comparer. It lists only keys that the sink has written: other keys that match key_format belong to other writers.
+func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
+	if s.stream != "" {
+		return errNotComparable
+	}
+	done, err := s.reader.use(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return s.explain(s.scanWritten(func(names []string) error {
+		calls := make([][]any, len(names))
+		for i, name := range names {
+			calls[i] = []any{"EXISTS", name}
+		}
+		exists, err := redis.Ints(s.reader.pipeline(calls))
+		if err != nil {
+			return err
+		}
+		for i, name := range names {
+			if exists[i] == 0 {
+				continue
+			}
+			if err := fn(name); err != nil {
+				return callerError{err}
+			}
+		}
+		return nil
+	}))
+}
