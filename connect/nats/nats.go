@@ -90,11 +90,26 @@ func explain(err error) error {
 	if errors.Is(err, jetstream.ErrJetStreamNotEnabled) || errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount) {
 		return fault.New(fault.Unsupported, "this NATS has no JetStream, which keeps messages; start it with --jetstream, or allow it for the account")
 	}
+	if errors.Is(err, nats.ErrPermissionViolation) {
+		return fault.Wrap(fault.Invalid, err, "NATS denies an operation; grant the permission to the connection's user")
+	}
 	var refused *jetstream.APIError
 	if errors.As(err, &refused) && refused.Code < 500 {
 		return fault.New(fault.Invalid, "NATS: %s", refused.Description)
 	}
 	return connect.Outage(err, "NATS")
+}
+
+// streamsOf returns the names of the streams that store a subject, which may contain wildcards.
+func streamsOf(ctx context.Context, js jetstream.JetStream, subject string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var names []string
+	list := js.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
+	for name := range list.Name() {
+		names = append(names, name)
+	}
+	return names, explain(list.Err())
 }
 
 // escape writes a key so that it can stand in a header, which is one line without blanks at its ends: what can't, and %, as in URLs.

@@ -6,9 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -16,13 +17,11 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/sourcecheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
 func connected(t *testing.T) (string, jetstream.JetStream) {
-	url := os.Getenv("MILLRACE_TEST_NATS")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_NATS=nats://127.0.0.1:4222 names a NATS with JetStream for this test")
-	}
+	url := systems.Shared(t, "nats").Get("NATS_URL")
 	conn, err := nats.Connect(url, nats.MaxReconnects(-1))
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +58,7 @@ func publish(ctx context.Context, js jetstream.JetStream, subject string, values
 	return ctx.Err()
 }
 
-func TestSource(t *testing.T) {
+func TestSystemSource(t *testing.T) {
 	url, js := connected(t)
 	for _, by := range []string{"stream", "subject"} {
 		t.Run(by, func(t *testing.T) {
@@ -69,7 +68,7 @@ func TestSource(t *testing.T) {
 				options = map[string]string{"url": url, "subject": name + ".a.*"}
 			}
 			sourcecheck.Run(t, sourcecheck.Origin{
-				Connector: Connector(), Options: options, Exactly: true, Disturb: sourcecheck.Restart("MILLRACE_TEST_NATS_RESTART"),
+				Connector: Connector(), Options: options, Exactly: true,
 				Write: func(ctx context.Context, values []string) error {
 					if by == "subject" { // others' messages between them
 						if err := publish(ctx, js, name+".b", "other"); err != nil {
@@ -83,7 +82,7 @@ func TestSource(t *testing.T) {
 	}
 }
 
-func TestMessages(t *testing.T) {
+func TestSystemMessages(t *testing.T) {
 	url, js := connected(t)
 	name := add(t, js, jetstream.StreamConfig{})
 	large := bytes.Repeat([]byte("0123456789"), 90_000)
@@ -104,8 +103,8 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// TestGone: messages that are deleted before they were read are told, not skipped.
-func TestGone(t *testing.T) {
+// TestSystemGone: messages that are deleted before they were read are told, not skipped.
+func TestSystemGone(t *testing.T) {
 	url, js := connected(t)
 	name := add(t, js, jetstream.StreamConfig{MaxMsgs: 10})
 	values := make([]string, 50)
@@ -122,14 +121,14 @@ func TestGone(t *testing.T) {
 	}
 	defer src.Close()
 	err = src.Read(t.Context(), connect.Positions{name: "30"}, &sourcecheck.Cluster{})
-	want := "messages 31 to 40 of stream " + name + " were deleted before they were read; ALTER STREAM clicks RESUME WITH (start = 'earliest') goes on behind them"
+	want := "messages 31 to 40 of stream " + name + " were deleted before they were read; ALTER STREAM clicks RESUME WITH (start = 'earliest') continues with the oldest remaining message"
 	if fmt.Sprint(err) != want || connect.IsOutage(err) {
 		t.Errorf("%v\nwant %s", err, want)
 	}
 }
 
-// TestAnew: a stream that was deleted and made again isn't taken for the one that was read, however many messages it has.
-func TestAnew(t *testing.T) {
+// TestSystemAnew: a stream that was deleted and made again isn't taken for the one that was read, however many messages it has.
+func TestSystemAnew(t *testing.T) {
 	url, js := connected(t)
 	o, err := connect.ParseOptions(append(Connector().Connection, Connector().Source...), map[string]string{"url": url, "stream": t.Name()})
 	if err != nil {
@@ -144,8 +143,8 @@ func TestAnew(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = src.Read(t.Context(), connect.Positions{name: "30", born: "2020-01-01T00:00:00Z"}, &sourcecheck.Cluster{})
-		want := "stream " + name + " was made anew since its message 30 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from its beginning"
+		err = src.Read(t.Context(), connect.Positions{name: "30", createdSplit: "2020-01-01T00:00:00Z"}, &sourcecheck.Cluster{})
+		want := "stream " + name + " was recreated or lost data after its message 30 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from the beginning"
 		if fmt.Sprint(err) != want || connect.IsOutage(err) {
 			t.Errorf("%d messages: %v\nwant %s", messages, err, want)
 		}
@@ -155,14 +154,13 @@ func TestAnew(t *testing.T) {
 	}
 }
 
-func TestSink(t *testing.T) {
+func TestSystemSink(t *testing.T) {
 	url, js := connected(t)
 	name := add(t, js, jetstream.StreamConfig{})
 	rows := map[string]sinkcheck.Row{}
 	next := uint64(1)
 	sinkcheck.Run(t, sinkcheck.Target{
 		Connector: Connector(), Options: map[string]string{"url": url, "subject": name + ".{id}"}, Rule: sinkcheck.AtLeastOnce,
-		Disturb: sourcecheck.Restart("MILLRACE_TEST_NATS_RESTART"),
 		Rows: func(ctx context.Context) ([]sinkcheck.Row, error) {
 			s, err := js.Stream(ctx, name)
 			if err != nil {
@@ -209,6 +207,48 @@ func TestEscape(t *testing.T) {
 	for subject, ok := range map[string]bool{"a": true, "a.é-1.b": true, "": false, "a..b": false, "a.": false, "a b": false, "a.*": false, "a.>": false} {
 		if err := checkSubject(subject); (err == nil) != ok {
 			t.Errorf("%q: %v", subject, err)
+		}
+	}
+}
+
+// TestSystemAwkwardSubjects checks that a row cannot call JetStream's API or make the server close the connection.
+func TestSystemAwkwardSubjects(t *testing.T) {
+	url, js := connected(t)
+	name := add(t, js, jetstream.StreamConfig{})
+	w := sourcecheck.OpenWriter(t, Connector(), "c/1", map[string]string{"url": url, "subject": "{a}.{b}"})
+	long := strings.Repeat("x", 5000)
+	refused := w.Write(name+",first,1", "$JS.API.STREAM.PURGE,"+name+",1", long+",x,1", "unstored,x,1", name+",last,1")
+	if want := []string{"$JS.API.STREAM.PURGE", long, "unstored"}; !slices.Equal(refused, want) {
+		t.Errorf("refused %.50q, want %.50q", refused, want)
+	}
+	if stream, err := js.Stream(t.Context(), name); err != nil || stream.CachedInfo().State.Msgs != 2 {
+		t.Errorf("the stream does not have the other two rows: %v", err)
+	}
+}
+
+// TestSystemSubjectOfAnotherStream checks that a subject which would never deliver a message is rejected.
+func TestSystemSubjectOfAnotherStream(t *testing.T) {
+	url, js := connected(t)
+	name := add(t, js, jetstream.StreamConfig{})
+	c := sourcecheck.Cluster{Origin: sourcecheck.Origin{Connector: Connector(), Options: map[string]string{"url": url, "subject": name + ".a, elsewhere.b"}}}
+	src, err := openSource(t.Context(), c.Spec(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer src.Close()
+	if _, err := src.Describe(t.Context()); !strings.Contains(fmt.Sprint(err), `does not store subject "elsewhere.b"`) {
+		t.Error(err)
+	}
+}
+
+// TestChangedCreationTime checks that a server which resets a stream's creation time does not stop the source.
+func TestChangedCreationTime(t *testing.T) {
+	created := time.Unix(2000, 0)
+	for first, stops := range map[int64]bool{1000: false, 3000: true} {
+		r := reader{source: &source{name: "s"}, to: &sourcecheck.Cluster{}, created: "earlier", last: 5, begun: true}
+		err := r.same(&jetstream.StreamInfo{Created: created, State: jetstream.StreamState{Msgs: 8, LastSeq: 8, FirstTime: time.Unix(first, 0)}})
+		if (err != nil) != stops {
+			t.Errorf("first message at %d: %v", first, err)
 		}
 	}
 }

@@ -1,11 +1,13 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -14,8 +16,14 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// window is how many messages may be on their way and not be stored.
-const window = 4000
+const (
+	// window is how many messages may be unacknowledged.
+	window = 4000
+	// maxSubject leaves room in the protocol line, whose default limit is 4096 bytes. The server closes a connection that exceeds it.
+	maxSubject = 3900
+	// maxKey leaves room in JetStream's 64 KiB for headers.
+	maxKey = 63 << 10
+)
 
 type sink struct {
 	spec    connect.SinkSpec
@@ -23,6 +31,7 @@ type sink struct {
 	subject connect.Template
 	conn    *nats.Conn
 	js      jetstream.JetStream
+	closed  chan struct{} // closed with the connection
 }
 
 func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) {
@@ -31,32 +40,68 @@ func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) 
 	if s.subject, err = connect.NewTemplate(&spec, "subject", spec.Options.Text("subject")); err != nil {
 		return nil, err
 	}
-	s.conn, s.js, err = dial(ctx, spec.Options, "sink "+spec.Name)
-	return s, err
+	if s.conn, s.js, err = dial(ctx, spec.Options, "sink "+spec.Name); err != nil {
+		return nil, err
+	}
+	s.closed = make(chan struct{})
+	s.conn.SetClosedHandler(func(*nats.Conn) { close(s.closed) })
+	return s, nil
 }
 
 // Check implements connect.Sink.
 func (s *sink) Check(ctx context.Context) error {
-	subject, fixed := s.subject.Fixed()
-	if !fixed { // it is known with the rows
-		_, err := s.js.AccountInfo(ctx)
-		return explain(err)
+	if subject, fixed := s.subject.Fixed(); fixed {
+		if err := checkSubject(subject); err != nil {
+			return &connect.OptionError{Option: "subject", Message: err.Error()}
+		}
 	}
-	if err := checkSubject(subject); err != nil {
-		return &connect.OptionError{Option: "subject", Message: err.Error()}
+	streams, err := streamsOf(ctx, s.js, s.pattern())
+	if err == nil && len(streams) == 0 {
+		return s.noStream()
 	}
-	_, err := s.js.StreamNameBySubject(ctx, subject)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return &connect.OptionError{Option: "subject", Message: fmt.Sprintf("no stream of JetStream keeps subject %q", subject), Hint: "add one there: nats stream add"}
-	}
-	return explain(err)
+	return err
 }
+
+func (s *sink) noStream() error {
+	return &connect.OptionError{Option: "subject", Message: fmt.Sprintf("no stream of JetStream keeps subject %q", s.pattern()), Hint: "add one there: nats stream add"}
+}
+
+// pattern returns a filter that matches all subjects of the sink.
+func (s *sink) pattern() string {
+	if subject, fixed := s.subject.Fixed(); fixed {
+		return subject
+	}
+	prefix := s.subject.Prefix()
+	return prefix[:strings.LastIndexByte(prefix, '.')+1] + ">"
+}
+
+// Identity implements connect.Identified. A sink whose subjects may belong to several streams has none.
+func (s *sink) Identity(ctx context.Context) (string, error) {
+	streams, err := streamsOf(ctx, s.js, s.pattern())
+	if err != nil {
+		return "", err
+	}
+	if len(streams) != 1 {
+		return "", fault.New(fault.Unsupported, "%d streams store subject %q", len(streams), s.pattern())
+	}
+	stream, err := s.js.Stream(ctx, streams[0])
+	if err != nil {
+		return "", explain(err)
+	}
+	return streams[0] + " " + stream.CachedInfo().Created.UTC().Format(time.RFC3339Nano), nil
+}
+
+// Filled implements connect.Identified. Writing all rows again does no harm.
+func (s *sink) Filled(context.Context) (bool, error) { return false, nil }
 
 // checkSubject refuses what can't be published to.
 func checkSubject(subject string) error {
+	if len(subject) > maxSubject {
+		return fmt.Errorf("subject %.100q has %d bytes, but NATS accepts %d", subject, len(subject), maxSubject)
+	}
 	for token := range strings.SplitSeq(subject, ".") {
 		if token == "" || strings.ContainsAny(token, " \t\r\n\f*>\x00") {
-			return fmt.Errorf("%q isn't a subject of NATS: between its dots stand one or more characters, none of them a blank, * or >", subject)
+			return fmt.Errorf("%.200q is not a NATS subject: each token between dots must be non-empty and contain no white space, * or >", subject)
 		}
 	}
 	return nil
@@ -83,20 +128,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		if err != nil {
 			return err
 		}
-		m := s.encoder.Encode(change)
-		out := &nats.Msg{Subject: s.subject.Of(change.Row), Data: m.Value, Header: nats.Header{"Content-Type": {"application/json"}}}
-		for _, h := range m.Headers {
-			out.Header[h.Name] = []string{string(h.Value)}
-		}
-		if m.Key != nil {
-			out.Header[connect.KeyHeader] = []string{escape(string(m.Key))}
-		}
-		if len(s.spec.Key) == 0 {
-			out.Header[jetstream.MsgIDHeader] = []string{m.ID}
-		} else { // a later writer may send an older change of a row first, and then this one has to be the last again
-			out.Header[jetstream.MsgIDHeader] = []string{m.ID + "/" + strconv.FormatInt(s.spec.Epoch, 10)}
-		}
-		reason := checkSubject(out.Subject)
+		out, reason := s.message(change)
 		if reason == nil {
 			future, err := s.js.PublishMsgAsync(out, jetstream.WithRetryAttempts(0))
 			if sent = append(sent, message{change.ID(), future}); err != nil {
@@ -124,28 +156,70 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	return refused.Report(c)
 }
 
-// stored waits until these messages are in their streams, and notes those that no stream takes.
+// message returns the message for a change, or the reason why it cannot be published.
+func (s *sink) message(change *connect.Change) (*nats.Msg, error) {
+	m := s.encoder.Encode(change)
+	out := &nats.Msg{Subject: s.subject.Of(change.Row), Data: m.Value, Header: nats.Header{"Content-Type": {"application/json"}}}
+	for _, h := range m.Headers {
+		out.Header[h.Name] = []string{string(h.Value)}
+	}
+	key := escape(string(m.Key))
+	if m.Key != nil {
+		out.Header[connect.KeyHeader] = []string{key}
+		m.ID += "/" + strconv.FormatInt(s.spec.Epoch, 10) // a later writer may resend an older change first, and this one must then follow it again
+	}
+	out.Header[jetstream.MsgIDHeader] = []string{m.ID}
+	switch {
+	case len(key) > maxKey:
+		return nil, fmt.Errorf("the key has %d bytes, but a header of JetStream holds %d", len(key), maxKey)
+	case s.subject.Prefix() == "" && (strings.HasPrefix(out.Subject, "$") || strings.HasPrefix(out.Subject, nats.InboxPrefix)):
+		// A message to $JS.API.STREAM.DELETE.name would delete that stream.
+		return nil, fmt.Errorf("subject %.200q is reserved by NATS; start the option subject with a fixed token", out.Subject)
+	}
+	return out, checkSubject(out.Subject)
+}
+
+// stored waits until these messages are in their streams, and notes those that no stream accepts.
 func (s *sink) stored(ctx context.Context, sent []message, refused *connect.Refusals) error {
-	_, fixed := s.subject.Fixed()
 	for _, f := range sent {
 		var err error
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-s.closed:
+			return connect.Outage(cmp.Or(s.conn.LastError(), nats.ErrConnectionClosed), "NATS has closed the connection")
 		case <-f.Ok():
 			continue
 		case err = <-f.Err():
 		}
-		homeless := errors.Is(err, jetstream.ErrNoStreamResponse) || errors.Is(err, nats.ErrNoResponders)
-		if homeless {
-			err = fault.New(fault.NotFound, "no stream of JetStream keeps subject %q", f.Msg().Subject)
+		switch {
+		case errors.Is(err, jetstream.ErrNoStreamResponse), errors.Is(err, nats.ErrNoResponders):
+			if err := s.checkUnstored(ctx, f.Msg().Subject); err != nil {
+				return err
+			}
+			refused.Add(f.change, fault.New(fault.NotFound, "no stream of JetStream keeps subject %q", f.Msg().Subject))
+		case errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
+			refused.Add(f.change, err)
+		default:
+			return explain(cmp.Or(s.conn.LastError(), err)) // a denied publication is only reported to the connection
 		}
-		if homeless && fixed || !homeless && !errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum) {
-			return explain(err)
-		}
-		refused.Add(f.change, err)
 	}
 	return nil
+}
+
+// checkUnstored returns an error unless the row's own subject is the reason why no stream answered. A stream without a leader does not answer either.
+func (s *sink) checkUnstored(ctx context.Context, subject string) error {
+	streams, err := streamsOf(ctx, s.js, subject)
+	if err != nil {
+		return err
+	}
+	if len(streams) > 0 {
+		return fault.New(fault.Unavailable, "stream %s of JetStream does not answer", streams[0])
+	}
+	if streams, err = streamsOf(ctx, s.js, s.pattern()); err == nil && len(streams) == 0 {
+		return s.noStream()
+	}
+	return err
 }
 
 // Close implements connect.Sink.
