@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -16,14 +15,12 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/sourcecheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
 func broker(t *testing.T) string {
-	url := os.Getenv("MILLRACE_TEST_ACTIVEMQ")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_ACTIVEMQ=amqp://127.0.0.1:5672 names an ActiveMQ for this test")
-	}
-	return url
+	systems.RequireAll(t)
+	return systems.Shared(t, "activemq").Get("ACTIVEMQ_URL")
 }
 
 func send(ctx context.Context, url, address string, messages ...*amqp.Message) error {
@@ -62,13 +59,13 @@ func fresh(t *testing.T) string {
 	return fmt.Sprintf("%s.%d", strings.ReplaceAll(t.Name(), "/", "."), time.Now().UnixNano())
 }
 
-func TestSource(t *testing.T) {
+func TestSystemSource(t *testing.T) {
 	url := broker(t)
 	for _, kind := range []string{"queue", "topic"} {
 		t.Run(kind, func(t *testing.T) {
 			name := fresh(t)
 			o := sourcecheck.Origin{
-				Connector: Connector(), Options: map[string]string{"url": url, kind: name}, Disturb: sourcecheck.Restart("MILLRACE_TEST_ACTIVEMQ_RESTART"),
+				Connector: Connector(), Options: map[string]string{"url": url, kind: name},
 				Write: func(ctx context.Context, values []string) error {
 					messages := make([]*amqp.Message, len(values))
 					for i, v := range values {
@@ -100,7 +97,7 @@ func TestSource(t *testing.T) {
 	}
 }
 
-func TestMessages(t *testing.T) {
+func TestSystemMessages(t *testing.T) {
 	url, name := broker(t), fresh(t)
 	large := bytes.Repeat([]byte("0123456789"), 800_000)
 	at, kind := time.UnixMilli(1_700_000_000_123), "text/plain"
@@ -125,12 +122,11 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-func TestSink(t *testing.T) {
+func TestSystemSink(t *testing.T) {
 	url, name := broker(t), fresh(t)
 	rows := map[string]sinkcheck.Row{}
 	sinkcheck.Run(t, sinkcheck.Target{
 		Connector: Connector(), Options: map[string]string{"url": url, "queue": name}, Rule: sinkcheck.AtLeastOnce,
-		Disturb: sourcecheck.Restart("MILLRACE_TEST_ACTIVEMQ_RESTART"),
 		Rows: func(ctx context.Context) ([]sinkcheck.Row, error) {
 			mark := fresh(t)
 			if err := send(ctx, url, name, &amqp.Message{Value: mark}); err != nil {

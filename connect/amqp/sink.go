@@ -3,6 +3,7 @@ package amqp
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/Azure/go-amqp"
@@ -115,16 +116,28 @@ func accepted(ctx context.Context, sent []message, refused *connect.Refusals) er
 		switch state := state.(type) {
 		case *amqp.StateAccepted:
 		case *amqp.StateRejected:
-			reason := "the broker rejects the message"
-			if state.Error != nil {
-				reason += ": " + state.Error.Description
+			if !blamesMessage(state.Error) {
+				return rejection(state.Error)
 			}
-			refused.Add(m.change, fault.New(fault.Invalid, "%s", reason))
+			refused.Add(m.change, fault.New(fault.Invalid, "the broker rejects the message (%s): %s", state.Error.Condition, state.Error.Description))
 		default:
-			return fault.New(fault.Unavailable, "the broker takes no messages at present")
+			return fault.New(fault.Unavailable, "the broker did not accept a message; check that the queue exists and is not full")
 		}
 	}
 	return nil
+}
+
+// blamesMessage reports whether a rejection is about the message itself. Brokers also reject messages when a queue is full or their store fails, and those
+// messages must be sent again.
+func blamesMessage(e *amqp.Error) bool {
+	return e != nil && slices.Contains([]amqp.ErrCond{amqp.ErrCondDecodeError, amqp.ErrCondInvalidField, amqp.ErrCondMessageSizeExceeded}, e.Condition)
+}
+
+func rejection(e *amqp.Error) error {
+	if e == nil {
+		return fault.New(fault.Unavailable, "the broker rejects messages without a reason; check whether the queue is full")
+	}
+	return explain(e, "the broker rejects messages")
 }
 
 // Close implements connect.Sink.

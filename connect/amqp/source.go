@@ -3,6 +3,7 @@ package amqp
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"strconv"
 	"strings"
@@ -39,7 +40,11 @@ func openSource(ctx context.Context, spec connect.SourceSpec) (connect.Source, e
 	if s.name, s.kind, err = address(spec.Options); err != nil {
 		return nil, err
 	}
-	s.conn, err = dial(ctx, spec.Options, "millrace/"+spec.ID)
+	client := "millrace/" + spec.ID
+	if strings.HasSuffix(spec.ID, "/new") { // concurrent CREATE statements share this ID, and a broker admits each client once
+		client += "/" + rand.Text()
+	}
+	s.conn, err = dial(ctx, spec.Options, client)
 	return s, err
 }
 
@@ -50,6 +55,7 @@ func (s *source) attach(ctx context.Context, keep bool) error {
 	session, err := s.conn.NewSession(ctx, nil)
 	if err == nil {
 		o := &amqp.ReceiverOptions{Credit: -1, Name: "millrace", SourceCapabilities: []string{s.kind}}
+		o.RequestedSenderSettleMode = amqp.SenderSettleModeUnsettled.Ptr() // otherwise the broker may forget a message when it sends it
 		if s.kind == "topic" && keep {
 			o.SourceDurability, o.SourceExpiryPolicy = amqp.DurabilityUnsettledState, amqp.ExpiryPolicyNever
 		}
@@ -124,9 +130,9 @@ func (s *source) Confirm(ctx context.Context, done connect.Positions) error {
 		return err
 	}
 	s.mu.Lock()
-	n := last - s.first
+	n := max(last, s.first) - s.first
 	accept := s.pending[:n]
-	s.pending, s.first = s.pending[n:], last
+	s.pending, s.first = s.pending[n:], s.first+n
 	s.mu.Unlock()
 	for _, m := range accept {
 		if err := s.receiver.AcceptMessage(ctx, m); err != nil {

@@ -7,7 +7,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
@@ -59,6 +62,7 @@ type client struct {
 	ended   chan error // why it ended
 	present bool       // the broker has known the session
 	largest uint32     // packet that it takes; 0: any
+	limits  paho.ConnackProperties
 }
 
 // session is that of the protocol, in which a message is acknowledged when the cluster has it, not when the library has handed it over.
@@ -113,8 +117,11 @@ func dial(ctx context.Context, o connect.Options, config paho.ClientConfig, hell
 	answer, err := c.Connect(ctx, hello)
 	if answer != nil {
 		c.present = answer.SessionPresent
-		if p := answer.Properties; p != nil && p.MaximumPacketSize != nil {
-			c.largest = *p.MaximumPacketSize
+		if c.limits.RetainAvailable = true; answer.Properties != nil {
+			c.limits = *answer.Properties
+		}
+		if c.limits.MaximumPacketSize != nil {
+			c.largest = *c.limits.MaximumPacketSize
 		}
 	}
 	if err == nil {
@@ -145,6 +152,14 @@ func ignoreClosed(err error) error {
 		return nil
 	}
 	return err
+}
+
+// escapedKey is the user property that holds a key with percent-encoding, instead of connect.KeyHeader, if the key is not allowed in an MQTT string.
+const escapedKey = "key_escaped"
+
+// allowedText reports whether text has none of the characters for which a broker may close the connection (MQTT 5, section 1.5.4).
+func allowedText(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Noncharacter_Code_Point, r) })
 }
 
 // reasons are the codes of MQTT 5 (section 2.4) that people see.

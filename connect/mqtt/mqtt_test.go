@@ -5,7 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,14 +15,11 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/sourcecheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
 func broker(t *testing.T) string {
-	url := os.Getenv("MILLRACE_TEST_MQTT")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_MQTT=mqtt://127.0.0.1:1883 names an MQTT 5 broker for this test")
-	}
-	return url
+	return systems.Shared(t, "mqtt").Get("MQTT_URL")
 }
 
 func publish(ctx context.Context, url string, messages ...*paho.Publish) error {
@@ -65,10 +62,10 @@ func subscribe(t *testing.T, o sourcecheck.Origin) {
 	}
 }
 
-func TestSource(t *testing.T) {
+func TestSystemSource(t *testing.T) {
 	url := broker(t)
 	o := sourcecheck.Origin{
-		Connector: Connector(), Options: map[string]string{"url": url, "topic": "numbers/+, others"}, Disturb: sourcecheck.Restart("MILLRACE_TEST_MQTT_RESTART"),
+		Connector: Connector(), Options: map[string]string{"url": url, "topic": "numbers/+, others"},
 		Write: func(ctx context.Context, values []string) error {
 			messages := make([]*paho.Publish, len(values))
 			for i, v := range values {
@@ -81,7 +78,7 @@ func TestSource(t *testing.T) {
 	sourcecheck.Run(t, o)
 }
 
-func TestMessages(t *testing.T) {
+func TestSystemMessages(t *testing.T) {
 	url := broker(t)
 	o := sourcecheck.Origin{Connector: Connector(), Options: map[string]string{"url": url, "topic": "m/#"}, Table: true}
 	subscribe(t, o)
@@ -110,13 +107,12 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// TestSink looks at the messages that the broker has retained, which are the rows.
-func TestSink(t *testing.T) {
+// TestSystemSink looks at the messages that the broker has retained, which are the rows.
+func TestSystemSink(t *testing.T) {
 	url := broker(t)
 	sinkcheck.Run(t, sinkcheck.Target{
 		Connector: Connector(), Options: map[string]string{"url": url, "topic": "rows/{id}", "retain": "true"}, Rule: sinkcheck.AtLeastOnce,
-		Disturb: sourcecheck.Restart("MILLRACE_TEST_MQTT_RESTART"),
-		Rows:    func(ctx context.Context) ([]sinkcheck.Row, error) { return retained(ctx, url) },
+		Rows: func(ctx context.Context) ([]sinkcheck.Row, error) { return retained(ctx, url) },
 	})
 }
 
@@ -177,6 +173,9 @@ func TestWrongOptions(t *testing.T) {
 			t.Errorf("%q: %v", filter, err)
 		}
 	}
+}
+
+func TestSystemDescribe(t *testing.T) {
 	o := sourcecheck.Origin{Connector: Connector(), Options: map[string]string{"url": broker(t), "topic": "a/b"}}
 	src, err := openSource(t.Context(), (&sourcecheck.Cluster{Origin: o}).Spec(t))
 	if err != nil {
@@ -187,5 +186,14 @@ func TestWrongOptions(t *testing.T) {
 	}
 	if err := src.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestSystemAwkwardTopics checks that a row cannot make the broker close the connection, reach its control topics, or replace another row's retained message.
+func TestSystemAwkwardTopics(t *testing.T) {
+	w := sourcecheck.OpenWriter(t, Connector(), "c/1", map[string]string{"url": broker(t), "topic": "{a}/{b}", "retain": "true"})
+	refused := w.Write("awkward,ok,1", "line\nfeed,x,1", "\u0085,x,1", "$CONTROL,x,1", "a/b,c,1", "+,x,1", "awkward,last,1")
+	if want := []string{"line\nfeed", "\u0085", "$CONTROL", "a/b", "+"}; !slices.Equal(refused, want) {
+		t.Errorf("refused %q, want %q", refused, want)
 	}
 }

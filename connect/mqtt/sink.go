@@ -1,8 +1,11 @@
 package mqtt
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -10,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record"
 )
 
 const (
@@ -17,6 +21,8 @@ const (
 	window = 4000
 	// maxTopic is the protocol's bound for texts, in bytes, and packetRoom is what a packet has besides the message and the key.
 	maxTopic, packetRoom = 65535, 1024
+	// maxLevels is the depth of a topic above which Mosquitto closes the connection.
+	maxLevels = 200
 )
 
 type sink struct {
@@ -44,15 +50,43 @@ func (s *sink) Check(context.Context) error {
 			return &connect.OptionError{Option: "topic", Message: err.Error()}
 		}
 	}
+	switch limits := s.client.limits; {
+	case limits.MaximumQoS != nil && *limits.MaximumQoS == 0:
+		return fault.New(fault.Unsupported, "the MQTT broker supports only QoS 0, which may lose messages; allow QoS 1 in its configuration")
+	case s.retain && !limits.RetainAvailable:
+		return &connect.OptionError{Option: "retain", Message: "the MQTT broker does not support retained messages", Hint: "enable them there, or remove the option retain"}
+	}
 	return nil
 }
 
-// checkTopic refuses what can't be published to.
+// Notice implements connect.Noticer.
+func (s *sink) Notice() string {
+	if s.retain && slices.ContainsFunc(s.spec.Key, func(col int) bool { return !s.topic.Has(col) }) {
+		return "the topic lacks a key column, so several rows can share a topic, and the broker retains only the latest change of any of them"
+	}
+	return ""
+}
+
+// checkTopic rejects a topic for which a broker would close the connection.
 func checkTopic(topic string) error {
-	if topic == "" || len(topic) > maxTopic || strings.ContainsAny(topic, "+#\x00") {
-		return fmt.Errorf("%.100q isn't a topic of MQTT: it has 1 to 65535 bytes, and no + or # in it", topic)
+	if topic == "" || len(topic) > maxTopic || strings.ContainsAny(topic, "+#") || !allowedText(topic) || strings.Count(topic, "/") >= maxLevels {
+		return fmt.Errorf("%.100q is not an MQTT topic: it must have 1 to 65535 bytes, at most %d levels, and no +, # or control character", topic, maxLevels)
 	}
 	return nil
+}
+
+// checkRow rejects a row whose values would select a topic that is not its own.
+func (s *sink) checkRow(row []record.Value, topic string) error {
+	if s.topic.Prefix() == "" && strings.HasPrefix(topic, "$") {
+		return fmt.Errorf("topic %.100q is reserved by the broker; start the option topic with a fixed level", topic)
+	}
+	for _, col := range s.spec.Key {
+		v := row[col]
+		if s.retain && s.topic.Has(col) && v.Type == record.Text && (v.Null || len(s.spec.Key) > 1 && bytes.ContainsRune(v.Bytes, '/')) {
+			return fmt.Errorf("column %q is NULL or contains a slash, so topic %.100q could replace the retained message of another row", s.spec.Columns[col].Name, topic)
+		}
+	}
+	return checkTopic(topic)
 }
 
 // Position implements connect.Sink.
@@ -70,22 +104,18 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if err != nil {
 		return err
 	}
+	defer context.AfterFunc(ctx, func() { _ = s.client.conn.Close() })() // a write blocks while the broker does not read
 	var refused connect.Refusals
 	var sent []message // not acknowledged yet, in their order
 	for change, err := range changes {
 		if err != nil {
 			return err
 		}
-		m, topic := s.encoder.Encode(change), s.topic.Of(change.Row)
-		if err := checkTopic(topic); err != nil {
-			refused.Add(change.ID(), err)
+		packet, reason := s.message(change)
+		if reason != nil {
+			refused.Add(change.ID(), reason)
 			continue
 		}
-		if size := len(m.Value) + len(m.Key) + len(topic) + packetRoom; len(m.Key) > maxTopic || s.client.largest > 0 && size > int(s.client.largest) {
-			refused.Add(change.ID(), fmt.Errorf("a message of %d bytes with a key of %d is too large for the broker", len(m.Value), len(m.Key)))
-			continue
-		}
-		packet := s.message(&m, topic)
 		answer, err := s.client.session.AddToSession(ctx, packet) // waits while the broker takes no more at once
 		if err == nil {
 			_, err = packet.WriteTo(s.client.conn)
@@ -106,16 +136,28 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	return refused.Report(c)
 }
 
-func (s *sink) message(m *connect.Message, topic string) *packets.Publish {
+// message returns the packet for a change, or the reason why it cannot be published.
+func (s *sink) message(change *connect.Change) (*packets.Publish, error) {
+	m, topic := s.encoder.Encode(change), s.topic.Of(change.Row)
+	if err := s.checkRow(change.Row, topic); err != nil {
+		return nil, err
+	}
+	property, key := connect.KeyHeader, string(m.Key)
+	if !allowedText(key) {
+		property, key = escapedKey, url.PathEscape(key)
+	}
+	if size := len(m.Value) + len(key) + len(topic) + packetRoom; len(key) > maxTopic || s.client.largest > 0 && size > int(s.client.largest) {
+		return nil, fmt.Errorf("a message of %d bytes with a key of %d bytes is too large for the broker", len(m.Value), len(key))
+	}
 	about := &paho.PublishProperties{ContentType: "application/json"}
 	about.User.Add("id", m.ID)
 	if m.Key != nil {
-		about.User.Add(connect.KeyHeader, string(m.Key))
+		about.User.Add(property, key)
 	}
 	for _, h := range m.Headers {
 		about.User.Add(h.Name, string(h.Value))
 	}
-	return (&paho.Publish{QoS: 1, Retain: s.retain, Topic: topic, Payload: m.Value, Properties: about}).Packet()
+	return (&paho.Publish{QoS: 1, Retain: s.retain, Topic: topic, Payload: m.Value, Properties: about}).Packet(), nil
 }
 
 // lost returns why the connection has ended.
@@ -136,6 +178,8 @@ func (s *sink) acknowledged(ctx context.Context, sent []message, refused *connec
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case reason := <-s.client.ended:
+			return reason
 		case answer := <-m.answer:
 			ack, ok := answer.Content.(*packets.Puback)
 			switch {

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync"
@@ -68,7 +69,7 @@ func openSource(ctx context.Context, spec connect.SourceSpec) (connect.Source, e
 func checkFilter(filter string) error {
 	levels := strings.Split(filter, "/")
 	for i, l := range levels {
-		if len(l) > 1 && strings.ContainsAny(l, "+#") || l == "#" && i < len(levels)-1 || strings.Contains(l, "\x00") {
+		if len(l) > 1 && strings.ContainsAny(l, "+#") || l == "#" && i < len(levels)-1 || !allowedText(l) {
 			return fmt.Errorf("%q isn't a topic filter of MQTT: + stands for one level, # for all at the end", filter)
 		}
 	}
@@ -111,6 +112,9 @@ func (s *source) subscribe(ctx context.Context) error {
 		if code >= 0x80 && i < len(s.filters) {
 			return &connect.OptionError{Option: "topic", Message: fmt.Sprintf("the broker refuses a subscription of %q: %s", s.filters[i], reason(code))}
 		}
+		if code == 0 && i < len(s.filters) {
+			return &connect.OptionError{Option: "topic", Message: fmt.Sprintf("the broker grants only QoS 0 for %q, which may lose messages", s.filters[i]), Hint: "allow QoS 1 in its configuration"}
+		}
 	}
 	return nil
 }
@@ -132,19 +136,22 @@ func (s *source) Describe(ctx context.Context) (*connect.Description, error) {
 	if err := s.subscribe(ctx); err != nil {
 		return nil, err
 	}
-	return &connect.Description{Splits: 1, Notice: "messages come at least once: some may come again after a failure"}, nil
+	notice := "messages are delivered at least once: some may be repeated after a failure. A broker silently drops messages beyond its queue limit " +
+		"(Mosquitto: max_queued_messages, 1000 by default)"
+	return &connect.Description{Splits: 1, Notice: notice}, nil
 }
 
 // Read implements connect.Source. All topics are one split.
 func (s *source) Read(ctx context.Context, from connect.Positions, to connect.Intake) error {
 	if from[split] != "" && !s.client.present {
-		if user, ok := to.(connect.Teller); ok {
-			user.Tell(fmt.Sprintf("the MQTT broker has forgotten the subscription %s, as one without persistence does when it restarts: what was published since the last connection is missing", s.id))
-		}
+		connect.Warn(to, "the MQTT broker has forgotten the subscription %s, so the messages since the last connection are missing; "+
+			"enable the broker's persistence, and check that session_expiry covers an outage", s.id)
+	}
+	if granted, asked := s.client.limits.SessionExpiryInterval, s.spec.Options.Duration("session_expiry"); granted != nil && int64(*granted) < int64(asked/time.Second) {
+		s.spec.Log.Warn("the MQTT broker keeps the session for less time than session_expiry", "seconds", *granted)
 	}
 	subscribed := make(chan error, 1)
 	go func() { subscribed <- s.subscribe(ctx) }()
-	to.Behind(split, -1, 0)
 	quiet := time.NewTimer(quietAfter)
 	defer quiet.Stop()
 	for {
@@ -160,7 +167,9 @@ func (s *source) Read(ctx context.Context, from connect.Positions, to connect.In
 			if err != nil {
 				return err
 			}
-			to.Reached(split, s.position()) // so that the next one knows that there was a subscription
+			// Only now is the source running: the broker keeps nothing for it before the subscription. The position tells the next source that there was one.
+			to.Behind(split, -1, 0)
+			to.Reached(split, s.position())
 		case m := <-s.messages:
 			if err := s.hand(ctx, m, to); err != nil {
 				return err
@@ -260,6 +269,8 @@ func (s *source) record(m *paho.Publish) connect.Record {
 		for _, u := range p.User {
 			if u.Key == connect.KeyHeader {
 				key = []byte(u.Value)
+			} else if text, err := url.PathUnescape(u.Value); u.Key == escapedKey && err == nil {
+				key = []byte(text)
 			} else {
 				headers = append(headers, connect.Header{Name: u.Key, Value: []byte(u.Value)})
 			}

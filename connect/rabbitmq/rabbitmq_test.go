@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -16,15 +15,12 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/sourcecheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
 // server returns the URL of a RabbitMQ to test with.
 func server(t *testing.T) string {
-	url := os.Getenv("MILLRACE_TEST_RABBITMQ")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_RABBITMQ=amqp://guest:guest@127.0.0.1:5672/ names a RabbitMQ for this test")
-	}
-	return url
+	return systems.Shared(t, "rabbitmq").Get("RABBITMQ_URL")
 }
 
 // channel connects for one test: the server may have been restarted since the last one.
@@ -97,20 +93,20 @@ func publisher(url, queue string) func(context.Context, []string) error {
 	}
 }
 
-func TestSource(t *testing.T) {
+func TestSystemSource(t *testing.T) {
 	url := server(t)
 	for _, kind := range []string{"classic", "quorum", "stream"} {
 		t.Run(kind, func(t *testing.T) {
 			queue := declare(t, url, kind)
 			sourcecheck.Run(t, sourcecheck.Origin{
 				Connector: Connector(), Options: map[string]string{"url": url, "queue": queue, "prefetch": "700"}, Exactly: kind == "stream",
-				Write: publisher(url, queue), Disturb: sourcecheck.Restart("MILLRACE_TEST_RABBITMQ_RESTART"),
+				Write: publisher(url, queue),
 			})
 		})
 	}
 }
 
-func TestMessages(t *testing.T) {
+func TestSystemMessages(t *testing.T) {
 	url := server(t)
 	at := time.Unix(1_700_000_000, 0)
 	large := bytes.Repeat([]byte("0123456789"), 800_000)
@@ -150,8 +146,8 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// TestAnew: a stream that was deleted and made again isn't taken for the one that was read.
-func TestAnew(t *testing.T) {
+// TestSystemAnew: a stream that was deleted and made again isn't taken for the one that was read.
+func TestSystemAnew(t *testing.T) {
 	url := server(t)
 	queue := declare(t, url, "stream")
 	if err := send(t.Context(), channel(t, url), queue, make([]amqp.Publishing, 5)...); err != nil {
@@ -167,14 +163,14 @@ func TestAnew(t *testing.T) {
 	}
 	defer src.Close()
 	err = src.Read(t.Context(), connect.Positions{queue: "100"}, &sourcecheck.Cluster{})
-	want := "stream " + queue + " was made anew since its offset 99 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from its beginning"
+	want := "stream " + queue + " was recreated or lost data after its offset 99 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from the beginning"
 	if fmt.Sprint(err) != want || connect.IsOutage(err) {
 		t.Errorf("%v\nwant %s", err, want)
 	}
 }
 
-// TestBacklog: a queue is read, and asked how long it is, while more bytes of it are on their way than the source takes ahead.
-func TestBacklog(t *testing.T) {
+// TestSystemBacklog: a queue is read, and asked how long it is, while more bytes of it are on their way than the source takes ahead.
+func TestSystemBacklog(t *testing.T) {
 	url := server(t)
 	queue := declare(t, url, "classic")
 	messages := make([]amqp.Publishing, 300)
@@ -234,16 +230,16 @@ func messagesOf(ctx context.Context, url, queue string) ([]sinkcheck.Row, error)
 	return out, ctx.Err()
 }
 
-func TestSink(t *testing.T) {
+func TestSystemSink(t *testing.T) {
 	url := server(t)
 	queue := declare(t, url, "classic")
 	sinkcheck.Run(t, sinkcheck.Target{
 		Connector: Connector(), Options: map[string]string{"url": url, "queue": queue}, Rule: sinkcheck.AtLeastOnce,
-		Rows: func(ctx context.Context) ([]sinkcheck.Row, error) { return messagesOf(ctx, url, queue) }, Disturb: sourcecheck.Restart("MILLRACE_TEST_RABBITMQ_RESTART"),
+		Rows: func(ctx context.Context) ([]sinkcheck.Row, error) { return messagesOf(ctx, url, queue) },
 	})
 }
 
-func TestWrongOptions(t *testing.T) {
+func TestSystemWrongOptions(t *testing.T) {
 	url := server(t)
 	queue := declare(t, url, "classic")
 	for _, c := range []struct{ option, value, want string }{

@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"runtime"
 	"strconv"
 	"strings"
@@ -19,6 +20,8 @@ const (
 	quiet = 50 * time.Millisecond
 	// fromTime begins the position in a stream that was read from its end on, before anything has come.
 	fromTime = "time "
+	// manyDeliveries is half of the default delivery limit of a quorum queue.
+	manyDeliveries = 10
 )
 
 // reader takes the messages of one consumer.
@@ -31,11 +34,14 @@ type reader struct {
 	stream bool
 	next   int64 // offset in the stream; before begun unknown
 	begun  bool
+	sum    string // checksum of the message before next, or empty. AMQP has no other means to recognize a recreated stream.
 
 	batch []connect.Record
 	size  int
 	last  uint64 // the batch's last delivery
 	asked uint64 // of a stream the last delivery that was acknowledged
+
+	warned bool // about the delivery limit
 }
 
 // begin returns from where on a stream is read, as a consumer has to say it.
@@ -44,9 +50,10 @@ func (r *reader) begin(position string) (any, error) {
 		n, err := strconv.ParseInt(at, 10, 64)
 		return time.Unix(n, 0), err
 	}
-	switch n, err := strconv.ParseInt(position, 10, 64); {
+	offset, sum, _ := strings.Cut(position, " ")
+	switch n, err := strconv.ParseInt(offset, 10, 64); {
 	case err == nil:
-		r.next, r.begun = n, true
+		r.next, r.begun, r.sum = n, true, sum
 		return n, nil
 	case position != "" && !strings.Contains(position, "/"): // which would be of a queue that had this name
 		return nil, fault.New(fault.Corrupted, "the position %q isn't an offset", position)
@@ -108,6 +115,11 @@ func (r *reader) gather(d amqp.Delivery) bool {
 	r.batch, r.size = r.batch[:0], 0
 	for {
 		r.batch, r.last = append(r.batch, r.record(&d)), d.DeliveryTag
+		if count, _ := d.Headers["x-delivery-count"].(int64); count >= manyDeliveries && !r.warned {
+			r.warned = true
+			connect.Warn(r.to, "a message of queue %s was delivered %d times, and a quorum queue drops a message at its delivery limit; "+
+				"give the queue a dead letter exchange, or the delivery limit -1", r.queue, count)
+		}
 		if r.size += len(d.Body); len(r.batch) == batchSize || r.size >= batchBytes {
 			return true
 		}
@@ -132,7 +144,9 @@ func (r *reader) hand(ctx context.Context) error {
 		if batch, err = r.fromStream(ctx, batch); err != nil {
 			return err
 		}
-		position = strconv.FormatInt(r.next, 10)
+		if len(batch) > 0 {
+			position = strconv.FormatInt(r.next, 10) + " " + checksum(batch[len(batch)-1].Value)
+		}
 	}
 	if len(batch) > 0 {
 		if err := r.to.Send(ctx, batch...); err != nil {
@@ -176,11 +190,11 @@ func (r *reader) fromStream(ctx context.Context, batch []connect.Record) ([]conn
 
 // there returns an error if messages before offset were deleted that weren't read.
 func (r *reader) there(ctx context.Context, offset int64) error {
-	first, found, err := r.firstFrom(ctx, "first")
-	switch {
+	oldest, err := r.firstFrom(ctx, "first")
+	switch first := offsetOf(oldest); {
 	case err != nil:
 		return err
-	case !found:
+	case oldest == nil:
 		return fault.New(fault.Unavailable, "RabbitMQ doesn't say where stream %s begins", r.queue)
 	case first > r.next:
 		return r.spec.Gone(fmt.Sprintf("offsets %d to %d of stream %s", r.next, min(first, offset)-1, r.queue))
@@ -188,42 +202,51 @@ func (r *reader) there(ctx context.Context, offset int64) error {
 	return nil
 }
 
-// same returns an error if the stream doesn't reach to the message that was read last: then it is another one, whose messages RabbitMQ would hold back until their
-// offsets are as high. A stream keeps its last messages, whatever its retention.
+// same checks that the stream still has the message that was read last. Otherwise it is a recreated stream, whose first messages would be skipped. Retention
+// never deletes a stream's last messages, so the consumer receives either that message or a later one.
 func (r *reader) same(ctx context.Context) error {
 	if !r.begun || r.next == 0 {
 		return nil
 	}
-	_, found, err := r.firstFrom(ctx, r.next-1)
-	if err == nil && !found {
+	d, err := r.firstFrom(ctx, r.next-1)
+	if err == nil && (d == nil || offsetOf(d) == r.next-1 && r.sum != "" && r.sum != checksum(d.Body)) {
 		return r.spec.Anew("stream "+r.queue, fmt.Sprint("offset ", r.next-1))
 	}
 	return err
 }
 
-// firstFrom returns the offset of the first message from a place on; found is false where none comes. It asks on another connection: on this one the answer would
-// stand behind messages that nobody takes meanwhile.
-func (r *reader) firstFrom(ctx context.Context, place any) (offset int64, found bool, err error) {
+func checksum(body []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(body)) }
+
+func offsetOf(d *amqp.Delivery) int64 {
+	if d == nil {
+		return -1
+	}
+	offset, _ := d.Headers[streamOffset].(int64)
+	return offset
+}
+
+// firstFrom returns the stream's first message from a place on, or nil if none arrives. It uses another connection, because on this one the answer would wait
+// behind messages that are not being received.
+func (r *reader) firstFrom(ctx context.Context, place any) (*amqp.Delivery, error) {
 	conn, err := dial(ctx, r.spec.Options, "source "+r.spec.Name, nil)
 	if err != nil {
-		return 0, false, err
+		return nil, err
 	}
 	defer func() { _ = conn.CloseDeadline(time.Now().Add(time.Second)) }()
 	_, messages, err := r.consume(conn, amqp.Table{streamOffset: place}, 1)
 	if err != nil {
-		return 0, false, r.explain(err)
+		return nil, r.explain(err)
 	}
 	select {
 	case <-ctx.Done():
-		return 0, false, ctx.Err()
+		return nil, ctx.Err()
 	case <-time.After(patience):
-		return 0, false, nil
+		return nil, nil
 	case d, ok := <-messages:
 		if !ok {
-			return 0, false, fault.New(fault.Unavailable, "the connection to RabbitMQ has ended")
+			return nil, fault.New(fault.Unavailable, "the connection to RabbitMQ has ended")
 		}
-		offset, _ = d.Headers[streamOffset].(int64)
-		return offset, true, nil
+		return &d, nil
 	}
 }
 

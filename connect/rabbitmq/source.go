@@ -37,6 +37,7 @@ type source struct {
 
 	mu      sync.Mutex
 	reading *amqp.Channel // of a queue, where messages are acknowledged
+	acked   uint64        // the last delivery that was acknowledged; RabbitMQ closes the channel if one is acknowledged twice
 }
 
 func openSource(ctx context.Context, spec connect.SourceSpec) (connect.Source, error) {
@@ -143,6 +144,10 @@ func (s *source) Confirm(_ context.Context, done connect.Positions) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if n <= s.acked {
+		return nil
+	}
+	s.acked = n
 	if err := s.reading.Ack(n, true); err != nil {
 		return explain(err, "RabbitMQ, queue "+s.queue)
 	}
