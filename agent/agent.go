@@ -24,6 +24,7 @@ type Agent struct {
 	log    *slog.Logger
 	queues map[string]*queue
 	create map[string]string // the statement that makes a stream; empty: its records are JSON already
+	mixed  map[string]bool   // the streams whose inputs produce records of different shapes
 
 	mu     sync.Mutex
 	client *client.Client
@@ -39,7 +40,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 		return fmt.Errorf("the folder %s is used by another agent: %w", cfg.Data, err)
 	}
 	defer lock.Close()
-	a := &Agent{cfg: cfg, log: log, queues: map[string]*queue{}, create: map[string]string{}}
+	a := &Agent{cfg: cfg, log: log, queues: map[string]*queue{}, create: map[string]string{}, mixed: map[string]bool{}}
 	defer a.disconnect()
 	inputs, err := a.inputs()
 	if err != nil {
@@ -49,7 +50,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 	stored, stop := context.WithCancel(context.WithoutCancel(ctx)) // ends after the inputs have
 	defer stop()
 	for stream, q := range a.queues {
-		s := &sender{q: q, connect: a.connect, create: a.create[stream], log: log.With("stream", stream)}
+		s := &sender{q: q, connect: a.connect, create: a.create[stream], mixed: a.mixed[stream], log: log.With("stream", stream)}
 		sending.Go(func() { s.run(ctx) })
 		sending.Go(func() {
 			q.keep(stored, func(err error) { log.Error("the buffer can't be written", "stream", stream, "error", err) })
@@ -90,6 +91,7 @@ func (a *Agent) inputs() ([]func(context.Context) error, error) {
 	var errs []error
 	queueOf := func(stream, create string) *queue {
 		if q := a.queues[stream]; q != nil {
+			a.mixed[stream] = a.mixed[stream] || a.create[stream] != create
 			return q
 		}
 		q, err := openQueue(filepath.Join(a.cfg.Data, url.PathEscape(stream)), stream, int64(a.cfg.Buffer))

@@ -343,6 +343,7 @@ func TestSyslogFrames(t *testing.T) {
 		"lines":             {"<13>a\n<13>b\r\n<13>c", "<13>a|<13>b|<13>c"},
 		"lengths":           {"8 <13>a\nb\n5 <13>c", "<13>a\nb|<13>c"},
 		"zero bytes":        {"<13>a\nat main\x00<13>b\x00", "<13>a\nat main|<13>b"},
+		"a date first":      {"2026-12-26 a\n<13>b\n", "2026-12-26 a|<13>b"},
 		"nothing":           {"", ""},
 		"a length too long": {"99999999 a", ""},
 	} {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -105,16 +106,19 @@ func (e *event) plain(labels []string) []byte {
 	return o.end()
 }
 
-// bound leaves out the members for which a record has no room.
+// bound removes the members that exceed maxEvent, and counts them in the member dropped_fields.
 func (e *event) bound() {
-	size := 0
+	size, before := 0, len(e.members)
 	e.members = slices.DeleteFunc(e.members, func(m member) bool {
-		if size+len(m.value) > maxEvent {
+		if size+len(m.name)+len(m.value) > maxEvent {
 			return true
 		}
-		size += len(m.value)
+		size += len(m.name) + len(m.value)
 		return false
 	})
+	if dropped := before - len(e.members); dropped > 0 {
+		e.members = append(e.members, member{"dropped_fields", strconv.AppendInt(nil, int64(dropped), 10)})
+	}
 }
 
 // plainValue is a value of JSON as text: texts without their quotes.

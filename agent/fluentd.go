@@ -291,9 +291,18 @@ func (b *eventBatch) packed(u *unpacker) error {
 	}
 }
 
+// fields reads an event's record. One that is not a map becomes the message, because the sender would retry its chunk forever after an error.
+func (u *unpacker) fields() ([]member, error) {
+	if typ, err := u.NextType(); err != nil || typ == msgp.MapType {
+		return u.members()
+	}
+	value, err := u.appendValue(nil, 0)
+	return []member{{"message", value}}, err
+}
+
 // record reads the record of an event.
 func (b *eventBatch) record(u *unpacker, at time.Time) error {
-	members, err := u.members()
+	members, err := u.fields()
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zlib"
+
+	"github.com/millrace/millrace/node/inlet"
 )
 
 // gelfServer takes messages in Graylog's format, GELF: over UDP in chunks and compressed, over TCP with a zero byte behind each.
@@ -32,6 +34,10 @@ func (in *gelfServer) run(ctx context.Context) error {
 		err = serveDatagrams(ctx, addr, func(message []byte, from string) {
 			if message = c.add(message, from, time.Now()); message != nil {
 				in.take(ctx, inflated(message), from)
+			}
+			if c.lost > 0 {
+				in.out.lose(c.lost, errors.New("chunks of a message did not arrive"))
+				c.lost = 0
 			}
 		})
 	} else {
@@ -107,7 +113,7 @@ func (e *event) text(name, value string) {
 
 // membersOf reads a JSON object.
 func membersOf(object []byte) ([]member, error) {
-	dec := jsontext.NewDecoder(bytes.NewBuffer(object), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	dec := jsontext.NewDecoder(bytes.NewBuffer(inlet.RepairJSON(object)), jsontext.AllowDuplicateNames(true))
 	if dec.PeekKind() != '{' {
 		return nil, errors.New("it is no JSON object")
 	}
@@ -125,7 +131,7 @@ func membersOf(object []byte) ([]member, error) {
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, member{text, bytes.ToValidUTF8(bytes.Clone(value), []byte("\ufffd"))})
+		out = append(out, member{text, bytes.Clone(value)})
 	}
 	_, err := dec.ReadToken()
 	return out, err
@@ -163,8 +169,10 @@ const (
 
 // chunks puts messages together that came in several datagrams. It isn't for use by several goroutines.
 type chunks struct {
-	begun map[string]*chunked
-	size  int // bytes
+	begun   map[string]*chunked
+	size    int // bytes
+	lost    int // incomplete messages that were discarded and have not been reported
+	cleaned time.Time
 }
 
 // chunked is a message of which some parts have come.
@@ -188,7 +196,7 @@ func (c *chunks) add(datagram []byte, from string, now time.Time) []byte {
 	id := from + string(datagram[2:10])
 	m := c.begun[id]
 	if m == nil {
-		if c.full() {
+		if c.full() || now.Sub(c.cleaned) > chunkWait {
 			c.clean(now)
 		}
 		m = &chunked{at: now, parts: make([][]byte, count)}
@@ -220,9 +228,11 @@ func (c *chunks) clean(now time.Time) {
 	for id, m := range c.begun {
 		if now.Sub(m.at) > chunkWait {
 			c.forget(id)
+			c.lost++
 		}
 	}
-	if c.full() {
+	if c.cleaned = now; c.full() {
+		c.lost += len(c.begun)
 		c.begun, c.size = map[string]*chunked{}, 0
 	}
 }

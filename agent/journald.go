@@ -41,14 +41,28 @@ func (in *journald) position() string {
 	return strings.Join(append([]string{"journal", in.Directory}, in.Units...), " ")
 }
 
-// arguments are those of journalctl, to go on behind a cursor; empty: there is none yet.
-func (in *journald) arguments(cursor string) []string {
+// firstRun returns the time from which from = "end" reads until there is a cursor. It is stored, so that the entries of a downtime are not skipped.
+func (in *journald) firstRun(ctx context.Context) (time.Time, error) {
+	name, first := "first run of "+in.position(), time.Now()
+	if stored := in.out.q.allPositions()[name]; stored != nil {
+		err := json.Unmarshal(stored, &first)
+		return first, err
+	}
+	stored, err := json.Marshal(first)
+	if err != nil {
+		return first, err
+	}
+	return first, in.out.q.put(ctx, nil, positions{name: stored}, true, func() {}) // a waiter makes the queue write at once
+}
+
+// arguments returns the arguments of journalctl to resume after a cursor or, without one, at a time. A zero time means the start of the journal.
+func (in *journald) arguments(cursor string, since time.Time) []string {
 	args := []string{"--follow", "--quiet", "--output=json", "--all"} // without all it leaves out what is long
 	switch {
 	case cursor != "":
 		args = append(args, "--no-tail", "--after-cursor="+cursor)
-	case in.From == "end":
-		args = append(args, "--lines=0")
+	case !since.IsZero():
+		args = append(args, "--no-tail", fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000))
 	default:
 		args = append(args, "--no-tail")
 	}
@@ -80,9 +94,16 @@ func (in *journald) once(ctx context.Context) error {
 	if at := in.out.q.allPositions()[in.position()]; at != nil {
 		_ = json.Unmarshal(at, &cursor) // it was written here
 	}
+	var since time.Time
+	if cursor == "" && in.From == "end" {
+		var err error
+		if since, err = in.firstRun(ctx); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c := exec.CommandContext(ctx, in.program, in.arguments(cursor)...)
+	c := exec.CommandContext(ctx, in.program, in.arguments(cursor, since)...)
 	c.WaitDelay = time.Second
 	var problems bytes.Buffer
 	c.Stderr = &problems

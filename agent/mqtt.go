@@ -16,6 +16,12 @@ import (
 // sessionKept is how long the broker keeps what comes while the agent is away, in seconds.
 const sessionKept = 7 * 24 * 3600
 
+// retainedOnce asks for retained messages only when a subscription is new, and not after every reconnection.
+const retainedOnce = 1
+
+// maxMessage bounds a message in bytes. A much larger one would exceed the size of an entry in the buffer.
+const maxMessage = 8 << 20
+
 // subscriber takes the messages of an MQTT broker, of version 5. It confirms each once it is on disk here.
 type subscriber struct {
 	MQTTInput
@@ -38,7 +44,7 @@ func (in *subscriber) run(ctx context.Context) error {
 	}
 	subscriptions := make([]paho.SubscribeOptions, len(in.Topics))
 	for i, t := range in.Topics {
-		subscriptions[i] = paho.SubscribeOptions{Topic: t, QoS: 1}
+		subscriptions[i] = paho.SubscribeOptions{Topic: t, QoS: 1, RetainHandling: retainedOnce}
 	}
 	cfg := autopaho.ClientConfig{
 		ServerUrls: []*url.URL{u}, KeepAlive: 30, SessionExpiryInterval: sessionKept, ConnectUsername: in.User, ConnectPassword: password,
@@ -67,7 +73,10 @@ func (in *subscriber) run(ctx context.Context) error {
 
 // take puts a message into the queue. It waits for room: the broker keeps what isn't taken.
 func (in *subscriber) take(ctx context.Context, m paho.PublishReceived) error {
-	if len(m.Packet.Payload) == 0 {
+	if size := len(m.Packet.Payload); size == 0 || size > maxMessage {
+		if size > 0 {
+			in.out.lose(1, fmt.Errorf("a message on topic %q has %d bytes, and the limit is %d", m.Packet.Topic, size, maxMessage))
+		}
 		return m.Client.Ack(m.Packet)
 	}
 	from := source{format: in.Format, host: in.agent.Host, attributes: []string{"mqtt.topic", m.Packet.Topic}}

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/datafile"
+	"github.com/millrace/millrace/node/inlet"
 	"github.com/millrace/millrace/record"
 )
 
@@ -98,6 +99,7 @@ type source struct {
 // record makes one of a text that came at a time.
 func (s *source) record(text []byte, now time.Time) []byte {
 	if s.format == formatJSON {
+		text = inlet.RepairJSON(text)
 		if bytes.Contains(text, []byte("NaN")) || bytes.Contains(text, []byte("Infinity")) { // as Python writes them
 			quoted, _ := datafile.AppendQuotedNaN(nil, text)
 			return quoted

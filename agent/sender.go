@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -30,12 +31,15 @@ type sender struct {
 	q       *queue
 	connect func(context.Context) (*client.Client, error)
 	create  string // the statement that makes the stream where it is missing; empty: the first records say what it is like
+	mixed   bool   // some records do not have the columns that create declares
 	log     *slog.Logger
 
 	in     reader
 	stream *client.StreamInfo // nil: has to be asked for
 	key    func([]byte) ([]byte, bool)
 	denied time.Time // when the stream got no columns from here: it is another role's
+	native bool      // the stream has a column for every field of every record
+	warned bool      // about a field without a column
 }
 
 // run sends until ctx ends.
@@ -102,6 +106,12 @@ func (s *sender) send(ctx context.Context, e *entry, lines map[uint32]line) erro
 	}
 	if err := s.fit(ctx, c, e); err != nil {
 		return err
+	}
+	if err := s.dropOversized(e); err != nil {
+		return err
+	}
+	if e.count == 0 {
+		return s.q.sent(lines)
 	}
 	batches, err := s.batches(e)
 	if err != nil {
@@ -187,6 +197,7 @@ func (s *sender) describe(ctx context.Context, c *client.Client, e *entry) error
 		}
 	}
 	s.stream = &info
+	s.native = !s.mixed && s.create != "" && s.create == inlet.CreateLike(info.Stream)
 	return nil
 }
 
@@ -231,7 +242,7 @@ func (e *entry) unpacked() ([][]byte, error) {
 // fit gives the stream the columns that the records of an entry need, and each record the form that the stream takes, where it is one for any names. An entry that is
 // sent again may have another form by then, but has the same records: the cluster knows them by their number.
 func (s *sender) fit(ctx context.Context, c *client.Client, e *entry) error {
-	if s.create != "" { // the records have the columns of logs or metrics
+	if s.native {
 		return nil
 	}
 	records, err := e.unpacked()
@@ -252,14 +263,44 @@ func (s *sender) fit(ctx context.Context, c *client.Client, e *entry) error {
 		}
 		fitted, _ = inlet.Fit(s.stream.Stream, records)
 	}
-	if len(records) == 0 || &fitted[0] == &records[0] {
+	if len(records) == 0 {
 		return nil
 	}
+	if field := inlet.Undeclared(s.stream.Stream, records[0]); field != "" && !s.warned {
+		s.log.Warn("a field has no column, so queries do not show it; add that column or a column extra JSONB", "field", field)
+		s.warned = true
+	}
+	if &fitted[0] == &records[0] {
+		return nil
+	}
+	return e.replace(fitted)
+}
+
+// dropOversized removes the records that exceed the cluster's limit, because it would refuse their whole batch.
+func (s *sender) dropOversized(e *entry) error {
+	limit := s.stream.MaxRecordBytes
+	if limit == 0 || e.size <= limit {
+		return nil
+	}
+	records, err := e.unpacked()
+	if err != nil {
+		return err
+	}
+	return e.replace(slices.DeleteFunc(records, func(r []byte) bool {
+		if len(r) > limit {
+			s.log.Error("a record is dropped because it exceeds the cluster's --max-record", "bytes", len(r), "limit", limit)
+		}
+		return len(r) > limit
+	}))
+}
+
+// replace changes the records of an entry in memory.
+func (e *entry) replace(records [][]byte) (err error) {
 	var b record.BatchBuilder
-	for _, r := range fitted {
+	for _, r := range records {
 		b.Add(nil, false, r)
 	}
-	e.size = len(b.Payload())
+	e.count, e.size = len(records), len(b.Payload())
 	e.records, err = record.Compress(nil, b.Payload(), millracev1.Compression_COMPRESSION_ZSTD)
 	return err
 }

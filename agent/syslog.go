@@ -69,24 +69,37 @@ func endOfMessages(r *bufio.Reader) int {
 
 // frame reads a message, by RFC 6587.
 func frame(r *bufio.Reader, end byte) ([]byte, error) {
-	first, err := r.Peek(1)
-	if err != nil {
-		return nil, err
-	}
-	if first[0] < '1' || first[0] > '9' {
+	digits, err := lengthPrefix(r)
+	if err != nil || digits == "" {
 		return readUntil(r, end, maxRecord)
 	}
-	digits, err := r.ReadString(' ')
-	if err != nil {
-		return []byte(digits), err
+	size, _ := strconv.Atoi(digits) // lengthPrefix bounds the digits
+	if size > maxRecord {
+		return nil, fmt.Errorf("a message has %d bytes, and the limit is %d", size, maxRecord)
 	}
-	size, err := strconv.Atoi(strings.TrimSpace(digits))
-	if err != nil || size > maxRecord {
-		return nil, fmt.Errorf("%q is no length of a message of at most %d bytes", digits, maxRecord)
+	if _, err := r.Discard(len(digits) + 1); err != nil {
+		return nil, err
 	}
 	message := make([]byte, size)
 	n, err := io.ReadFull(r, message)
 	return message[:n], err
+}
+
+// lengthPrefix returns the length that precedes the next message, without consuming it. It returns "" for a line that merely begins with digits.
+func lengthPrefix(r *bufio.Reader) (string, error) {
+	const maxDigits = 9
+	for n := 0; n <= maxDigits; n++ {
+		head, err := r.Peek(n + 1)
+		if err != nil {
+			return "", err
+		}
+		if c := head[n]; c == ' ' {
+			return string(head[:n]), nil
+		} else if c < '0' || c > '9' || n == 0 && c == '0' {
+			break
+		}
+	}
+	return "", nil
 }
 
 // syslogParser makes records of messages of both forms. It isn't for use by several goroutines.

@@ -47,7 +47,10 @@ var routeRules = map[string]routeRule{
 	"GET /query":            forAgents,
 	"POST /query":           forAgents,
 
-	"POST /loki/api/v1/push": forAgents,
+	"POST /loki/api/v1/push":       forAgents,
+	"POST /api/prom/push":          forAgents,
+	"POST /otlp/v1/logs":           forAgents,
+	"POST /api/v1/otlp/v1/metrics": forAgents,
 
 	"GET /schemas/types":                                        forRegistry,
 	"GET /schemas/ids/{id}":                                     forRegistry,

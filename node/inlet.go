@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/node/inlet"
 	"github.com/millrace/millrace/node/session"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -17,7 +18,7 @@ import (
 const maxInletBytes = 32 << 20
 
 func (n *Node) newInlets(browsers func(http.Handler) http.Handler) *inlet.Server {
-	cfg := inlet.Config{MaxBytes: min(maxInletBytes, n.cfg.IngestBytes), Memory: n.cfg.IngestBytes, Guard: inlet.Guarded(browsers),
+	cfg := inlet.Config{MaxBytes: min(maxInletBytes, n.cfg.IngestBytes), MaxRecord: n.cfg.MaxRecordBytes, Memory: n.cfg.IngestBytes, Guard: inlet.Guarded(browsers),
 		Elastic: func(next http.Handler) http.Handler { return n.door.ruled(forElastic, next) }}
 	return inlet.New(cfg, inletBackend{n}, n.log.With("part", "inlets"))
 }
@@ -47,7 +48,14 @@ func (b inletBackend) Stream(ctx context.Context, name string) (*millracev1.Stre
 }
 
 // Streams implements inlet.Backend.
-func (b inletBackend) Streams() int { return len(b.n.catalog().ByName) }
+func (b inletBackend) Streams() (n int) {
+	for _, o := range b.n.catalog().ByName {
+		if o.Stream != nil && o.Stream.Format != record.FormatRaw {
+			n++
+		}
+	}
+	return n
+}
 
 // Execute implements inlet.Backend.
 func (b inletBackend) Execute(ctx context.Context, statement string) error {

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/klauspost/compress/flate"
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zlib"
@@ -76,12 +78,15 @@ func (s *Server) fileBody(w http.ResponseWriter, r *http.Request, raw bool) (dat
 	})
 }
 
-// snappyBody reads a body that is one block of snappy, whatever Content-Encoding says of it, as Prometheus and Loki have it.
+// snappyBody reads a body that is one snappy block, as Prometheus and Loki send it. Loki's clients may compress that block again with gzip or deflate.
 func (s *Server) snappyBody(w http.ResponseWriter, r *http.Request) (data []byte, free func(), err error) {
 	var h *held
 	packed, free, err := s.through(w, r, func(in io.Reader, of *held) (io.Reader, error) {
 		h = of
-		return in, nil
+		encodings := slices.DeleteFunc(strings.Split(r.Header.Get("Content-Encoding"), ","), func(name string) bool {
+			return !slices.Contains([]string{"gzip", "x-gzip", "deflate"}, strings.ToLower(strings.TrimSpace(name)))
+		})
+		return decompressed(r.Context(), in, strings.Join(encodings, ","), h)
 	})
 	if err != nil {
 		return nil, nil, err
@@ -185,7 +190,7 @@ func decompressed(ctx context.Context, in io.Reader, encodings string, h *held) 
 		case "gzip", "x-gzip":
 			in, err = gzip.NewReader(in)
 		case "deflate", "zlib":
-			in, err = zlib.NewReader(in)
+			in, err = inflated(in)
 		case "zstd":
 			in, err = zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 		case "snappy":
@@ -204,6 +209,15 @@ func decompressed(ctx context.Context, in io.Reader, encodings string, h *held) 
 		}
 	}
 	return in, nil
+}
+
+// inflated undoes the encoding deflate. HTTP specifies a zlib header for it, but Loki's clients send none.
+func inflated(in io.Reader) (io.Reader, error) {
+	b := bufio.NewReader(in)
+	if head, _ := b.Peek(2); len(head) == 2 && head[0]&0x0f == 8 && (int(head[0])<<8|int(head[1]))%31 == 0 { // RFC 1950
+		return zlib.NewReader(b)
+	}
+	return flate.NewReader(b), nil
 }
 
 // framed is how a stream of snappy begins.

@@ -1,8 +1,9 @@
-// Package inlet takes records over HTTP from the agents that people have: JSON, OpenTelemetry's OTLP, InfluxDB's lines, Prometheus' remote write,
-// Loki's pushes and Elasticsearch's bulk requests. A request is answered when its records are on disk on every in-sync replica.
+// Package inlet implements the ingest endpoints: JSON, OTLP, InfluxDB's line protocol, Prometheus remote write, Loki's push API and Elasticsearch's bulk API.
 //
-// Each protocol has a file that turns a request into rows: cells with a name and a kind. What they have in common is here: bodies with their encodings and
-// bounds, the streams that rows go to (made or widened where they lack something), and how rows become records of them.
+// Each protocol has a file that parses a request into rows of named, typed cells. The rest is shared: reading bodies (body.go), creating and widening
+// streams (streams.go), mapping cells to columns (target.go), and appending (store.go).
 //
-// Nothing of a request is appended before all of it was read. What is wrong with some of it is told in the way of its protocol, and the rest is appended.
+// A request is acknowledged when its records are on disk on every in-sync replica. Nothing is appended before the whole request has been parsed. A bad
+// record is reported in the way of its protocol and does not affect the others. A field without a column is kept or its record is rejected; it is dropped
+// only if the sender asks for that.
 package inlet

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -61,7 +62,7 @@ func asksElastic(r *http.Request) bool {
 	if path == elasticPrefix || strings.HasPrefix(path, elasticPrefix+"/") || strings.HasPrefix(path, "/_") {
 		return true
 	}
-	if parts := strings.Split(path, "/"); len(parts) > 2 && (documented[parts[2]] || settled[parts[2]]) { // not any name with _: the console has pages of the cluster's own streams
+	if parts := strings.Split(path, "/"); len(parts) > 2 && (documented[parts[2]] || settled[parts[2]]) || len(parts) == 4 && parts[3] == "_bulk" { // not any name with _: the console has pages of the cluster's own streams
 		return true
 	}
 	accept := r.Header.Get("Accept")
@@ -85,13 +86,13 @@ func (s *Server) elastic(w http.ResponseWriter, r *http.Request) {
 		answerJSON(w, http.StatusOK, []byte(`{"name":"millrace","cluster_name":"millrace","cluster_uuid":"millrace","version":{"number":"`+versionFor(r.UserAgent())+
 			`","build_flavor":"default","build_type":"tar","build_hash":"millrace","build_date":"2026-01-01T00:00:00Z","build_snapshot":false,"lucene_version":"9.12.0",`+
 			`"minimum_wire_compatibility_version":"7.17.0","minimum_index_compatibility_version":"7.0.0"},"tagline":"records are read with SQL"}`))
-	case writes && last == "_bulk" && len(parts) <= 2:
+	case writes && last == "_bulk" && len(parts) <= 3:
 		index := ""
-		if len(parts) == 2 {
+		if len(parts) > 1 {
 			index = first
 		}
 		s.bulk(w, r, index)
-	case writes && len(parts) >= 2 && len(parts) <= 3 && (parts[1] == "_doc" || parts[1] == "_create"):
+	case writes && len(parts) >= 2 && len(parts) <= 3 && (parts[1] == "_doc" || parts[1] == "_create" || isTypedPath(r, parts)):
 		id := ""
 		if len(parts) == 3 {
 			id = last
@@ -120,6 +121,15 @@ func (s *Server) elastic(w http.ResponseWriter, r *http.Request) {
 	default:
 		failElastic(w, http.StatusBadRequest, "illegal_argument_exception", fmt.Sprintf("%s %s isn't served here: documents are taken by _bulk, _doc and _create, and read with SQL", r.Method, r.URL.Path))
 	}
+}
+
+// otherAPIs are the first path elements of other protocols. A mistyped request for one of them must not be acknowledged as a document.
+var otherAPIs = regexp.MustCompile(`^(v\d+|api|otlp|loki|ingest|write|query|services|debug|subjects|schemas|compatibility|config|mode)$`)
+
+// isTypedPath reports whether a path is INDEX/TYPE or INDEX/TYPE/ID, as before Elasticsearch 7. rsyslog uses it by default.
+func isTypedPath(r *http.Request, parts []string) bool {
+	return !slices.ContainsFunc(parts, func(part string) bool { return part == "" || part[0] == '_' }) &&
+		(strings.HasPrefix(r.URL.Path, elasticPrefix+"/") || !otherAPIs.MatchString(parts[0]))
 }
 
 // setups are what shippers set up before they write.
@@ -163,11 +173,21 @@ func (i *bulkItem) fail(status int, kind, reason string) {
 	i.Status, i.Result, i.Version, i.Error = status, "", 0, &elasticError{kind, reason}
 }
 
-// dated is the day or month at the end of an index's name: beats-2026.12.20. A stream needs no such parts.
-var dated = regexp.MustCompile(`[-_.]\d{4}[-._]\d{2}([-._]\d{2})?$`)
+// dated matches what may be a day or month at the end of an index name, as in beats-2026.12.20.
+var dated = regexp.MustCompile(`[-_.](19[7-9]\d|20\d\d)[-._](\d{2})(?:[-._](\d{2}))?$`)
+
+// undated returns an index name without its date. A stream has retention, so it needs no daily parts.
+func undated(index string) string {
+	if m := dated.FindStringSubmatch(index); m != nil {
+		if _, err := time.Parse(time.DateOnly, m[1]+"-"+m[2]+"-"+cmp.Or(m[3], "01")); err == nil {
+			return strings.TrimSuffix(index, m[0])
+		}
+	}
+	return index
+}
 
 // versioned is the version at the end of an index's name: Beats have theirs there, filebeat-9.2.1, and would begin a stream with each upgrade.
-var versioned = regexp.MustCompile(`^(.+)-\d+\.\d+\.\d+$`)
+var versioned = regexp.MustCompile(`^(.+)-\d{1,2}\.\d+\.\d+$`)
 
 // unversioned is the name of an index's stream: without the version, unless there is one with it.
 func (s *streams) unversioned(ctx context.Context, name string) string {
@@ -193,7 +213,7 @@ func (s *Server) bulk(w http.ResponseWriter, r *http.Request, index string) {
 		failElastic(w, statusOf(err), elasticKind(err), err.Error())
 		return
 	}
-	overloaded := s.storeItems(r.Context(), items, rows)
+	overloaded := s.storeItems(r.Context(), optionsOf(r), items, rows)
 	if overloaded != nil {
 		failElastic(w, statusOf(overloaded), elasticKind(overloaded), overloaded.Error())
 		return
@@ -216,12 +236,12 @@ func (s *Server) bulk(w http.ResponseWriter, r *http.Request, index string) {
 }
 
 // storeItems appends the rows of items, and notes with each what went wrong. The error is that of a request of which nothing was taken, and that may come again.
-func (s *Server) storeItems(ctx context.Context, items []bulkItem, rows []row) error {
+func (s *Server) storeItems(ctx context.Context, opts options, items []bulkItem, rows []row) error {
 	names, parts := byStream(rows)
 	taken := false
 	var again error
 	for _, name := range names {
-		_, bad, err := s.store(ctx, s.streams.unversioned(ctx, name), anyShape, parts[name])
+		out, err := s.store(ctx, opts, s.streams.unversioned(ctx, name), anyShape, parts[name], nil)
 		taken = taken || err == nil
 		if err != nil {
 			if again == nil && statusOf(err) >= http.StatusTooManyRequests {
@@ -230,9 +250,10 @@ func (s *Server) storeItems(ctx context.Context, items []bulkItem, rows []row) e
 			for _, r := range parts[name] {
 				items[r.at].fail(statusOf(err), elasticKind(err), err.Error())
 			}
+			continue
 		}
-		for _, u := range bad {
-			items[u.at].fail(http.StatusBadRequest, "document_parsing_exception", u.err.Error())
+		for _, r := range out.rejected { // 400 is the one status after which no shipper retries an item
+			items[r.at].fail(http.StatusBadRequest, "document_parsing_exception", r.err.Error())
 		}
 	}
 	if taken {
@@ -262,15 +283,15 @@ func elasticKind(err error) string {
 func bulkRows(data []byte, index string) ([]bulkItem, []row, error) {
 	var items []bulkItem
 	var w writer
-	next, line := cutter(data)
+	in := bulkLines{rest: data}
 	for {
-		text := next()
+		text := in.next()
 		if text == nil {
 			return items, w.rows, nil
 		}
 		item, err := actionOf(text)
 		if err != nil {
-			return nil, nil, fault.New(fault.Invalid, "line %d: malformed action; one looks like {\"create\":{\"_index\":\"logs\"}}: %s", *line, shortened(text))
+			return nil, nil, fault.New(fault.Invalid, "line %d: malformed action; one looks like {\"create\":{\"_index\":\"logs\"}}: %s", in.line, shortened(text))
 		}
 		if len(items) == maxRows {
 			return nil, nil, errRows
@@ -278,15 +299,19 @@ func bulkRows(data []byte, index string) ([]bulkItem, []row, error) {
 		item.Index = cmp.Or(item.Index, index)
 		switch item.action {
 		case "index", "create", "update":
-			document := next()
+			action := in
+			document := in.next()
+			if in.line > action.line+1 && isAction(document) { // the document is an empty line
+				in, document = action, []byte{}
+			}
 			if document == nil {
-				return nil, nil, fault.New(fault.Invalid, "line %d: the document of the last action is missing", *line)
+				return nil, nil, fault.New(fault.Invalid, "line %d: the document of the last action is missing", in.line)
 			}
 			item.take(&w, document, len(items))
 		case "delete":
 			item.fail(http.StatusBadRequest, "illegal_argument_exception", "a stream's records can't be deleted")
 		default:
-			return nil, nil, fault.New(fault.Invalid, "line %d: unknown action %q; use index or create", *line, item.action)
+			return nil, nil, fault.New(fault.Invalid, "line %d: unknown action %q; use index or create", in.line, item.action)
 		}
 		items = append(items, item)
 		if w.over() {
@@ -304,34 +329,58 @@ func actionOf(text []byte) (item bulkItem, err error) {
 	if len(members.cells) == 0 {
 		return item, errors.New("it is empty")
 	}
-	var to struct {
-		Index string `json:"_index"`
-		ID    string `json:"_id"`
-	}
 	first := members.cells[0]
-	err = json.Unmarshal(first.json, &to)
-	return bulkItem{Index: to.Index, ID: to.ID, Version: 1, Result: "created", Status: http.StatusCreated, action: first.name}, err
+	if first.json[0] != '{' {
+		return item, errors.New("it is not an object")
+	}
+	item = bulkItem{Version: 1, Result: "created", Status: http.StatusCreated, action: first.name}
+	err = eachMember(&members.json, first.json, func(name string, value []byte) {
+		switch name {
+		case "_index":
+			item.Index = scalarText(value)
+		case "_id":
+			item.ID = scalarText(value)
+		}
+	})
+	return item, err
 }
 
-// cutter returns a function for the next line that isn't empty, nil at the end, and the number of the last one.
-func cutter(data []byte) (next func() []byte, line *int) {
-	line = new(int)
-	return func() []byte {
-		for len(data) > 0 {
-			text, rest, _ := bytes.Cut(data, []byte("\n"))
-			data = rest
-			*line++
-			if text = bytes.TrimSpace(text); len(text) > 0 {
-				return text
-			}
+// scalarText returns a JSON string without its quotes, null as "", and any other value as it is written. Elasticsearch accepts a number as an ID.
+func scalarText(value []byte) (text string) {
+	if json.Unmarshal(value, &text) != nil {
+		return string(value)
+	}
+	return text
+}
+
+// isAction reports whether a line has the form of an action rather than of a document.
+func isAction(text []byte) bool {
+	item, err := actionOf(text)
+	return err == nil && slices.Contains([]string{"index", "create", "update", "delete"}, item.action)
+}
+
+// bulkLines iterates over the lines of a bulk request.
+type bulkLines struct {
+	rest []byte
+	line int // the number of the last line returned
+}
+
+// next returns the next line that is not empty, or nil at the end.
+func (b *bulkLines) next() []byte {
+	for len(b.rest) > 0 {
+		var text []byte
+		text, b.rest, _ = bytes.Cut(b.rest, []byte("\n"))
+		b.line++
+		if text = bytes.TrimSpace(text); len(text) > 0 {
+			return text
 		}
-		return nil
-	}, line
+	}
+	return nil
 }
 
 // take makes a row of a document, or notes why not.
 func (i *bulkItem) take(w *writer, document []byte, at int) {
-	name := dated.ReplaceAllString(i.Index, "")
+	name := undated(i.Index)
 	err := errors.New("a stream's records can't be updated; use index or create")
 	switch {
 	case name == "":
@@ -350,7 +399,7 @@ func (i *bulkItem) take(w *writer, document []byte, at int) {
 		i.fail(http.StatusBadRequest, "document_parsing_exception", strings.TrimPrefix(err.Error(), "line 1: "))
 		return
 	}
-	w.text("_id", i.ID)
+	w.implied("_id", i.ID)
 	w.row(name, at) //nolint:errcheck // over tells
 }
 
@@ -365,7 +414,7 @@ func (s *Server) document(w http.ResponseWriter, r *http.Request, index, id stri
 	items := []bulkItem{{Index: index, ID: id, Version: 1, Result: "created", Status: http.StatusCreated, action: "create"}}
 	var rows writer
 	items[0].take(&rows, data, 0)
-	if err := s.storeItems(r.Context(), items, rows.rows); err != nil {
+	if err := s.storeItems(r.Context(), optionsOf(r), items, rows.rows); err != nil {
 		failElastic(w, statusOf(err), elasticKind(err), err.Error())
 		return
 	}

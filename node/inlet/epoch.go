@@ -14,6 +14,9 @@ const (
 	lastSecond  = 4_102_444_800
 )
 
+// maxSeconds bounds the distance of a timestamp from 1970, about 1,900 years. It catches senders that use the wrong unit before their values overflow.
+const maxSeconds = 60_000_000_000
+
 // epoch returns the microseconds since 1970 that a JSON number means as a time.
 func epoch(number string) (micros int64, ok bool) {
 	whole, fraction, _ := strings.Cut(number, ".")

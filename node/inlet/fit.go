@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
 )
 
 // What agents do for records that are JSON already, so that it makes no difference whether they or a request to /ingest brought them.
@@ -24,12 +25,11 @@ func CreateFor(name string, records [][]byte) (string, error) {
 	return createStream(name, anyShape, rows), nil
 }
 
-// Fit returns records as a stream of this definition takes them: what has no column, or doesn't fit into its own, is in the column extra. Each stays one record, and
-// what isn't JSON stays as it is. widen is the statement that gives the stream columns for what the records bring; empty: it needs none, or has enough of them.
-// A stream without that column takes records as they come: then Fit returns the same ones.
+// Fit maps the fields of records to a stream's columns as /ingest does. Records that are not JSON objects stay as they are. widen is the statement that adds
+// the missing columns, or empty. A stream without an overflow column stores records as they come, and Fit then returns its argument.
 func Fit(def *millracev1.Stream, records [][]byte) (fitted [][]byte, widen string) {
 	t := newTarget(def)
-	if t.extra < 0 {
+	if t.overflow < 0 {
 		return records, ""
 	}
 	rows := make([]row, 0, len(records))
@@ -40,13 +40,36 @@ func Fit(def *millracev1.Stream, records [][]byte) (fitted [][]byte, widen strin
 			fitted[i] = r
 			continue
 		}
-		fitted[i] = t.appendRecord(make([]byte, 0, len(r)+len(r)/8), &one)
+		fitted[i], _ = t.appendRecord(make([]byte, 0, len(r)+len(r)/8), &one) // it cannot fail with an overflow column
 		rows = append(rows, one)
 	}
-	if added := missing(t, rows); len(added) > 0 {
+	if added := missing(t, rows); len(added) > 0 && t.extra >= 0 {
 		widen = addColumns(t, added)
 	}
 	return fitted, widen
+}
+
+// CreateLike returns CreateLogs or CreateMetrics for a stream that has all the columns which that statement creates, and otherwise "".
+func CreateLike(def *millracev1.Stream) string {
+	for _, sh := range []*shape{logsShape, metricsShape} {
+		if newTarget(def).hasColumns(sh) {
+			return createStream(def.Name, sh, nil)
+		}
+	}
+	return ""
+}
+
+// Undeclared returns the first field of a record that no column of the stream shows, or "".
+func Undeclared(def *millracev1.Stream, value []byte) string {
+	t := newTarget(def)
+	if r, ok := rowOf(value); ok && t.overflow < 0 && def.Format != record.FormatRaw {
+		for _, c := range r.cells {
+			if !t.declares(c.name) && !t.isTombstoneFlag(c.name) {
+				return c.name
+			}
+		}
+	}
+	return ""
 }
 
 // rowOf makes a row of a record that is one object of JSON.

@@ -1,9 +1,11 @@
 package inlet
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 	"time"
@@ -60,7 +62,7 @@ func (s *Server) influxWrite(w http.ResponseWriter, r *http.Request, version int
 		return
 	}
 	defer free()
-	in := lineReader{data: data, line: 1, unit: unit, now: time.Now().UnixNano()}
+	in := lineReader{data: data, line: 1, unit: unit, now: time.Now().UnixMicro(), database: influxDatabase(r.URL.Query())}
 	bad, dropped, err := in.read()
 	if err != nil {
 		failInflux(w, version, influxStatus(version, err), err.Error())
@@ -72,7 +74,7 @@ func (s *Server) influxWrite(w http.ResponseWriter, r *http.Request, version int
 	}
 	names, rows := byStream(in.w.rows)
 	for _, name := range names {
-		_, unread, err := s.store(r.Context(), name, influxShape, rows[name])
+		out, err := s.store(r.Context(), optionsOf(r), name, influxShape, rows[name], nil)
 		switch {
 		case err != nil && (fault.Retryable(err) || fault.KindOf(err) == fault.Deadline || fault.KindOf(err) == fault.Internal):
 			failInflux(w, version, influxStatus(version, err), err.Error()) // all of it comes again
@@ -83,9 +85,9 @@ func (s *Server) influxWrite(w http.ResponseWriter, r *http.Request, version int
 		case err != nil:
 			dropped += len(rows[name])
 			wrong = append(wrong, fmt.Sprintf("measurement %q: %v", name, err))
-		case len(unread) > 0:
-			dropped += len(unread)
-			wrong = append(wrong, told(name, "line", unread))
+		case len(out.rejected) > 0:
+			dropped += out.items()
+			wrong = append(wrong, out.describe("line"))
 		}
 	}
 	if dropped > 0 {
@@ -93,6 +95,17 @@ func (s *Server) influxWrite(w http.ResponseWriter, r *http.Request, version int
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+// databaseColumn holds the database or bucket of a point. It is not called db or database because Telegraf's inputs use those names for tags.
+const databaseColumn = "influx_db"
+
+// influxDatabase returns the bucket of a write, or its database and retention policy in the form that InfluxDB uses as their bucket name.
+func influxDatabase(query url.Values) string {
+	if db, policy := query.Get("db"), query.Get("rp"); db != "" && policy != "" {
+		return db + "/" + policy
+	}
+	return cmp.Or(query.Get("db"), query.Get("bucket"))
 }
 
 // influxStatus is the status of an error. Telegraf's output for version 2 of the API knows 429.

@@ -93,7 +93,7 @@ func (f *fakeNode) take() string {
 func newFake(t *testing.T, maxBytes int64) (*fakeNode, http.Handler) {
 	t.Helper()
 	f := &fakeNode{objects: map[string]*sql.Object{}}
-	s := New(Config{MaxBytes: maxBytes, Memory: 8 * maxBytes, Guard: func(h http.Handler) http.Handler { return h }, Elastic: func(h http.Handler) http.Handler { return h }}, f, slog.New(slog.DiscardHandler))
+	s := New(Config{MaxBytes: maxBytes, MaxRecord: min(int(maxBytes), 4<<10), Memory: 8 * maxBytes, Guard: func(h http.Handler) http.Handler { return h }, Elastic: func(h http.Handler) http.Handler { return h }}, f, slog.New(slog.DiscardHandler))
 	mux := http.NewServeMux()
 	s.Register(mux)
 	mux.Handle("/", s.Elastic(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "the console") })))

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"mime"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	json2 "github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/internal/datafile"
@@ -23,62 +25,70 @@ import (
 // anyShape is that of streams whose columns are what their first rows have.
 var anyShape = &shape{open: true}
 
-// json takes records as JSON: an object, an array of objects, or one after the other, as lines are.
+// json accepts an object, an array of objects, or a sequence of objects such as JSON Lines.
 func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("stream")
-	t, err := s.streams.find(r.Context(), name)
-	raw, notNumbers := err == nil && t.def.Format == record.FormatRaw, false
-	data, free, wrong := s.fileBody(w, r, raw)
-	if wrong != nil {
-		failJSON(w, wrong)
+	t, findErr := s.streams.find(r.Context(), name)
+	raw := findErr == nil && t.def.Format == record.FormatRaw
+	data, free, err := s.fileBody(w, r, raw)
+	if err != nil {
+		failJSON(w, err)
 		return
 	}
 	defer free()
-	if !raw {
-		if data, notNumbers, wrong = plainJSON(data, r.Header.Get("Content-Type")); wrong != nil {
-			failJSON(w, wrong)
-			return
+	var b batch
+	var out outcome
+	notNumbers := false
+	switch {
+	case findErr != nil && fault.KindOf(findErr) != fault.NotFound:
+		err = findErr
+	case raw:
+		b, err = lines(bytes.TrimPrefix(data, []byte("\ufeff"))) // files saved on Windows begin with it
+	default:
+		if data, notNumbers, err = plainJSON(data, r.Header.Get("Content-Type")); err == nil {
+			b.values, b.at, err = documents(data)
+		}
+		if err == nil && len(b.values) == 1 {
+			b.values, b.at, err = s.unwrapped(t, b.values, b.at)
 		}
 	}
-	answer := jsonAnswer{}
-	var bad []unread
+	records := len(b.values)
 	switch {
+	case err != nil:
 	case raw:
-		var values [][]byte
-		if values, err = lines(bytes.TrimPrefix(data, []byte("\ufeff"))); err == nil { // which files saved on Windows begin with
-			answer.Records = len(values)
-			answer.Tick, err = s.appendRaw(r.Context(), t, values)
-		}
-	case err == nil || fault.KindOf(err) == fault.NotFound:
-		var values [][]byte
-		var at []int
-		if values, at, err = documents(data); err == nil && len(values) == 1 {
-			values, at, err = unwrapped(t, values, at)
-		}
-		if err == nil && t != nil && t.extra < 0 { // as they came: the stream says what is in them
-			answer.Records = len(values)
-			answer.Tick, bad, err = s.append(r.Context(), t, values, func(i int) int { return at[i] })
-			break
-		}
+		out, err = s.append(r.Context(), t, b)
+	case t != nil && t.overflow < 0:
+		t.ignoreUnknown = optionsOf(r).ignoreUnknown
+		out, err = s.append(r.Context(), t, t.checkDocuments(b))
+	default:
 		var rows []row
-		if err == nil {
-			rows, err = rowsOf(values, at, notNumbers)
-		}
-		if err == nil {
-			answer.Records = len(rows)
-			answer.Tick, bad, err = s.store(r.Context(), name, anyShape, rows)
+		if rows, err = rowsOf(b.values, b.at, notNumbers); err == nil {
+			out, err = s.store(r.Context(), optionsOf(r), name, anyShape, rows, nil)
 		}
 	}
 	if err != nil {
 		failJSON(w, err)
 		return
 	}
-	for _, u := range bad[:min(len(bad), maxTold)] {
-		answer.Unread = append(answer.Unread, jsonUnread{u.at, u.err.Error()})
+	answer, status := newJSONAnswer(records, out)
+	if t != nil {
+		answer.UndeclaredFields = t.undeclaredFields()
 	}
-	answer.UnreadRecords = len(bad)
-	body, _ := json.Marshal(answer) // of texts and numbers
-	answerJSON(w, http.StatusOK, append(body, '\n'))
+	body, _ := json.Marshal(answer) // strings and numbers cannot fail
+	answerJSON(w, status, append(body, '\n'))
+}
+
+// checkDocuments rejects the documents that a stream without an overflow column cannot store as they came.
+func (t *target) checkDocuments(b batch) (kept batch) {
+	var dec jsontext.Decoder
+	for i, document := range b.values {
+		if err := t.checkDocument(&dec, document); err != nil {
+			kept.reject(b.at[i], err)
+		} else {
+			kept.add(document, b.at[i])
+		}
+	}
+	return kept
 }
 
 // plainJSON returns a body as JSON has to be: in UTF-8, and with NaN and infinities, which Python writes as they are, in quotes.
@@ -146,17 +156,44 @@ func notIngest(w http.ResponseWriter, r *http.Request) {
 // maxTold is how many records an answer tells about.
 const maxTold = 20
 
-// jsonAnswer is what the sender of JSON gets.
+// jsonAnswer is the response of /ingest.
 type jsonAnswer struct {
-	Records       int          `json:"records"`        // of the request
-	Tick          uint64       `json:"tick,omitempty"` // at which all of them can be read
-	UnreadRecords int          `json:"unread_records,omitempty"`
-	Unread        []jsonUnread `json:"unread,omitempty"` // the first of those that are dead letters
+	Error            string        `json:"error,omitempty"` // if records were rejected
+	Records          int           `json:"records"`         // the number stored, including dead letters
+	Tick             uint64        `json:"tick,omitempty"`  // at which all of them can be read
+	UnreadRecords    int           `json:"unread_records,omitempty"`
+	Unread           []jsonProblem `json:"unread,omitempty"` // the first dead letters
+	RejectedRecords  int           `json:"rejected_records,omitempty"`
+	Rejected         []jsonProblem `json:"rejected,omitempty"` // the first records that were not stored
+	UndeclaredFields []string      `json:"undeclared_fields,omitempty"`
 }
 
-type jsonUnread struct {
+type jsonProblem struct {
 	Line  int    `json:"line"`
 	Error string `json:"error"`
+}
+
+// newJSONAnswer returns the response to a request with a number of records, and its status. That is 200 only if all records were stored.
+func newJSONAnswer(records int, out outcome) (jsonAnswer, int) {
+	a, status := jsonAnswer{Records: records, Tick: out.tick}, http.StatusOK
+	for _, r := range out.rejected {
+		count, list := &a.UnreadRecords, &a.Unread
+		if !r.deadLetter {
+			count, list = &a.RejectedRecords, &a.Rejected
+			a.Records--
+			// After a 413, some senders split the request and send the stored records again.
+			if status = http.StatusBadRequest; a.Records == 0 && fault.KindOf(r.err) == fault.TooLarge {
+				status = http.StatusRequestEntityTooLarge
+			}
+		}
+		if *count++; *count <= maxTold {
+			*list = append(*list, jsonProblem{r.at, r.err.Error()})
+		}
+	}
+	if a.RejectedRecords > 0 {
+		a.Error = fmt.Sprintf("%d of %d records were rejected; line %d: %s", a.RejectedRecords, records, a.Rejected[0].Line, a.Rejected[0].Error)
+	}
+	return a, status
 }
 
 // failJSON answers with an error in the way of this inlet.
@@ -165,21 +202,23 @@ func failJSON(w http.ResponseWriter, err error) {
 	answerJSON(w, statusOf(err), append(body, '\n'))
 }
 
-// lines cuts a body into lines, without empty ones.
-func lines(data []byte) (out [][]byte, err error) {
+// lines returns the lines of a body that are not empty.
+func lines(data []byte) (b batch, err error) {
+	number := 0
 	for line := range bytes.Lines(data) {
+		number++
 		if line = bytes.TrimRight(line, "\r\n"); len(line) > 0 {
-			out = append(out, line)
+			b.add(line, number)
 		}
-		if len(out) > maxRows {
-			return nil, errRows
+		if len(b.values) > maxRows {
+			return batch{}, errRows
 		}
 	}
-	return out, nil
+	return b, nil
 }
 
-// lenient is how requests are read, as records are.
-var lenient = jsontext.AllowDuplicateNames(true)
+// lenient leaves duplicate names and invalid characters to the code that handles one record, so that they cannot fail a whole request.
+var lenient = json2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
 // documents returns the objects of a body, with the line that each begins in.
 func documents(data []byte) (out [][]byte, at []int, err error) {
@@ -232,34 +271,39 @@ func documents(data []byte) (out [][]byte, at []int, err error) {
 // envelopes are what senders call the list of a batch's records. Telegraf's are metrics.
 var envelopes = []string{"metrics", "records", "events", "logs"}
 
-// unwrapped returns the records of the only object of a body where that is none itself but has them in a list, as {"records":[{...},{...}]}: none of its names is
-// a column, and one of its members is such a list. In a stream that takes any names, or is still to be made (nil), it has to be the only member, with a name that says so.
-// Else unwrapped returns what it was given.
-func unwrapped(t *target, values [][]byte, at []int) ([][]byte, []int, error) {
-	var w writer
-	if err := w.object(values[0]); err != nil {
-		return nil, nil, err
-	}
+// unwrapped returns the records inside an envelope such as {"records":[{...},{...}]}, and otherwise its arguments. For a stream with declared columns, an
+// envelope is an object with one list of objects and no field that has a column; its other fields are copied into each record. For a stream that accepts
+// any field, or does not exist yet (t is nil), the list must be the only member and have one of the names in envelopes.
+func (s *Server) unwrapped(t *target, values [][]byte, at []int) ([][]byte, []int, error) {
 	var list []byte
-	for _, c := range w.cells {
-		isList := c.typ == record.JSONB && c.json[0] == '[' && bytes.HasPrefix(bytes.TrimSpace(c.json[1:]), []byte("{"))
-		if t != nil && t.column(c.name) >= 0 || isList && list != nil {
-			return values, at, nil
+	others, lists, plain := []byte("{"), 0, false
+	err := eachMember(new(jsontext.Decoder), values[0], func(name string, value []byte) {
+		isList := value[0] == '[' && bytes.HasPrefix(bytes.TrimSpace(value[1:]), []byte("{"))
+		switch {
+		case value[0] == 'n':
+		case t != nil && t.column(name) >= 0, (t == nil || t.overflow >= 0) && !(isList && slices.Contains(envelopes, name)):
+			plain = true
+		case isList:
+			list, lists = value, lists+1
+		default:
+			others = append(appendName(others, name), value...)
 		}
-		if (t == nil || t.extra >= 0) && (len(w.cells) > 1 || !slices.Contains(envelopes, c.name)) {
-			return values, at, nil
-		}
-		if isList {
-			list = c.json
-		}
-	}
-	if list == nil {
-		return values, at, nil
+	})
+	if err != nil || plain || lists != 1 {
+		return values, at, err
 	}
 	out, lines, err := documents(list)
+	if int64(len(others)-1)*int64(len(out)) > s.cfg.MaxBytes {
+		return nil, nil, errRows
+	}
 	before := at[0] - 1 + bytes.Count(values[0][:bytes.Index(values[0], list)], []byte("\n"))
-	for i := range lines {
+	for i := range out {
 		lines[i] += before
+		if members := bytes.TrimSpace(out[i][1:]); len(others) > 1 && members[0] == '}' {
+			out[i] = slices.Concat(others, members)
+		} else if len(others) > 1 {
+			out[i] = slices.Concat(others, []byte(","), members)
+		}
 	}
 	return out, lines, err
 }
@@ -310,7 +354,12 @@ func rowsOf(values [][]byte, at []int, notNumbers bool) ([]row, error) {
 
 // object adds the members of a JSON object.
 func (w *writer) object(object []byte) error {
-	dec := jsontext.NewDecoder(bytes.NewBuffer(object), lenient)
+	return eachMember(&w.json, RepairJSON(object), w.member)
+}
+
+// eachMember calls f for each member of a JSON object. It resets dec, which callers reuse to save allocations.
+func eachMember(dec *jsontext.Decoder, object []byte, f func(name string, value []byte)) error {
+	dec.Reset(bytes.NewBuffer(object), lenient)
 	if _, err := dec.ReadToken(); err != nil {
 		return err
 	}
@@ -325,7 +374,7 @@ func (w *writer) object(object []byte) error {
 			return err
 		}
 		end := dec.InputOffset()
-		w.member(key, object[end-int64(len(value)):end])
+		f(key, object[end-int64(len(value)):end])
 	}
 	_, err := dec.ReadToken()
 	return err
@@ -348,14 +397,16 @@ func (w *writer) member(name string, value []byte) {
 			typ = record.Double
 		default:
 			if at, ok := quotedEpoch(name, string(text)); ok {
-				w.value(name, record.Value{Type: record.TimestampTZ, Int: at})
+				w.micros(name, at)
+				w.last().sent = value
 				return
 			}
 		}
 		w.raw(name, typ, value)
 	default:
 		if at, ok := epoch(string(value)); ok && slices.Contains(eventNames, plainName(name)) {
-			w.value(name, record.Value{Type: record.TimestampTZ, Int: at})
+			w.micros(name, at)
+			w.last().sent = value
 			return
 		}
 		typ := record.Double

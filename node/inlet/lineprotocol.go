@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/record"
 )
@@ -19,12 +21,13 @@ type lineError struct {
 
 // lineReader reads points of InfluxDB's protocol, one after the other: measurement,tag=value field=1i,other="text" 1700000000000000000
 type lineReader struct {
-	data []byte
-	at   int
-	line int   // of at, from 1
-	unit int64 // nanoseconds of a timestamp's unit
-	now  int64 // nanoseconds since 1970, of points without a time
-	w    writer
+	data     []byte
+	at       int
+	line     int   // of at, from 1
+	unit     int64 // nanoseconds of a timestamp's unit
+	now      int64 // the time of points without one, in microseconds since 1970
+	database string
+	w        writer
 }
 
 // read makes rows of the points, and tells what is wrong with the first of the other lines, and how many there are.
@@ -137,7 +140,15 @@ func (r *lineReader) point() (measurement string, err error) {
 		r.at++
 	}
 	r.blanks()
-	return measurement, r.timestamp()
+	if err := r.timestamp(); err != nil {
+		return "", err
+	}
+	// The first cell of a name fills the column, so the timestamp must precede a tag or field that is called time.
+	if i := slices.IndexFunc(r.w.cells, func(c cell) bool { return c.name == "time" }); i < len(r.w.cells)-1 {
+		r.w.cells = slices.Insert(r.w.cells[:len(r.w.cells)-1], i, *r.w.last())
+	}
+	r.w.implied(databaseColumn, r.database)
+	return measurement, nil
 }
 
 func (r *lineReader) blanks() {
@@ -176,7 +187,7 @@ func (r *lineReader) field(name string) error {
 	case 'i', 'u':
 		if last == 'u' {
 			if n, err := strconv.ParseUint(text[:len(text)-1], 10, 64); err == nil && n > math.MaxInt64 {
-				r.w.double(name, float64(n))
+				r.w.raw(name, record.Numeric, strconv.AppendUint(nil, n, 10))
 				return nil
 			}
 		}
@@ -223,7 +234,8 @@ func (r *lineReader) timestamp() error {
 	r.skipLine()
 	text := strings.TrimRight(string(r.data[from:r.at]), " \t\r")
 	if text == "" {
-		r.w.nanos("time", r.now)
+		r.w.micros("time", r.now)
+		r.w.last().implied = true
 		return nil
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
@@ -233,6 +245,6 @@ func (r *lineReader) timestamp() error {
 	if n > math.MaxInt64/r.unit || n < math.MinInt64/r.unit {
 		return errors.New("the timestamp " + text + " is out of range; does precision say its unit?")
 	}
-	r.w.nanos("time", n*r.unit)
+	r.w.micros("time", time.Unix(0, n*r.unit).UnixMicro())
 	return nil
 }

@@ -1,6 +1,8 @@
 package inlet
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,28 +42,39 @@ func (s *Server) loki(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer free()
-	var in linesIn
+	in := linesIn{tenant: r.Header.Get("X-Scope-OrgID")}
 	if err := read(&in, data); err != nil {
 		if fault.KindOf(err) != fault.TooLarge {
-			err = fault.Wrap(fault.Invalid, err, "the body is no push request of Loki")
+			err = fault.Wrap(fault.Invalid, err, "the body is not a Loki push request")
 		}
 		fail(err)
 		return
 	}
-	_, bad, err := s.store(r.Context(), logsSignal.stream, logsShape, in.w.rows)
+	opts := optionsOf(r)
+	out, err := s.store(r.Context(), opts, cmp.Or(opts.stream, logsSignal.stream), logsShape, in.w.rows, in.w.rejected)
 	if err != nil {
 		fail(err)
 		return
 	}
-	if len(bad) > 0 { // the others are stored; clients don't come back after this status
-		http.Error(w, told(logsSignal.stream, "entry", bad), http.StatusBadRequest)
+	if len(out.rejected) > 0 { // as in Loki, the other entries are stored, and clients do not retry after a 400
+		http.Error(w, out.describe("entry"), http.StatusBadRequest)
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
 // linesIn makes rows of the lines of a push request.
-type linesIn struct{ w writer }
+type linesIn struct {
+	w       writer
+	tenant  string
+	entries int // so far
+}
+
+// reject rejects the next entry.
+func (in *linesIn) reject(err error) {
+	in.entries++
+	in.w.reject(in.entries, err)
+}
 
 // label is a name with its value. Loki's streams have some, and each line may have more.
 type label struct{ name, value string }
@@ -79,9 +92,17 @@ var lokiColumns = []struct {
 }
 
 // line adds the row of a line, which has the labels of its stream and its own.
-func (in *linesIn) line(nanos int64, text string, labels []label) error {
+func (in *linesIn) line(at time.Time, text string, labels []label) error {
+	if at.Unix() > maxSeconds || at.Unix() < -maxSeconds {
+		in.reject(errors.New("the timestamp is missing or out of range"))
+		return nil
+	}
+	if in.tenant != "" {
+		labels = append(slices.Clip(labels), label{"loki.tenant", in.tenant})
+	}
+	in.entries++
 	w := &in.w
-	w.nanos("time", nanos)
+	w.micros("time", at.UnixMicro())
 	w.value("message", textValue(text))
 	for _, c := range lokiColumns {
 		for _, name := range c.labels {
@@ -93,15 +114,15 @@ func (in *linesIn) line(nanos int64, text string, labels []label) error {
 	}
 	if len(labels) > 0 {
 		from := len(w.buf)
-		for i, l := range labels {
-			w.buf = append(w.buf, "{,"[min(i, 1)])
-			w.buf = append(record.AppendJSONValue(w.buf, textValue(l.name)), ':')
-			w.buf = record.AppendJSONValue(w.buf, textValue(l.value))
+		w.buf = append(w.buf, '{')
+		taken := make(names, len(labels)) // an entry's metadata may repeat the name of a label
+		for _, l := range labels {
+			w.buf = record.AppendJSONValue(appendName(w.buf, taken.unique(l.name)), textValue(l.value))
 		}
 		w.buf = append(w.buf, '}')
 		w.cell("attributes", record.JSONB, from)
 	}
-	return w.row("", len(w.rows)+1)
+	return w.row("", in.entries)
 }
 
 // json reads {"streams":[{"stream":{"app":"shop"},"values":[["1766248000000000000","a line",{"user":"7"}]]}]}, and the form that was before it, which some loggers
@@ -109,14 +130,11 @@ func (in *linesIn) line(nanos int64, text string, labels []label) error {
 func (in *linesIn) json(data []byte) error {
 	var request struct {
 		Streams []struct {
-			Stream map[string]string
-			Values [][]json.RawMessage
+			Stream map[string]json.RawMessage
+			Values []json.RawMessage
 
 			Labels  string
-			Entries []struct {
-				TS   time.Time
-				Line string
-			}
+			Entries []json.RawMessage
 		}
 	}
 	if err := json.Unmarshal(data, &request); err != nil {
@@ -124,36 +142,23 @@ func (in *linesIn) json(data []byte) error {
 	}
 	for _, s := range request.Streams {
 		labels := sorted(s.Stream)
+		var labelsErr error
 		if s.Labels != "" {
-			older, err := parseLabels(s.Labels)
-			if err != nil {
-				return err
-			}
+			var older []label
+			older, labelsErr = parseLabels(s.Labels)
 			labels = append(labels, older...)
 		}
-		for _, e := range s.Entries {
-			if err := in.line(e.TS.UnixNano(), e.Line, labels); err != nil {
-				return err
+		for i, text := range slices.Concat(s.Entries, s.Values) {
+			var e jsonEntry
+			var err error
+			if i < len(s.Entries) {
+				err = json.Unmarshal(text, &e)
+			} else {
+				err = e.parseValue(text)
 			}
-		}
-		for _, v := range s.Values {
-			var at, text string
-			var own map[string]string
-			if len(v) < 2 || len(v) > 3 {
-				return errors.New("an entry is a time and a line, and may have an object of labels")
-			}
-			err := errors.Join(json.Unmarshal(v[0], &at), json.Unmarshal(v[1], &text))
-			if len(v) == 3 {
-				err = errors.Join(err, json.Unmarshal(v[2], &own))
-			}
-			if err != nil {
-				return err
-			}
-			nanos, err := strconv.ParseInt(at, 10, 64)
-			if err != nil {
-				return fmt.Errorf("%q is no time in nanoseconds since 1970", at)
-			}
-			if err := in.line(nanos, text, append(labels[:len(labels):len(labels)], sorted(own)...)); err != nil {
+			if err := cmp.Or(labelsErr, err); err != nil {
+				in.reject(err)
+			} else if err := in.line(cmp.Or(e.TS, e.Timestamp), e.Line, append(slices.Clip(labels), sorted(e.metadata)...)); err != nil {
 				return err
 			}
 		}
@@ -161,11 +166,37 @@ func (in *linesIn) json(data []byte) error {
 	return nil
 }
 
-// sorted returns labels in the order of their names.
-func sorted(labels map[string]string) []label {
+// jsonEntry is an entry of the older form, whose clients use either name for the time.
+type jsonEntry struct {
+	TS, Timestamp time.Time
+	Line          string
+	metadata      map[string]json.RawMessage
+}
+
+// parseValue parses an entry of the current form.
+func (e *jsonEntry) parseValue(text []byte) error {
+	var parts []json.RawMessage
+	if json.Unmarshal(text, &parts) != nil || len(parts) < 2 || len(parts) > 3 || json.Unmarshal(parts[1], &e.Line) != nil ||
+		len(parts) == 3 && json.Unmarshal(parts[2], &e.metadata) != nil {
+		return errors.New("an entry must be an array of a timestamp, a line, and optionally an object with metadata")
+	}
+	nanos, err := strconv.ParseInt(string(bytes.Trim(parts[0], `"`)), 10, 64)
+	if err != nil {
+		return fmt.Errorf("%s is not a timestamp in nanoseconds since 1970", shortened(parts[0]))
+	}
+	e.TS = time.Unix(0, nanos)
+	return nil
+}
+
+// sorted returns labels in the order of their names. A value that is not a string becomes its JSON text.
+func sorted(labels map[string]json.RawMessage) []label {
 	out := make([]label, 0, len(labels))
 	for name, value := range labels {
-		out = append(out, label{name, value})
+		l := label{name: name}
+		if json.Unmarshal(value, &l.value) != nil {
+			l.value = string(value)
+		}
+		out = append(out, l)
 	}
 	slices.SortFunc(out, func(a, b label) int { return strings.Compare(a.name, b.name) })
 	return out
@@ -184,11 +215,12 @@ func (in *linesIn) protobuf(data []byte) error {
 // stream reads the labels (1) of a stream as text, and then its entries (2): a time (1), the line (2) and labels of its own (3).
 func (in *linesIn) stream(stream []byte) error {
 	var labels []label
-	err := fields(stream, func(number protowire.Number, text []byte, _ uint64) (err error) {
+	var labelsErr error
+	err := fields(stream, func(number protowire.Number, text []byte, _ uint64) error {
 		if number == 1 {
-			labels, err = parseLabels(string(text))
+			labels, labelsErr = parseLabels(string(text))
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return err
@@ -218,10 +250,11 @@ func (in *linesIn) stream(stream []byte) error {
 			}
 			return nil
 		})
-		if err != nil {
-			return err
+		if err := cmp.Or(labelsErr, err); err != nil {
+			in.reject(err)
+			return nil
 		}
-		return in.line(at[1]*1e9+at[2], text, all)
+		return in.line(time.Unix(at[1], at[2]), text, all)
 	})
 }
 
@@ -241,7 +274,7 @@ func pair(message []byte) (name, value string, err error) {
 
 // parseLabels reads labels as Prometheus writes them: {app="shop", path="C:\\"}.
 func parseLabels(text string) ([]label, error) {
-	wrong := fmt.Errorf("%q are no labels; some look like {app=\"shop\"}", shortened([]byte(text)))
+	wrong := fmt.Errorf("the labels %q are malformed; write them as {app=\"shop\"}", shortened([]byte(text)))
 	rest, ok := strings.CutPrefix(strings.TrimSpace(text), "{")
 	if !ok {
 		return nil, wrong

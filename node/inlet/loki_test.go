@@ -43,8 +43,8 @@ func TestLokiProtobuf(t *testing.T) {
 		{"lines", message(1, stream), 204, []string{
 			`{"time":"2025-12-20T16:26:40.123456Z","message":"a \"line\"","service":"varlogs","host":"h","attributes":{"filename":"C:\\a.log","job":"varlogs","host":"h"}}`,
 			`{"time":"2025-12-20T16:26:41.000000Z","message":"another","service":"varlogs","host":"h","attributes":{"filename":"C:\\a.log","job":"varlogs","host":"h","user":"7"}}`}},
-		{"labels that are none", message(1, message(1, `{job=}`)), 400, nil},
-		{"labels without an end", message(1, message(1, `{job="a"`)), 400, nil},
+		{"labels that are none", message(1, message(1, `{job=}`, 2, message(2, "a"))), 400, nil},
+		{"labels without an end", message(1, message(1, `{job="a"`, 2, message(2, "a"))), 400, nil},
 		{"no protobuf", []byte("up 1"), 400, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {

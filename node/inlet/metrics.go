@@ -1,6 +1,7 @@
 package inlet
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -9,12 +10,13 @@ import (
 	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
 	metricsv1 "go.opentelemetry.io/proto/otlp/metrics/v1"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 )
 
 // metricsShape is that of the stream metrics, a row for each sample of a series. Histograms and summaries are several series, as Prometheus has them:
 // NAME_count, NAME_sum, and NAME_bucket with the label le.
-var metricsShape = &shape{event: "time", columns: []column{
+var metricsShape = &shape{event: "time", overflow: "labels", aliases: timeAliases, columns: []column{
 	{"time", record.TimestampTZ}, {"name", record.Text}, {"value", record.Double}, {"labels", record.JSONB},
 	{"type", record.Text}, {"unit", record.Text}, {"service", record.Text}, {"host", record.Text}, {"resource", record.JSONB},
 }}
@@ -22,9 +24,10 @@ var metricsShape = &shape{event: "time", columns: []column{
 // sample is what the rows of a data point share.
 type sample struct {
 	name, typ, unit string
-	at              int64           // nanoseconds since 1970
-	labels          []byte          // members of an object, without its braces
-	shared          func(w *writer) // adds what else all of them have; nil: nothing
+	at              int64  // microseconds since 1970
+	number          int    // of the data point or sample in its request, from 1
+	labels          []byte // members of an object, without its braces
+	source          []cell
 }
 
 // sample adds the row of a value; suffix and label, a member of labels, are those of its series.
@@ -38,7 +41,7 @@ func (w *writer) ended(s *sample) error { return w.series(s, "", "") }
 
 // series adds the cells that say which series a value is of, and ends the row.
 func (w *writer) series(s *sample, suffix, label string) error {
-	w.nanos("time", s.at)
+	w.micros("time", s.at)
 	w.text("name", s.name+suffix)
 	if len(s.labels) > 0 || label != "" {
 		from := len(w.buf)
@@ -51,10 +54,8 @@ func (w *writer) series(s *sample, suffix, label string) error {
 	}
 	w.text("type", s.typ)
 	w.text("unit", s.unit)
-	if s.shared != nil {
-		s.shared(w)
-	}
-	return w.row("", len(w.rows)+1)
+	w.cells = append(w.cells, s.source...)
+	return w.row("", s.number)
 }
 
 // bound is a label with a number, as Prometheus writes it.
@@ -77,10 +78,8 @@ func (w *writer) histogram(s *sample, count float64, sum *float64, buckets []buc
 	if err := w.sample(s, "_count", "", count); err != nil {
 		return err
 	}
-	if sum != nil {
-		if err := w.sample(s, "_sum", "", *sum); err != nil {
-			return err
-		}
+	if err := w.optional(s, "_sum", sum); err != nil {
+		return err
 	}
 	total := 0.0
 	for _, b := range buckets {
@@ -120,15 +119,15 @@ func exponential(scale int32, zero, zeroUpTo float64, positive, negative []index
 	return out
 }
 
-// metrics makes rows of OTLP's data points.
+// metrics adds the rows of OTLP data points.
 func (w *writer) metrics(data *metricsv1.MetricsData) error {
+	var s sample
 	for _, r := range data.GetResourceMetrics() {
-		var who writer
-		who.resource(r.GetResource())
-		shared := func(w *writer) { w.cells = append(w.cells, who.cells...) }
 		for _, sc := range r.GetScopeMetrics() {
+			s.source = sourceCells(r.GetResource(), sc.GetScope(), true)
 			for _, m := range sc.GetMetrics() {
-				if err := w.metric(m, shared); err != nil {
+				s.name, s.unit = m.GetName(), m.GetUnit()
+				if err := w.metric(&s, m); err != nil {
 					return err
 				}
 			}
@@ -137,39 +136,40 @@ func (w *writer) metrics(data *metricsv1.MetricsData) error {
 	return nil
 }
 
-// noValue is the flag of a data point that says that its series has none.
+// noValue flags a data point that marks the end of its series.
 const noValue = uint32(metricsv1.DataPointFlags_DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK)
 
-func (w *writer) metric(m *metricsv1.Metric, shared func(*writer)) error {
-	s := sample{name: m.GetName(), unit: m.GetUnit(), shared: shared}
-	// begin takes over what a point is of, and tells whether it has a value: one that only ends its series is left out.
-	begin := func(at uint64, flags uint32, attributes []*commonv1.KeyValue) bool {
-		if at == 0 { // unknown
-			at = uint64(time.Now().UnixNano())
+type dataPoint interface {
+	GetTimeUnixNano() uint64
+	GetFlags() uint32
+	GetAttributes() []*commonv1.KeyValue
+}
+
+// eachPoint sets the time and labels of s for each point, and calls add for those that have a value.
+func eachPoint[P dataPoint](w *writer, s *sample, points []P, add func(*sample, P) error) error {
+	for _, p := range points {
+		labels := appendObject(nil, p.GetAttributes())
+		s.number, s.labels = s.number+1, labels[1:len(labels)-1]
+		s.at = microsOf(cmp.Or(p.GetTimeUnixNano(), uint64(time.Now().UnixNano())))
+		var err error
+		if p.GetFlags()&noValue != 0 {
+			err = w.ended(s)
+		} else {
+			err = add(s, p)
 		}
-		labels := appendObject(nil, attributes)
-		s.at, s.labels = int64(at), labels[1:len(labels)-1]
-		return flags&noValue == 0
-	}
-	numbers := func(points []*metricsv1.NumberDataPoint) error {
-		for _, p := range points {
-			value := p.GetAsDouble()
-			if i, ok := p.GetValue().(*metricsv1.NumberDataPoint_AsInt); ok {
-				value = float64(i.AsInt)
-			}
-			if begin(p.GetTimeUnixNano(), p.GetFlags(), p.GetAttributes()) {
-				if err := w.sample(&s, "", "", value); err != nil {
-					return err
-				}
-			}
+		if err != nil {
+			return err
 		}
-		return nil
 	}
-	// Histograms and summaries become the series that Prometheus has of them, so that one query serves both senders.
+	return nil
+}
+
+// metric stores histograms and summaries as the series that Prometheus uses for them, so that one query serves both senders.
+func (w *writer) metric(s *sample, m *metricsv1.Metric) error {
 	switch data := m.GetData().(type) {
 	case *metricsv1.Metric_Gauge:
 		s.typ = "gauge"
-		return numbers(data.Gauge.GetDataPoints())
+		return eachPoint(w, s, data.Gauge.GetDataPoints(), w.number)
 	case *metricsv1.Metric_Sum:
 		switch s.typ = "gauge"; {
 		case data.Sum.GetAggregationTemporality() == metricsv1.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA:
@@ -177,44 +177,50 @@ func (w *writer) metric(m *metricsv1.Metric, shared func(*writer)) error {
 		case data.Sum.GetIsMonotonic():
 			s.typ = "counter"
 		}
-		return numbers(data.Sum.GetDataPoints())
+		return eachPoint(w, s, data.Sum.GetDataPoints(), w.number)
 	case *metricsv1.Metric_Histogram:
 		s.typ = histogramType(data.Histogram.GetAggregationTemporality())
-		for _, p := range data.Histogram.GetDataPoints() {
-			if !begin(p.GetTimeUnixNano(), p.GetFlags(), p.GetAttributes()) {
-				continue
-			}
-			var buckets []bucket
-			for i, le := range p.GetExplicitBounds()[:min(len(p.GetExplicitBounds()), len(p.GetBucketCounts()))] {
-				buckets = append(buckets, bucket{le, float64(p.GetBucketCounts()[i])})
-			}
-			if err := w.histogram(&s, float64(p.GetCount()), p.Sum, buckets); err != nil {
-				return err
-			}
-		}
+		return eachPoint(w, s, data.Histogram.GetDataPoints(), w.explicitHistogram)
 	case *metricsv1.Metric_ExponentialHistogram:
 		s.typ = histogramType(data.ExponentialHistogram.GetAggregationTemporality())
-		for _, p := range data.ExponentialHistogram.GetDataPoints() {
-			if !begin(p.GetTimeUnixNano(), p.GetFlags(), p.GetAttributes()) {
-				continue
-			}
-			buckets := exponential(p.GetScale(), float64(p.GetZeroCount()), p.GetZeroThreshold(), indexedBuckets(p.GetPositive()), indexedBuckets(p.GetNegative()))
-			if err := w.histogram(&s, float64(p.GetCount()), p.Sum, buckets); err != nil {
-				return err
-			}
-		}
+		return eachPoint(w, s, data.ExponentialHistogram.GetDataPoints(), w.exponentialHistogram)
 	case *metricsv1.Metric_Summary:
 		s.typ = "summary"
-		for _, p := range data.Summary.GetDataPoints() {
-			if !begin(p.GetTimeUnixNano(), p.GetFlags(), p.GetAttributes()) {
-				continue
-			}
-			if err := w.summary(&s, p); err != nil {
-				return err
-			}
-		}
+		return eachPoint(w, s, data.Summary.GetDataPoints(), w.summary)
 	}
 	return nil
+}
+
+func (w *writer) number(s *sample, p *metricsv1.NumberDataPoint) error {
+	switch v := p.GetValue().(type) {
+	case *metricsv1.NumberDataPoint_AsInt:
+		return w.sample(s, "", "", float64(v.AsInt))
+	case *metricsv1.NumberDataPoint_AsDouble:
+		return w.sample(s, "", "", v.AsDouble)
+	}
+	w.reject(s.number, fault.New(fault.Invalid, "a data point of %q has neither a value nor the flag for no recorded value", shortened([]byte(s.name))))
+	return nil
+}
+
+func (w *writer) explicitHistogram(s *sample, p *metricsv1.HistogramDataPoint) error {
+	var buckets []bucket
+	for i, le := range p.GetExplicitBounds()[:min(len(p.GetExplicitBounds()), len(p.GetBucketCounts()))] {
+		buckets = append(buckets, bucket{le, float64(p.GetBucketCounts()[i])})
+	}
+	return cmp.Or(w.histogram(s, float64(p.GetCount()), p.Sum, buckets), w.optional(s, "_min", p.Min), w.optional(s, "_max", p.Max))
+}
+
+func (w *writer) exponentialHistogram(s *sample, p *metricsv1.ExponentialHistogramDataPoint) error {
+	buckets := exponential(p.GetScale(), float64(p.GetZeroCount()), p.GetZeroThreshold(), indexedBuckets(p.GetPositive()), indexedBuckets(p.GetNegative()))
+	return cmp.Or(w.histogram(s, float64(p.GetCount()), p.Sum, buckets), w.optional(s, "_min", p.Min), w.optional(s, "_max", p.Max))
+}
+
+// optional adds the row of a value that the sender may omit.
+func (w *writer) optional(s *sample, suffix string, value *float64) error {
+	if value == nil {
+		return nil
+	}
+	return w.sample(s, suffix, "", *value)
 }
 
 func histogramType(t metricsv1.AggregationTemporality) string {

@@ -1,11 +1,13 @@
 package inlet
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
 	"mime"
 	"net/http"
+	"slices"
 	"strings"
 
 	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
@@ -13,7 +15,6 @@ import (
 	metricsv1 "go.opentelemetry.io/proto/otlp/metrics/v1"
 	resourcev1 "go.opentelemetry.io/proto/otlp/resource/v1"
 	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -57,17 +58,17 @@ func (s *Server) otlp(sig *signal) http.HandlerFunc {
 			return
 		}
 		defer free()
-		m := sig.message()
+		m, rows := sig.message(), new(writer)
 		if inJSON {
-			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, m)
+			err = unmarshalOTLPJSON(data, m, rows)
 		} else {
-			err = proto.Unmarshal(data, m)
+			err = unmarshalRepaired(data, m)
 		}
 		if err != nil {
-			failOTLP(w, inJSON, fault.Wrap(fault.Invalid, err, "the request is no OTLP of %s", sig.stream))
+			failOTLP(w, inJSON, fault.Wrap(fault.Invalid, err, "the body is not an OTLP request for %s", sig.stream))
 			return
 		}
-		rejected, why, err := s.export(r.Context(), sig, m)
+		rejected, why, err := s.export(r.Context(), optionsOf(r), sig, m, rows)
 		switch {
 		case err != nil:
 			failOTLP(w, inJSON, err)
@@ -80,17 +81,16 @@ func (s *Server) otlp(sig *signal) http.HandlerFunc {
 	}
 }
 
-// export appends what a request has, and tells how many of its items can't be read, and why.
-func (s *Server) export(ctx context.Context, sig *signal, m proto.Message) (rejected int, why string, err error) {
-	var w writer
-	if err := sig.rows(&w, m); err != nil {
+// export appends the items of a request, using w for their rows. It returns the number of rejected items and the reason, for the partial success response.
+func (s *Server) export(ctx context.Context, opts options, sig *signal, m proto.Message, w *writer) (rejected int, why string, err error) {
+	if err := sig.rows(w, m); err != nil {
 		return 0, "", err
 	}
-	_, bad, err := s.store(ctx, sig.stream, sig.shape, w.rows)
-	if err != nil || len(bad) == 0 {
+	out, err := s.store(ctx, opts, cmp.Or(opts.stream, sig.stream), sig.shape, w.rows, w.rejected)
+	if err != nil || len(out.rejected) == 0 {
 		return 0, "", err
 	}
-	return len(bad), told(sig.stream, "record", bad), nil
+	return out.items(), strings.ToValidUTF8(out.describe("record"), "\ufffd"), nil
 }
 
 // partial is an ExportServiceResponse: its first field has the number of rejected items and the message.
@@ -137,9 +137,14 @@ func (w *writer) id(name string, id []byte, size int) {
 	}
 }
 
-// resource adds the columns that say who sent something.
-func (w *writer) resource(r *resourcev1.Resource) {
-	for _, a := range r.GetAttributes() {
+// microsOf converts one of OTLP's unsigned times.
+func microsOf(nanos uint64) int64 { return int64(nanos / 1000) }
+
+// sourceCells returns the cells that identify the sender. The resource also holds the parts of the instrumentation scope that have no column.
+func sourceCells(r *resourcev1.Resource, scope *commonv1.InstrumentationScope, withScopeName bool) []cell {
+	var w writer
+	all := slices.Clone(r.GetAttributes())
+	for _, a := range all {
 		switch a.GetKey() {
 		case "service.name":
 			w.text("service", plainText(a.GetValue()))
@@ -147,7 +152,23 @@ func (w *writer) resource(r *resourcev1.Resource) {
 			w.text("host", plainText(a.GetValue()))
 		}
 	}
-	w.attributes("resource", r.GetAttributes())
+	if withScopeName {
+		all = withText(all, "otel.scope.name", scope.GetName())
+	}
+	all = withText(all, "otel.scope.version", scope.GetVersion())
+	for _, a := range scope.GetAttributes() {
+		all = append(all, &commonv1.KeyValue{Key: "otel.scope." + a.GetKey(), Value: a.GetValue()})
+	}
+	w.attributes("resource", all)
+	return w.cells
+}
+
+// withText returns attributes with one more, unless its value is empty.
+func withText(all []*commonv1.KeyValue, key, value string) []*commonv1.KeyValue {
+	if value == "" {
+		return all
+	}
+	return append(slices.Clip(all), &commonv1.KeyValue{Key: key, Value: &commonv1.AnyValue{Value: &commonv1.AnyValue_StringValue{StringValue: value}}})
 }
 
 // attributes adds an object of them, unless there are none.

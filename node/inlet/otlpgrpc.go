@@ -29,13 +29,17 @@ func (s *Server) RegisterGRPC(to grpc.ServiceRegistrar) {
 // exporter is what OTLP's own generated code would have for a signal. That comes with a gateway for HTTP and its dependencies.
 func (s *Server) exporter(method string, sig *signal) grpc.MethodHandler {
 	export := func(ctx context.Context, req any) (any, error) {
-		m := req.(proto.Message)
+		data := req.(proto.Message).ProtoReflect().GetUnknown()
 		h := &held{s: s}
 		defer h.free()
-		if err := h.grow(ctx, int64(proto.Size(m))); err != nil {
+		if err := h.grow(ctx, int64(len(data))); err != nil {
 			return nil, comeBack(err)
 		}
-		rejected, why, err := s.export(ctx, sig, m)
+		m := sig.message()
+		if err := unmarshalRepaired(data, m); err != nil {
+			return nil, fault.Wrap(fault.Invalid, err, "the message is not an OTLP request for %s", sig.stream)
+		}
+		rejected, why, err := s.export(ctx, grpcOptionsOf(ctx), sig, m, new(writer))
 		if err != nil {
 			return nil, comeBack(err)
 		}
@@ -44,7 +48,7 @@ func (s *Server) exporter(method string, sig *signal) grpc.MethodHandler {
 		return answer, nil
 	}
 	return func(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-		m := sig.message()
+		m := new(emptypb.Empty) // it keeps the bytes as unknown fields; gRPC's codec would fail the request for one string with invalid UTF-8
 		if err := decode(m); err != nil {
 			return nil, err
 		}

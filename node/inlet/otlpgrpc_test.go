@@ -4,10 +4,10 @@ import (
 	"log/slog"
 	"testing"
 
-	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql"
@@ -24,10 +24,9 @@ func (r registered) RegisterService(d *grpc.ServiceDesc, _ any) {
 func TestOverloadOverGRPC(t *testing.T) {
 	f := &fakeNode{objects: map[string]*sql.Object{}, refuse: fault.New(fault.Exhausted, "the node has enough to do")}
 	services := registered{}
-	New(Config{MaxBytes: 1 << 20, Memory: 1 << 20}, f, slog.New(slog.DiscardHandler)).RegisterGRPC(services)
+	New(Config{MaxBytes: 1 << 20, MaxRecord: 1 << 20, Memory: 1 << 20}, f, slog.New(slog.DiscardHandler)).RegisterGRPC(services)
 	_, err := services["opentelemetry.proto.collector.logs.v1.LogsService"](nil, t.Context(), func(m any) error {
-		m.(*logsv1.LogsData).ResourceLogs = []*logsv1.ResourceLogs{{ScopeLogs: []*logsv1.ScopeLogs{{LogRecords: []*logsv1.LogRecord{{}}}}}}
-		return nil
+		return proto.Unmarshal(message(1, message(2, message(2, message()))), m.(proto.Message))
 	}, nil)
 	st := fault.Status(err)
 	if st.Code() != codes.ResourceExhausted {

@@ -11,14 +11,22 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
+var (
+	timeAliases = map[string]string{"@timestamp": "time", "timestamp": "time"}
+	logAliases  = map[string]string{
+		"@timestamp": "time", "timestamp": "time", "level": "severity", "log.level": "severity", "hostname": "host", "host.name": "host", "service.name": "service",
+		"log": "message", "msg": "message", "body": "message", "severity_text": "severity",
+	}
+)
+
 // logsShape is that of the stream logs.
-var logsShape = &shape{event: "time", columns: []column{
+var logsShape = &shape{event: "time", overflow: "attributes", aliases: logAliases, columns: []column{
 	{"time", record.TimestampTZ}, {"severity", record.Text}, {"service", record.Text}, {"host", record.Text}, {"message", record.Text},
 	{"attributes", record.JSONB}, {"resource", record.JSONB}, {"scope", record.Text}, {"event", record.Text}, {"trace_id", record.Text}, {"span_id", record.Text},
 }}
 
 // tracesShape is that of the stream traces. duration_ms is in milliseconds.
-var tracesShape = &shape{event: "time", columns: []column{
+var tracesShape = &shape{event: "time", overflow: "attributes", aliases: timeAliases, columns: []column{
 	{"time", record.TimestampTZ}, {"duration_ms", record.Double}, {"service", record.Text}, {"name", record.Text}, {"kind", record.Text}, {"status", record.Text},
 	{"message", record.Text}, {"trace_id", record.Text}, {"span_id", record.Text}, {"parent_id", record.Text}, {"host", record.Text},
 	{"attributes", record.JSONB}, {"resource", record.JSONB}, {"scope", record.Text}, {"events", record.JSONB}, {"links", record.JSONB},
@@ -26,11 +34,12 @@ var tracesShape = &shape{event: "time", columns: []column{
 
 // logs makes a row of each log record.
 func (w *writer) logs(data *logsv1.LogsData) error {
-	now := time.Now().UnixNano()
+	now := uint64(time.Now().UnixNano())
 	for _, r := range data.GetResourceLogs() {
 		for _, sc := range r.GetScopeLogs() {
+			source := sourceCells(r.GetResource(), sc.GetScope(), false)
 			for _, l := range sc.GetLogRecords() {
-				w.nanos("time", cmp.Or(int64(l.GetTimeUnixNano()), int64(l.GetObservedTimeUnixNano()), now))
+				w.micros("time", microsOf(cmp.Or(l.GetTimeUnixNano(), l.GetObservedTimeUnixNano(), now)))
 				severity := l.GetSeverityText()
 				if severity == "" && l.GetSeverityNumber() != 0 {
 					severity = strings.TrimPrefix(l.GetSeverityNumber().String(), "SEVERITY_NUMBER_")
@@ -40,7 +49,7 @@ func (w *writer) logs(data *logsv1.LogsData) error {
 					w.value("message", textValue(plainText(l.GetBody())))
 				}
 				w.text("event", l.GetEventName())
-				w.resource(r.GetResource())
+				w.cells = append(w.cells, source...)
 				w.attributes("attributes", l.GetAttributes())
 				w.text("scope", sc.GetScope().GetName())
 				w.id("trace_id", l.GetTraceId(), 16)
@@ -56,14 +65,15 @@ func (w *writer) logs(data *logsv1.LogsData) error {
 
 // traces makes a row of each span.
 func (w *writer) traces(data *tracev1.TracesData) error {
-	now := time.Now().UnixNano()
+	now := uint64(time.Now().UnixNano())
 	for _, r := range data.GetResourceSpans() {
 		for _, sc := range r.GetScopeSpans() {
+			source := sourceCells(r.GetResource(), sc.GetScope(), false)
 			for _, s := range sc.GetSpans() {
-				begin, end := int64(s.GetStartTimeUnixNano()), int64(s.GetEndTimeUnixNano())
-				w.nanos("time", cmp.Or(begin, end, now))
+				begin, end := s.GetStartTimeUnixNano(), s.GetEndTimeUnixNano()
+				w.micros("time", microsOf(cmp.Or(begin, end, now)))
 				if begin != 0 && end != 0 { // 0: unknown
-					w.double("duration_ms", float64(end-begin)/1e6)
+					w.double("duration_ms", float64(int64(end-begin))/1e6)
 				}
 				w.text("name", s.GetName())
 				w.text("kind", strings.ToLower(strings.TrimPrefix(s.GetKind().String(), "SPAN_KIND_")))
@@ -72,8 +82,8 @@ func (w *writer) traces(data *tracev1.TracesData) error {
 				w.id("trace_id", s.GetTraceId(), 16)
 				w.id("span_id", s.GetSpanId(), 8)
 				w.id("parent_id", s.GetParentSpanId(), 8)
-				w.resource(r.GetResource())
-				w.attributes("attributes", s.GetAttributes())
+				w.cells = append(w.cells, source...)
+				w.attributes("attributes", withText(s.GetAttributes(), "w3c.tracestate", s.GetTraceState()))
 				w.text("scope", sc.GetScope().GetName())
 				w.events(s.GetEvents())
 				w.links(s.GetLinks())
@@ -118,7 +128,7 @@ func (w *writer) links(all []*tracev1.Span_Link) {
 			w.buf = append(append(w.buf, `"`+c.name+`":`...), c.json...)
 			w.buf = append(w.buf, ',')
 		}
-		w.buf = append(appendObject(append(w.buf, `"attributes":`...), l.GetAttributes()), '}')
+		w.buf = append(appendObject(append(w.buf, `"attributes":`...), withText(l.GetAttributes(), "w3c.tracestate", l.GetTraceState())), '}')
 	}
 	w.buf = append(w.buf, ']')
 	w.cell("links", record.JSONB, from)

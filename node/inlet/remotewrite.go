@@ -1,11 +1,13 @@
 package inlet
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"mime"
 	"net/http"
+	"slices"
 	"strconv"
 
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
@@ -26,7 +28,7 @@ func (s *Server) remoteWrite(w http.ResponseWriter, r *http.Request) {
 		retryLater(w, status)
 		http.Error(w, err.Error(), status)
 	}
-	kind, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	kind, params, _ := mime.ParseMediaType(cmp.Or(r.Header.Get("Content-Type"), "application/x-protobuf")) // as Prometheus assumes
 	version := params["proto"]
 	if kind != "application/x-protobuf" || version != "" && version != "prometheus.WriteRequest" && version != "io.prometheus.write.v2.Request" {
 		http.Error(w, "remote write comes as application/x-protobuf, with proto=prometheus.WriteRequest or io.prometheus.write.v2.Request", http.StatusUnsupportedMediaType)
@@ -46,42 +48,72 @@ func (s *Server) remoteWrite(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		if fault.KindOf(err) != fault.TooLarge {
-			err = fault.Wrap(fault.Invalid, err, "the body is no remote write of version 1 or 2")
+			err = fault.Wrap(fault.Invalid, err, "the body is not a remote write request of version 1 or 2")
 		}
 		fail(err)
 		return
 	}
-	_, bad, err := s.store(r.Context(), "metrics", metricsShape, in.w.rows)
+	opts := optionsOf(r)
+	out, err := s.store(r.Context(), opts, cmp.Or(opts.stream, metricsSignal.stream), metricsShape, in.w.rows, in.w.rejected)
 	if err != nil {
 		fail(err)
 		return
 	}
-	w.Header().Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(max(in.samples-len(bad), 0)))
-	w.Header().Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(in.histograms))
+	samples, histograms := in.written(out.rejected)
+	w.Header().Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(samples))
+	w.Header().Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(histograms))
 	w.Header().Set("X-Prometheus-Remote-Write-Exemplars-Written", "0")
-	if len(bad) > 0 {
-		http.Error(w, told("metrics", "sample", bad), http.StatusBadRequest)
+	if len(out.rejected) > 0 { // senders do not retry after a 400, so the stored samples are not duplicated
+		http.Error(w, out.describe("sample"), http.StatusBadRequest)
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// samplesIn makes rows of a request's samples.
+// samplesIn converts the samples of a request to rows.
 type samplesIn struct {
-	w                   writer
-	samples, histograms int
+	w           writer
+	isHistogram []bool // for each sample so far
 }
 
-// staleMarker are the bits of the NaN by which Prometheus says that a series has ended. Its row has no value.
+// written returns the numbers of float samples and of histogram samples that were not rejected.
+func (in *samplesIn) written(rejected []rejection) (samples, histograms int) {
+	bad := map[int]bool{}
+	for _, r := range rejected {
+		bad[r.at] = true
+	}
+	for i, isHistogram := range in.isHistogram {
+		if !bad[i+1] && isHistogram {
+			histograms++
+		} else if !bad[i+1] {
+			samples++
+		}
+	}
+	return samples, histograms
+}
+
+// staleMarker is the NaN by which Prometheus marks the end of a series. Its row has no value.
 const staleMarker = 0x7ff0000000000002
 
-func (in *samplesIn) sample(s *sample, value float64, millis int64) error {
-	in.samples++
-	s.at = millis * 1e6
-	if math.Float64bits(value) != staleMarker {
-		return in.w.sample(s, "", "", value)
+// begin numbers the next sample and sets its time. It rejects the sample and returns false if the time is out of range.
+func (in *samplesIn) begin(s *sample, millis int64, isHistogram bool) bool {
+	in.isHistogram = append(in.isHistogram, isHistogram)
+	s.number, s.at = len(in.isHistogram), millis*1000
+	if millis > maxSeconds*1000 || millis < -maxSeconds*1000 {
+		in.w.reject(s.number, fault.New(fault.Invalid, "the timestamp %d is out of range; it must be in milliseconds since 1970", millis))
+		return false
 	}
-	return in.w.ended(s)
+	return true
+}
+
+func (in *samplesIn) sample(s *sample, value float64, millis int64) error {
+	switch {
+	case !in.begin(s, millis, false):
+		return nil
+	case math.Float64bits(value) == staleMarker:
+		return in.w.ended(s)
+	}
+	return in.w.sample(s, "", "", value)
 }
 
 // label adds a label to a series.
@@ -100,20 +132,18 @@ func (s *sample) label(name, value string) {
 // version2 reads an io.prometheus.write.v2.Request, whose texts stand in a table.
 func (in *samplesIn) version2(data []byte) error {
 	var req writev2.Request
-	if err := proto.Unmarshal(data, &req); err != nil {
+	if err := unmarshalRepaired(data, &req); err != nil {
 		return err
 	}
 	symbols := req.GetSymbols()
 	for _, ts := range req.GetTimeseries() {
 		refs := ts.GetLabelsRefs()
-		if len(refs)%2 != 0 {
-			return errors.New("a label without a value")
+		if len(refs)%2 != 0 || slices.ContainsFunc(refs, func(ref uint32) bool { return int(ref) >= len(symbols) }) {
+			in.w.reject(0, fault.New(fault.Invalid, "the labels of its series are not pairs of references to the symbol table"))
+			continue
 		}
 		s := sample{}
 		for i := 0; i < len(refs); i += 2 {
-			if int(refs[i]) >= len(symbols) || int(refs[i+1]) >= len(symbols) {
-				return errors.New("a label that isn't among the symbols")
-			}
 			s.label(symbols[refs[i]], symbols[refs[i+1]])
 		}
 		if m := ts.GetMetadata(); m != nil {
@@ -232,8 +262,9 @@ const customBounds = -53
 
 // histogram makes the series of a native histogram.
 func (in *samplesIn) histogram(s *sample, h *writev2.Histogram) error {
-	in.histograms++
-	s.at, s.typ = h.GetTimestamp()*1e6, "histogram"
+	if s.typ = "histogram"; !in.begin(s, h.GetTimestamp(), true) {
+		return nil
+	}
 	if math.Float64bits(h.GetSum()) == staleMarker {
 		return in.w.ended(s)
 	}
@@ -243,8 +274,10 @@ func (in *samplesIn) histogram(s *sample, h *writev2.Histogram) error {
 	}
 	var buckets []bucket
 	positive, err := spanned(h.GetPositiveSpans(), h.GetPositiveDeltas(), h.GetPositiveCounts())
-	if err != nil {
-		return err
+	negative, negativeErr := spanned(h.GetNegativeSpans(), h.GetNegativeDeltas(), h.GetNegativeCounts())
+	if err := cmp.Or(err, negativeErr); err != nil {
+		in.w.reject(s.number, err)
+		return nil
 	}
 	if h.GetSchema() == customBounds {
 		for _, b := range positive {
@@ -253,10 +286,6 @@ func (in *samplesIn) histogram(s *sample, h *writev2.Histogram) error {
 			}
 		}
 	} else {
-		negative, err := spanned(h.GetNegativeSpans(), h.GetNegativeDeltas(), h.GetNegativeCounts())
-		if err != nil {
-			return err
-		}
 		buckets = exponential(h.GetSchema(), zero, h.GetZeroThreshold(), positive, negative)
 	}
 	sum := h.GetSum()

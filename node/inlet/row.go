@@ -4,9 +4,10 @@ import (
 	"bytes"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
@@ -17,6 +18,17 @@ type cell struct {
 	name string
 	typ  record.Type
 	json []byte // the value in JSON; never null
+
+	sent    []byte // the number that the sender wrote, if json is the time that it was taken for
+	implied bool   // it describes the request rather than the record, so a stream need not have a column for it
+}
+
+// original returns the value as the sender wrote it.
+func (c *cell) original() []byte {
+	if c.sent != nil {
+		return c.sent
+	}
+	return c.json
 }
 
 // row is what becomes a record.
@@ -37,17 +49,19 @@ var errRows = fault.New(fault.TooLarge, "the request has more than %d records, o
 
 // writer makes rows. Their values lie behind each other in memory.
 type writer struct {
-	rows  []row
-	all   int // cells
-	buf   []byte
-	cells []cell // of the row that is begun
+	rows     []row
+	rejected []rejection
+	all      int // cells
+	buf      []byte
+	cells    []cell // of the row that is begun
+	json     jsontext.Decoder
 
 	notNumbers bool // JSON has NaN and infinities in quotes, where they stood for numbers
 }
 
 // cell ends a value that was appended to buf after from.
 func (w *writer) cell(name string, typ record.Type, from int) {
-	w.cells = append(w.cells, cell{name, typ, w.buf[from:len(w.buf):len(w.buf)]})
+	w.cells = append(w.cells, cell{name: name, typ: typ, json: w.buf[from:len(w.buf):len(w.buf)]})
 }
 
 // value adds a cell with a value of a type that has a form in JSON.
@@ -72,14 +86,35 @@ func (w *writer) double(name string, f float64) {
 	w.value(name, record.Value{Type: record.Double, Float: f})
 }
 
-// nanos adds a time that is nanoseconds since 1970.
-func (w *writer) nanos(name string, ns int64) {
-	w.value(name, record.Value{Type: record.TimestampTZ, Int: time.Unix(0, ns).UnixMicro()})
+// micros adds a time in microseconds since 1970.
+func (w *writer) micros(name string, micros int64) {
+	w.value(name, record.Value{Type: record.TimestampTZ, Int: micros})
+}
+
+// implied adds a text that describes the request, unless it is empty.
+func (w *writer) implied(name, s string) {
+	if s != "" {
+		w.text(name, s)
+		w.last().implied = true
+	}
+}
+
+func (w *writer) last() *cell { return &w.cells[len(w.cells)-1] }
+
+// reject discards the row that has been started, and records why.
+func (w *writer) reject(at int, err error) {
+	w.cells = w.cells[:0]
+	if len(w.rejected) > maxTold {
+		err = w.rejected[0].err // only the first errors are reported, and a request can have millions
+	}
+	if len(w.rejected) <= maxRows {
+		w.rejected = append(w.rejected, rejection{at: at, err: err})
+	}
 }
 
 // raw adds a value that is JSON already.
 func (w *writer) raw(name string, typ record.Type, json []byte) {
-	w.cells = append(w.cells, cell{name, typ, json})
+	w.cells = append(w.cells, cell{name: name, typ: typ, json: json})
 }
 
 // row ends the row whose cells were added since the last one.
@@ -129,6 +164,11 @@ func plainName(name string) string {
 
 // appendAs appends a cell's value for a column of a type; ok: the column can hold it.
 func appendAs(dst []byte, c *cell, typ record.Type) (out []byte, ok bool) {
+	if c.sent != nil && (isNumber(typ) || typ == record.JSONB) { // the column shows that the number is not a time
+		if c = (&cell{typ: record.Numeric, json: c.sent}); c.json[0] == '"' {
+			c.typ = record.Text
+		}
+	}
 	switch {
 	case typ == c.typ || typ == record.JSONB:
 	case typ == record.Text && c.json[0] == '"': // a time

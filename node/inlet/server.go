@@ -19,7 +19,7 @@ import (
 type Backend interface {
 	// Stream returns the definition of a stream or table. NotFound: there is none of the name.
 	Stream(ctx context.Context, name string) (*millracev1.Stream, error)
-	// Streams returns how many streams and tables there are.
+	// Streams returns the number of streams and tables, not counting Kafka topics and other raw streams.
 	Streams() int
 	// Execute runs a statement that defines something.
 	Execute(ctx context.Context, statement string) error
@@ -29,8 +29,9 @@ type Backend interface {
 
 // Config is the settings of all inlets.
 type Config struct {
-	MaxBytes int64 // of a request, once it is decompressed
-	Memory   int64 // bytes of all requests that are worked on at once
+	MaxBytes  int64 // of a request, once it is decompressed
+	MaxRecord int   // bytes of one stored record
+	Memory    int64 // bytes of all requests that are worked on at once
 	// Guard refuses requests that browsers send for other websites, and passes on others.
 	Guard func(http.Handler) http.Handler
 	// Elastic is around Elasticsearch's API, which has no route of its own: it finds out who asks.
@@ -65,7 +66,10 @@ func (s *Server) Register(mux Mux) {
 	handle("POST /v1/metrics", s.otlp(metricsSignal))
 	handle("POST /v1/traces", s.otlp(tracesSignal))
 	handle("POST /api/v1/write", s.remoteWrite)
+	handle("POST /api/v1/otlp/v1/metrics", s.otlp(metricsSignal)) // Prometheus's path for OTLP
 	handle("POST /loki/api/v1/push", s.loki)
+	handle("POST /api/prom/push", s.loki)
+	handle("POST /otlp/v1/logs", s.otlp(logsSignal)) // Loki's path for OTLP
 	s.registerInflux(handle)
 }
 

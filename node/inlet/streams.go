@@ -30,6 +30,10 @@ type shape struct {
 	columns []column
 	event   string // the column of its WATERMARK; empty: the first of eventNames that is a time
 	open    bool   // what else rows bring gets columns too, and an extra column
+
+	// The standard streams logs, metrics and traces also receive documents of any shape.
+	overflow string            // the JSONB column for their other fields
+	aliases  map[string]string // columns by the names that documents use for them
 }
 
 // eventNames are what the time of an event is called, best first.
@@ -53,7 +57,7 @@ func (s *streams) open(ctx context.Context, name string, sh *shape, rows []row) 
 	defer s.mu.Unlock()
 	if t, err = s.find(ctx, name); fault.KindOf(err) == fault.NotFound { // no other request has made it meanwhile
 		if n := s.backend.Streams(); n >= maxStreams {
-			return nil, fault.New(fault.Conflict, "no stream %q, and there are %d already: inlets make no more; use CREATE STREAM", plainName(name), n)
+			return nil, fault.New(fault.Conflict, "stream %q does not exist, and it is not created automatically because the cluster already has %d streams and tables; use CREATE STREAM", plainName(name), n)
 		}
 		err = s.backend.Execute(ctx, createStream(plainName(name), sh, rows))
 	} else if err == nil && sh.open && t.extra >= 0 {
@@ -85,7 +89,7 @@ func missing(t *target, rows []row) []column {
 	var out columns
 	for i := range rows {
 		for j := range rows[i].cells {
-			if c := &rows[i].cells[j]; t.column(c.name) < 0 {
+			if c := &rows[i].cells[j]; t.column(c.name) < 0 && !t.isTombstoneFlag(c.name) {
 				out.add(c)
 			}
 		}
@@ -97,6 +101,7 @@ func missing(t *target, rows []row) []column {
 type columns struct {
 	list  []column
 	named map[string]int // by names of cells; -1: one that has no say in what its column holds
+	fixed int            // the number of leading columns whose types the protocol determines
 }
 
 // add gives a cell a column that holds it. Where the cells of one differ it is what holds all of them.
@@ -118,7 +123,7 @@ func (l *columns) add(c *cell) {
 		l.list = append(l.list, column{plain, c.typ})
 		l.named[plain], l.named[c.name] = i, i
 	}
-	if i >= 0 {
+	if i >= l.fixed {
 		l.list[i].typ = wider(l.list[i].typ, c.typ)
 	}
 }
@@ -160,7 +165,7 @@ func eventColumn(all *columns) string {
 
 // createStream writes the statement that makes a stream for rows.
 func createStream(name string, sh *shape, rows []row) string {
-	all := columns{list: append([]column(nil), sh.columns...), named: map[string]int{extraColumn: -1}}
+	all := columns{list: append([]column(nil), sh.columns...), named: map[string]int{extraColumn: -1}, fixed: len(sh.columns)}
 	for i, c := range all.list {
 		all.named[c.name] = i
 	}

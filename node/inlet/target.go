@@ -1,69 +1,76 @@
 package inlet
 
 import (
-	"context"
-	"fmt"
+	"bytes"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
-	"time"
 
-	"google.golang.org/protobuf/proto"
+	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/millrace/millrace/dataflow"
-	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
 
-// extraColumn is the JSONB column of streams that inlets made, for what has no column or doesn't fit into its own.
-const extraColumn = "extra"
+const (
+	// extraColumn is the JSONB column for fields that have no column or do not fit theirs.
+	extraColumn = "extra"
+	// deletedField marks a record of a table as a tombstone.
+	deletedField = "_deleted"
+)
 
-// target is a stream that rows of one request go to. It isn't for use by several goroutines.
+// target maps the fields of one request to the columns of a stream or table. It is not safe for concurrent use.
+//
+// A field without a column goes to the overflow column. If there is none, a JSON stream keeps the field in the stored record, and anything else rejects the record.
 type target struct {
-	def     *millracev1.Stream
-	columns []record.Field
-	byName  map[string]int // also by the names of cells that were looked up: -1, there is no column
-	extra   int            // -1: the stream has none
-	others  int            // the column of what has none: extra, or that of a stream for logs; -1: that is left out
-	used    []int          // which cell, from 1, a row gave to each column
-	rest    []int          // the cells that have none
+	def      *millracev1.Stream
+	columns  []record.Field
+	byName   map[string]int // columns by their names, and by the field names that have been looked up; -1 if there is none
+	extra    int            // the index of extraColumn, or -1
+	overflow int            // extra, or the overflow column of a standard stream, or -1
+	standard *shape         // the shape of logs, metrics or traces if the stream has all its columns
+
+	ignoreUnknown bool            // the sender allows fields to be dropped
+	timed         bool            // the protocol gives every row a time
+	undeclared    map[string]bool // up to maxTold of the fields that are kept only in the stored record
+
+	holder []int // for each column, 1 + the index of the cell that fills it
+	rest   []int // the indexes of the other cells
 }
 
 func newTarget(def *millracev1.Stream) *target {
-	t := &target{def: def, byName: map[string]int{}, extra: -1, others: -1, used: make([]int, len(def.Columns))}
+	t := &target{def: def, byName: map[string]int{}, extra: -1, overflow: -1, holder: make([]int, len(def.Columns)), undeclared: map[string]bool{}}
 	for i, c := range def.Columns {
 		typ, _ := record.ParseType(c.Type)
 		t.columns = append(t.columns, record.Field{Name: c.Name, Type: typ})
 		t.byName[c.Name] = i
 		if c.Name == extraColumn && typ == record.JSONB {
-			t.extra, t.others = i, i
+			t.extra, t.overflow = i, i
+		}
+	}
+	for _, sh := range []*shape{logsShape, metricsShape, tracesShape} {
+		if t.overflow < 0 && t.hasColumns(sh) {
+			t.standard, t.overflow = sh, t.byName[sh.overflow]
+			for name, column := range sh.aliases {
+				if t.column(name) < 0 {
+					t.byName[name] = t.byName[column]
+				}
+			}
 		}
 	}
 	return t
 }
 
-// logNames are what documents call what the columns of logs hold.
-var logNames = map[string]string{
-	"@timestamp": "time", "timestamp": "time", "level": "severity", "log.level": "severity", "hostname": "host", "host.name": "host", "service.name": "service",
-	"log": "message", "msg": "message", "body": "message", "severity_text": "severity",
+func (t *target) hasColumns(sh *shape) bool {
+	return !slices.ContainsFunc(sh.columns, func(c column) bool {
+		i, ok := t.byName[c.name]
+		return !ok || t.columns[i].Type != c.typ
+	})
 }
 
-// takeDocuments prepares a stream that was made for logs, which has no extra column, for documents of any shape: an index may be called logs, too.
-func (t *target) takeDocuments() {
-	for _, c := range logsShape.columns {
-		if i, ok := t.byName[c.name]; t.extra >= 0 || !ok || t.columns[i].Type != c.typ {
-			return
-		}
-	}
-	t.others = t.byName["attributes"]
-	for name, column := range logNames {
-		if _, taken := t.byName[name]; !taken {
-			t.byName[name] = t.byName[column]
-		}
-	}
-}
-
-// column returns the column that a cell's name means, or -1.
+// column returns the column for a field name, or -1.
 func (t *target) column(name string) int {
 	i, known := t.byName[name]
 	if known {
@@ -78,166 +85,183 @@ func (t *target) column(name string) int {
 	return i
 }
 
-// appendRecord appends a row as a JSON object with the stream's columns.
-func (t *target) appendRecord(dst []byte, r *row) []byte {
-	clear(t.used)
-	t.rest = t.rest[:0]
-	dst = append(dst, '{')
-	comma := func() {
-		if dst[len(dst)-1] != '{' {
-			dst = append(dst, ',')
+// declares reports whether the stream's decoder reads a field of a stored record. Unlike column, it knows no aliases.
+func (t *target) declares(name string) bool {
+	i := t.column(name)
+	return i >= 0 && strings.EqualFold(t.columns[i].Name, name)
+}
+
+func (t *target) isTable() bool { return len(t.def.PrimaryKey) > 0 }
+
+func (t *target) isTombstoneFlag(field string) bool { return field == deletedField && t.isTable() }
+
+// keepsRecords reports whether a field survives in the stored record without a column. A table keeps only its rows.
+func (t *target) keepsRecords() bool { return t.def.Format == record.FormatJSON && !t.isTable() }
+
+// checkUndeclared returns an error if storing a record would lose a field, or would yield a row of NULLs. field has no column, and filled reports whether another field has one.
+func (t *target) checkUndeclared(field string, filled bool) error {
+	name := shortened([]byte(field))
+	switch {
+	case t.ignoreUnknown:
+		return nil
+	case !t.keepsRecords():
+		return fault.New(fault.Invalid, "field %q has no column in %q; add that column or a column extra JSONB, or send unknown_fields=ignore to drop such fields", name, t.def.Name)
+	case !filled:
+		return fault.New(fault.Invalid, "none of the record's fields, such as %q, has a column in %q; add such a column or a column extra JSONB", name, t.def.Name)
+	}
+	return nil
+}
+
+func (t *target) noteUndeclared(field string) {
+	if len(t.undeclared) < maxTold && t.keepsRecords() {
+		t.undeclared[shortened([]byte(field))] = true
+	}
+}
+
+func (t *target) undeclaredFields() []string { return slices.Sorted(maps.Keys(t.undeclared)) }
+
+// checkDocument applies checkUndeclared to a JSON object that is stored as it came.
+func (t *target) checkDocument(dec *jsontext.Decoder, document []byte) error {
+	var unknown []string
+	filled := false
+	err := eachMember(dec, document, func(name string, value []byte) {
+		if t.declares(name) || t.isTombstoneFlag(name) {
+			filled = true
+		} else if value[0] != 'n' {
+			unknown = append(unknown, name)
+		}
+	})
+	if err != nil || len(unknown) == 0 {
+		return err
+	}
+	if err := t.checkUndeclared(unknown[0], filled); err != nil {
+		return err
+	}
+	for _, name := range unknown {
+		t.noteUndeclared(name)
+	}
+	return nil
+}
+
+// assign chooses the cell for each column. A field with exactly the column's name takes precedence over the others.
+func (t *target) assign(r *row) {
+	clear(t.holder)
+	for i := range r.cells {
+		at := t.column(r.cells[i].name)
+		if at < 0 || at == t.extra || t.isTombstoneFlag(r.cells[i].name) {
+			continue
+		}
+		if name, held := t.columns[at].Name, t.holder[at]; held == 0 || r.cells[i].name == name && r.cells[held-1].name != name {
+			t.holder[at] = i + 1
 		}
 	}
+}
+
+// appendName starts a member of the object that dst ends with.
+func appendName(dst []byte, name string) []byte {
+	if dst[len(dst)-1] != '{' {
+		dst = append(dst, ',')
+	}
+	return append(record.AppendJSONValue(dst, textValue(name)), ':')
+}
+
+// appendRecord appends a row as a JSON object for the stream. It fails only for a stream without an overflow column.
+func (t *target) appendRecord(dst []byte, r *row) ([]byte, error) {
+	t.assign(r)
+	t.rest = t.rest[:0]
+	dst = append(dst, '{')
+	var own [2]int // where dst has the row's own value for the overflow column
+	filled := false
 	for i := range r.cells {
 		c := &r.cells[i]
+		if t.isTombstoneFlag(c.name) {
+			dst = append(appendName(dst, c.name), c.json...)
+			continue
+		}
 		at := t.column(c.name)
-		if at < 0 || at == t.others || t.used[at] > 0 {
+		if at < 0 || t.holder[at] != i+1 {
 			t.rest = append(t.rest, i)
 			continue
 		}
 		before := len(dst)
-		comma()
-		dst = append(record.AppendJSONValue(dst, textValue(t.columns[at].Name)), ':')
 		var fits bool
-		if dst, fits = appendAs(dst, c, t.columns[at].Type); !fits && t.others >= 0 {
+		dst, fits = appendAs(appendName(dst, t.columns[at].Name), c, t.columns[at].Type)
+		if !fits && t.overflow >= 0 && !(t.standard != nil && t.columns[at].Type == record.Double && isQuotedNumber(c.json)) {
 			dst = dst[:before]
 			t.rest = append(t.rest, i)
-			continue
+		} else if at == t.overflow {
+			own = [2]int{before, len(dst)}
 		}
-		t.used[at] = i + 1
+		filled = filled || !c.implied && !(t.timed && c.name == "time")
 	}
-	if t.others < 0 || len(t.rest) == 0 {
-		return append(dst, '}')
+	switch {
+	case len(t.rest) == 0:
+		return append(dst, '}'), nil
+	case t.overflow < 0:
+		return t.appendUndeclared(dst, r, filled)
 	}
-	comma()
-	dst = append(dst, `"`+t.columns[t.others].Name+`":{`...)
+	if own[1] > 0 {
+		if dst[own[0]] != ',' && own[1] < len(dst) {
+			own[1]++ // it was the first member, so the comma after it goes too
+		}
+		dst = slices.Delete(dst, own[0], own[1])
+	}
+	return append(t.appendOverflow(dst, r), '}'), nil
+}
+
+func isQuotedNumber(value []byte) bool {
+	_, err := strconv.ParseFloat(string(bytes.Trim(value, `"`)), 64)
+	return err == nil
+}
+
+// appendOverflow appends the overflow column: the members of the row's own value for it, and the cells that have no column.
+func (t *target) appendOverflow(dst []byte, r *row) []byte {
+	dst = append(appendName(dst, t.columns[t.overflow].Name), '{')
+	taken := make(names, len(t.rest))
+	if i := t.holder[t.overflow] - 1; i >= 0 && r.cells[i].json[0] != '{' {
+		t.rest = append(t.rest, i)
+	} else if i >= 0 {
+		_ = eachMember(new(jsontext.Decoder), r.cells[i].json, func(name string, value []byte) { // a cell is valid JSON
+			dst = append(appendName(dst, taken.unique(name)), value...)
+		})
+	}
 	for _, i := range t.rest {
-		comma()
-		dst = append(record.AppendJSONValue(dst, textValue(r.cells[i].name)), ':')
-		dst = append(dst, r.cells[i].json...)
+		dst = append(appendName(dst, taken.unique(r.cells[i].name)), r.cells[i].original()...)
 	}
-	return append(dst, "}}"...)
+	return append(dst, '}')
 }
 
-// unread is a record that the stream's columns can't be read from: a dead letter, if the stream's records are JSON; else it couldn't even be written.
-type unread struct {
-	at  int // of its row
-	err error
-}
-
-// encode makes the values of records in the stream's format of those in JSON, and tells which can't be read.
-func (t *target) encode(values [][]byte, at func(i int) int) ([]*millracev1.Record, []unread, error) {
-	var batch record.BatchBuilder
-	for _, v := range values {
-		batch.Add(nil, false, v)
-	}
-	json := t.def
-	var names []string
-	if t.def.Format != record.FormatJSON {
-		json = proto.CloneOf(t.def)
-		json.Format = record.FormatJSON
-		for _, c := range t.def.Columns {
-			names = append(names, c.Name)
+// appendUndeclared ends a record with the cells that have no column, if the stream can keep them.
+func (t *target) appendUndeclared(dst []byte, r *row, filled bool) ([]byte, error) {
+	taken := make(names, len(t.rest))
+	for _, i := range t.rest {
+		c := &r.cells[i]
+		if !c.implied {
+			if err := t.checkUndeclared(c.name, filled); err != nil {
+				return nil, err
+			}
+		}
+		if t.keepsRecords() && !t.ignoreUnknown {
+			name := taken.unique(c.name)
+			for t.declares(name) { // the decoder would read it instead of the column's cell
+				name = taken.unique(c.name)
+			}
+			dst = append(appendName(dst, name), c.original()...)
 		}
 	}
-	dec, err := dataflow.NewDecoder(json, names)
-	if err != nil {
-		return nil, nil, err
-	}
-	var bad []unread
-	rows, now := record.NewDelta(dec.Schema(), 0), time.Now().UnixMicro()
-	meta := record.Meta{Tick: ids.Tick(now), TimeMicros: now, Schema: t.def.Schema}
-	err = dec.Decode(batch.Payload(), meta, rows, func(i ids.Offset, _ []byte, _ bool, _ []byte, err error) {
-		bad = append(bad, unread{at(int(i)), err})
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	records := make([]*millracev1.Record, 0, len(values))
-	if t.def.Format == record.FormatJSON {
-		for _, v := range values {
-			records = append(records, &millracev1.Record{Value: v})
-		}
-		return records, bad, nil
-	}
-	enc, err := record.NewEncoder(t.def)
-	if err != nil {
-		return nil, nil, err
-	}
-	for i := range rows.N {
-		value, err := enc.Encode(nil, rows, i)
-		if err != nil {
-			return nil, nil, err
-		}
-		records = append(records, &millracev1.Record{Value: value})
-	}
-	return records, bad, nil
+	return append(dst, '}'), nil
 }
 
-// byStream parts rows by the streams that they go to, whose names are in the order in which they came.
-func byStream(rows []row) (names []string, parts map[string][]row) {
-	parts = map[string][]row{}
-	for _, r := range rows {
-		if parts[r.to] == nil {
-			names = append(names, r.to)
-		}
-		parts[r.to] = append(parts[r.to], r)
-	}
-	return names, parts
-}
+// names counts the uses of the member names of an object.
+type names map[string]int
 
-// store appends rows to the stream of a name, which is made by their shape where it is missing.
-func (s *Server) store(ctx context.Context, name string, sh *shape, rows []row) (tick uint64, bad []unread, err error) {
-	if len(rows) == 0 {
-		return 0, nil, nil
+// unique returns a name that the object does not have yet: name, name_1, name_2 and so on. JSONB keeps only the last of equal names.
+func (n names) unique(name string) string {
+	free := name
+	for n[free] > 0 {
+		free = name + "_" + strconv.Itoa(n[name])
+		n[name]++
 	}
-	t, err := s.streams.open(ctx, name, sh, rows)
-	if err != nil {
-		return 0, nil, err
-	}
-	if sh.open {
-		t.takeDocuments()
-	}
-	values := make([][]byte, len(rows))
-	var buf []byte
-	for i := range rows {
-		from := len(buf)
-		buf = t.appendRecord(buf, &rows[i])
-		values[i] = buf[from:len(buf):len(buf)]
-		if int64(len(buf)) > parsedBytes*s.cfg.MaxBytes { // series repeat their labels in each record
-			return 0, nil, errRows
-		}
-	}
-	return s.append(ctx, t, values, func(i int) int { return rows[i].at })
-}
-
-// append appends records that are objects of JSON.
-func (s *Server) append(ctx context.Context, t *target, values [][]byte, at func(i int) int) (tick uint64, bad []unread, err error) {
-	records, bad, err := t.encode(values, at)
-	if err != nil || len(records) == 0 {
-		return 0, bad, err
-	}
-	tick, err = s.backend.Append(ctx, t.def.Name, records)
-	return tick, bad, err
-}
-
-// told is what a sender reads of records that can't be read. part is what its request consists of: "line".
-func told(stream, part string, bad []unread) string {
-	text := fmt.Sprintf("%s %d can't be read by the columns of stream %q: %v", part, bad[0].at, stream, bad[0].err)
-	if more := len(bad) - 1; more > 0 {
-		text += fmt.Sprintf("; nor can %d more", more)
-	}
-	return text
-}
-
-// appendRaw appends records to a stream that takes any bytes.
-func (s *Server) appendRaw(ctx context.Context, t *target, values [][]byte) (tick uint64, err error) {
-	records := make([]*millracev1.Record, len(values))
-	for i, v := range values {
-		records[i] = &millracev1.Record{Value: v}
-	}
-	if len(records) == 0 {
-		return 0, nil
-	}
-	return s.backend.Append(ctx, t.def.Name, records)
+	n[free]++
+	return free
 }
