@@ -27,6 +27,9 @@ type Connector struct {
 	CaptureOptions []string
 	// OpenSink returns a sink; nil: nothing can be written.
 	OpenSink func(ctx context.Context, spec SinkSpec) (Sink, error)
+	// Target identifies what a sink writes to, without connecting, and returns the option that names it. CREATE SINK rejects a second sink with the same
+	// target if either sink mirrors its input. If Target is nil or returns an empty target, sinks may share targets.
+	Target func(o Options) (option, target string)
 }
 
 // Connectors are those that a program has.

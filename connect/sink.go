@@ -17,9 +17,14 @@ type SinkSpec struct {
 	Columns record.Schema
 	// Key are the columns that identify a row, by their numbers: those of the option key, or the view's own. Then there is one Change at most for each key in a
 	// Commit. None: rows are only ever added.
-	Key []int
-	Log *slog.Logger
+	Key     []int
+	Stream  bool   // the input is a stream, so no commit is Whole
+	Created uint64 // the tick of CREATE SINK; rows with an older tick were written by another sink
+	Log     *slog.Logger
 }
+
+// Mirrors reports whether the sink keeps the target equal to its input, which includes deleting the rows that a Whole commit lacks.
+func (s SinkSpec) Mirrors() bool { return len(s.Key) > 0 && !s.Stream }
 
 // Sink writes to another system. Its methods are called by one goroutine at a time.
 type Sink interface {
@@ -47,7 +52,14 @@ type Gatherer interface {
 // Noticer is a Sink that tells the user something at CREATE: what is unusual, such as rows that stay where they are deleted elsewhere.
 type Noticer interface {
 	Sink
-	Notice() string // empty: nothing
+	Notice() string // called after Check; empty: nothing
+}
+
+// Defaulter is a Sink for which an option has a different default in new sinks than in existing sinks, whose targets must keep their format.
+type Defaulter interface {
+	Sink
+	// NewDefaults returns the options that CREATE SINK stores unless the statement sets them. It is called after Check.
+	NewDefaults() map[string]string
 }
 
 // Identified is a Sink whose target can be told from another one that was made later under the same name: after somebody has deleted it, or the system came back
@@ -72,7 +84,7 @@ type Commit struct {
 	// Resync is set together with Whole by ALTER SINK ... RESYNC, only for a Comparer. The target may have been changed by others: overwrite every row,
 	// and delete every other row that Comparer.Keys lists.
 	Resync bool
-	// Changes may be ranged over more than once. What a Change points to is valid until the next.
+	// Changes has the deletions first. It may be ranged over more than once. What a Change points to is valid until the next.
 	Changes iter.Seq2[*Change, error]
 	// Refuse notes a row that the target doesn't take, with the reason; the others go on. An error says that the sink must not: return it.
 	Refuse func(c *Change, reason error) error

@@ -328,7 +328,7 @@ func (tr triage) healthHere(req *internalv1.HealthRequest) (*internalv1.HealthRe
 		}
 	}
 	for _, st := range tr.n.connectorStatus() {
-		if troubled(st) {
+		if troubled(st) || st.DeadLetters > 0 {
 			out.Connectors = append(out.Connectors, st)
 		}
 	}
@@ -352,6 +352,7 @@ func connectorFacts(c *catalog.Snapshot, told []*internalv1.HealthResponse, now 
 			}
 			x.Status = h.Connectors[i]
 			f := health.Connector{Name: x.Name, Sink: x.Sink, Failed: x.Status.State == connect.Failed, Error: x.Status.Error}
+			f.Working, f.DeadLetters = !troubled(x.Status), x.Status.DeadLetters > 0
 			if x.Sink && x.Status.Tick > 0 {
 				f.Behind = max(0, now.Sub(time.UnixMicro(int64(x.Status.Tick))))
 			}

@@ -227,7 +227,7 @@ func (r *sinkRunner) status() (out []*internalv1.ConnectorStatus) {
 		if t := r.tasks[def.Id]; t != nil {
 			w := t.writer.Status()
 			s.State, s.Error, s.Tick, s.Rows, s.Refused, s.Retries = w.State, w.Error, uint64(w.Tick), w.Rows, w.Refused, w.Retries
-			if !w.At.IsZero() {
+			if s.DeadLetters = w.DeadLetters; !w.At.IsZero() {
 				s.ErrorUs = w.At.UnixMicro()
 			}
 			if w.Tick > 0 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/notify"
@@ -27,6 +28,8 @@ const (
 
 	// maxSinkDead is about how many refused rows are kept of each sink; the oldest go.
 	maxSinkDead = 10_000
+	// truncatedRowBytes is how much is kept of a refused row that the table cannot store.
+	truncatedRowBytes = 4 << 10
 )
 
 // sinkStore implements sinks.Store in these tables.
@@ -86,6 +89,32 @@ func (s *sinkStore) Refuse(ctx context.Context, rows []sinks.Refusal) error {
 	if err := s.n.sessions.MakeInternal(ctx, createSinkDead); err != nil {
 		return err
 	}
+	if err := s.insertAll(ctx, rows); err != nil {
+		return err
+	}
+	if s.dead += len(rows); s.dead < maxSinkDead/10 {
+		return nil
+	}
+	s.dead = 0
+	return s.trim(ctx)
+}
+
+// insertAll stores dead letters. A row that is too large or too deeply nested for the table must not stop the sink, so the start of its text is stored.
+func (s *sinkStore) insertAll(ctx context.Context, rows []sinks.Refusal) error {
+	err := s.insert(ctx, rows)
+	if err == nil || connect.IsOutage(err) || ctx.Err() != nil {
+		return err
+	}
+	if half := len(rows) / 2; half > 0 {
+		return errors.Join(s.insertAll(ctx, rows[:half]), s.insertAll(ctx, rows[half:]))
+	}
+	short := rows[0]
+	start := connect.ValidText(string(short.Row[:min(len(short.Row), truncatedRowBytes)]))
+	short.Row = append(connect.AppendJSONText([]byte(`{"truncated":`), start), '}')
+	return s.insert(ctx, []sinks.Refusal{short})
+}
+
+func (s *sinkStore) insert(ctx context.Context, rows []sinks.Refusal) error {
 	var text strings.Builder
 	text.WriteString("INSERT INTO _sink_dead VALUES ")
 	values := []record.Value{s.id(), timeValue(time.Now())}
@@ -101,19 +130,43 @@ func (s *sinkStore) Refuse(ctx context.Context, rows []sinks.Refusal) error {
 		}
 	}
 	text.WriteString(` ON CONFLICT DO NOTHING`)
-	if _, err := s.n.sessions.OwnSQL(ctx, text.String(), nil, values...); err != nil {
+	_, err := s.n.sessions.OwnSQL(ctx, text.String(), nil, values...)
+	return err
+}
+
+// trim deletes the oldest dead letters beyond maxSinkDead. All rows of a snapshot have the same tick, so the tick alone is not a usable boundary.
+func (s *sinkStore) trim(ctx context.Context) error {
+	var boundary []record.Value
+	_, err := s.n.sessions.OwnSQL(ctx, fmt.Sprintf("SELECT tick, number FROM _sink_dead WHERE sink = $1 ORDER BY tick DESC, number DESC LIMIT 1 OFFSET %d", maxSinkDead),
+		func(d *record.Delta, i int) {
+			boundary = []record.Value{s.id(), bigintValue(d.Cols[0].Ints[i]), bigintValue(d.Cols[1].Ints[i])}
+		}, s.id())
+	if err == nil && boundary != nil {
+		_, err = s.n.sessions.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1 AND (tick < $2 OR tick = $2 AND number <= $3)", nil, boundary...)
+	}
+	return err
+}
+
+// DeadLetters implements sinks.Store.
+func (s *sinkStore) DeadLetters(ctx context.Context) (dead sinks.DeadLetters, err error) {
+	if there, err := s.n.sessions.HasInternal(ctx, sinkDeadTable); err != nil || !there {
+		return dead, err
+	}
+	_, err = s.n.sessions.OwnSQL(ctx, `SELECT error, "time" FROM _sink_dead WHERE sink = $1`, func(d *record.Delta, i int) {
+		dead.Count++
+		if at := time.UnixMicro(d.Cols[1].Ints[i]); at.After(dead.At) {
+			dead.Reason, dead.At = string(d.Cols[0].At(i)), at
+		}
+	}, s.id())
+	return dead, err
+}
+
+// ForgetRefusals implements sinks.Store.
+func (s *sinkStore) ForgetRefusals(ctx context.Context, before ids.Tick) error {
+	if there, err := s.n.sessions.HasInternal(ctx, sinkDeadTable); err != nil || !there {
 		return err
 	}
-	if s.dead += len(seen); s.dead < maxSinkDead/10 {
-		return nil
-	}
-	s.dead = 0
-	oldest := int64(0)
-	_, err := s.n.sessions.OwnSQL(ctx, fmt.Sprintf("SELECT tick FROM _sink_dead WHERE sink = $1 ORDER BY tick DESC LIMIT 1 OFFSET %d", maxSinkDead),
-		func(d *record.Delta, i int) { oldest = d.Cols[0].Ints[i] }, s.id())
-	if err == nil && oldest > 0 {
-		_, err = s.n.sessions.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1 AND tick <= $2", nil, s.id(), bigintValue(oldest))
-	}
+	_, err := s.n.sessions.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1 AND tick < $2", nil, s.id(), bigintValue(int64(before)))
 	return err
 }
 

@@ -17,13 +17,16 @@ type Facts struct {
 	Connectors []Connector
 }
 
-// Connector is a source or sink that can't do its work now.
+// Connector is a source or sink that cannot do its work now, or that has set rows aside.
 type Connector struct {
 	Name   string
 	Sink   bool
 	Failed bool          // the other system refuses; else it can't be reached
 	Error  string        // of its last answer
 	Behind time.Duration // of a sink's target; 0: not known
+
+	Working     bool // it is neither failed nor disconnected
+	DeadLetters bool // it has set rows aside
 }
 
 // Node is a member that hasn't been removed.

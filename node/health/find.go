@@ -30,6 +30,7 @@ const (
 	RecordsDead     = "records_dead"
 	ConnectorFailed = "connector_failed"
 	ConnectorAway   = "connector_away"
+	DeadLetters     = "dead_letters"
 
 	CertificateExpires  = "certificate_expires"
 	CertificateUnusable = "certificate_unusable"
@@ -71,7 +72,12 @@ func Find(f Facts) []Problem {
 	}
 	out = append(out, suspendedRetention(f.Suspended)...)
 	for _, c := range f.Connectors {
-		out = append(out, connector(c))
+		if !c.Working {
+			out = append(out, connector(c))
+		}
+		if c.DeadLetters {
+			out = append(out, deadLetters(c))
+		}
 	}
 	slices.SortStableFunc(out, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Object, b.Object))
@@ -80,7 +86,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, SourceQuiet, ViewBehind, RecordsDead, RetentionSuspended, TLSMissing}
+var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, RecordsDead, RetentionSuspended, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)
@@ -267,6 +273,15 @@ func stream(s Stream) []Problem {
 			Advice: fmt.Sprintf(`"millrace read %s --dead" shows them, and why`, s.Name)})
 	}
 	return out
+}
+
+func deadLetters(c Connector) Problem {
+	kind, alter := "source", "ALTER TABLE"
+	if c.Sink {
+		kind, alter = "sink", "ALTER SINK"
+	}
+	return Problem{Name: DeadLetters, Object: c.Name, Severity: Warning, Text: fmt.Sprintf("%s %s has set rows aside as dead letters", kind, c.Name),
+		Advice: fmt.Sprintf("SELECT * FROM dead_letters('%s') shows the rows and the reasons; correct the cause, then run %s %s RESYNC if the connector supports it", c.Name, alter, c.Name)}
 }
 
 func connector(c Connector) Problem {

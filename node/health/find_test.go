@@ -113,12 +113,13 @@ func TestFind(t *testing.T) {
 		{"connectors", func(f *Facts) {
 			f.Connectors = []Connector{
 				{Name: "in", Error: "connection refused"}, {Name: "out", Sink: true, Failed: true, Error: "no table t", Behind: 3 * time.Minute},
-				{Name: "new", Sink: true, Behind: time.Second},
+				{Name: "new", Sink: true, Behind: time.Second}, {Name: "lossy", Sink: true, Working: true, DeadLetters: true},
 			}
 		}, []string{
 			"warning connector_failed out: refuses what sink out asks, and its target is more than 2 minutes behind: no table t|ALTER SINK out RESUME",
 			"warning connector_away in: source in can't reach the other system: connection refused|SHOW SOURCES",
 			"warning connector_away new: sink new can't reach the other system|SHOW SINKS",
+			"warning dead_letters lossy: sink lossy has set rows aside|ALTER SINK lossy RESYNC",
 		}},
 		{"streams", func(f *Facts) {
 			f.Streams = []Stream{

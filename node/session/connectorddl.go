@@ -274,17 +274,13 @@ func (s *Session) checkSink(ctx context.Context, st *syntax.CreateSink, def *int
 		return b.place(err)
 	}
 	spec.ID = s.n.catalog().State.ClusterId + "/new"
+	if err := s.n.targetIsFree(s.n.catalog(), b.connector, spec); err != nil {
+		return b.place(err)
+	}
 	notice := ""
-	err = s.ask(ctx, b, func(ctx context.Context) error {
-		sink, err := b.connector.OpenSink(ctx, spec)
-		if err != nil {
-			return err
-		}
-		defer sink.Close()
-		if tells, ok := sink.(connect.Noticer); ok {
-			notice = tells.Notice()
-		}
-		return sink.Check(ctx)
+	err = s.ask(ctx, b, func(ctx context.Context) (err error) {
+		notice, err = b.checkTarget(ctx, spec)
+		return err
 	})
 	if err != nil || notice == "" {
 		return err
@@ -300,6 +296,7 @@ func SinkOptions(c *connect.Connector) []connect.Option {
 // SinkSpec says what a sink is opened with; reads is what it reads. An error about an option is a *connect.OptionError.
 func (n *Server) SinkSpec(c *catalog.Snapshot, def *internalv1.SinkDef, reads *sql.Object, options connect.Options) (connect.SinkSpec, error) {
 	spec := connect.SinkSpec{ID: coordinator.ConnectorID(c.State, def.Connector, def.Id), Name: def.Name, Options: options, Log: n.Log.With("sink", def.Name)}
+	spec.Stream, spec.Created = reads.Kind == syntax.ObjectStream, def.CreatedTick
 	shown := make([]int, len(reads.Columns)) // places among the columns of the sink
 	for i, f := range reads.Columns {
 		if shown[i] = -1; !reads.Hides(i) {

@@ -166,13 +166,16 @@ func (b *batch) pack() {
 	b.rows = rows
 }
 
-// changes returns them for a connect.Commit.
+// changes returns them for a connect.Commit. Deletions come first: a new row may need a unique value of a deleted row, or have a key that is equal in
+// the target, such as 1.0 and 1.00.
 func (b *batch) changes() iter.Seq2[*connect.Change, error] {
 	return func(yield func(*connect.Change, error) bool) {
 		c := changeOf(b.work)
-		for _, e := range b.entries {
-			if !yield(c.at(b.rows, e), nil) {
-				return
+		for _, gone := range []bool{true, false} {
+			for _, e := range b.entries {
+				if e.gone == gone && !yield(c.at(b.rows, e), nil) {
+					return
+				}
 			}
 		}
 	}

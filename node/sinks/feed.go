@@ -3,6 +3,7 @@ package sinks
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
@@ -90,4 +91,15 @@ type Store interface {
 	Save(ctx context.Context, p Progress) error
 	// Refuse keeps rows that were refused; one that comes again is kept once.
 	Refuse(ctx context.Context, rows []Refusal) error
+	// DeadLetters summarizes the refused rows that are stored.
+	DeadLetters(ctx context.Context) (DeadLetters, error)
+	// ForgetRefusals deletes the refused rows that are older than a tick.
+	ForgetRefusals(ctx context.Context, before ids.Tick) error
+}
+
+// DeadLetters is a summary of the rows that a sink has set aside.
+type DeadLetters struct {
+	Count  uint64
+	Reason string    // of the newest row
+	At     time.Time // when that row was refused
 }

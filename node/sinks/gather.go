@@ -95,26 +95,27 @@ func (g *gathering) awaitRoom() error {
 	}
 }
 
-// take returns the next batch after a time, or as soon as it is full.
-func (g *gathering) take(ctx context.Context, wait time.Duration) (*batch, error) {
+// take returns the next batch after a time, as soon as it is full, or together with a request that arrives.
+func (g *gathering) take(ctx context.Context, wait time.Duration, requests <-chan *request) (b *batch, r *request, err error) {
 	timer := time.NewTimer(max(wait, 0))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-g.ready:
+	case r = <-requests:
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil, nil, ctx.Err()
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	b := g.next
+	b = g.next
 	g.next = newBatch(g.work, b.tick)
 	select {
 	case <-g.ready: // it was of this batch
 	default:
 	}
 	ring(g.room)
-	return b, nil
+	return b, r, nil
 }
 
 func ring(c chan struct{}) {

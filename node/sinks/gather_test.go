@@ -44,7 +44,7 @@ func TestQueryPassesOver(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b, err := g.take(t.Context(), time.Nanosecond)
+	b, _, err := g.take(t.Context(), time.Nanosecond, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ func (s *session) recognise(ctx context.Context) error {
 	lost, err := s.replaced(ctx, s.progress.Offsets[identityKey])
 	if lost && err == nil {
 		s.Writer.Log.Warn("the target was deleted, or made anew: all rows are written")
-		s.at, s.progress.From, s.progress.Offsets = 0, 0, nil
+		s.at, s.progress.Tick, s.progress.From, s.progress.Offsets = 0, 0, 0, nil
 	}
 	return err
 }

@@ -2,23 +2,31 @@ package sinks
 
 import (
 	"context"
+	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 )
 
-// Refused rows are kept at once, before the target can commit without them; of many in one commit so many together.
 const (
+	// The first refusedSingly rows of a commit are stored at once, before the target can commit without them. Later rows are stored in groups of up to
+	// refusedTogether rows or about refusedBytes.
 	refusedSingly   = 100
 	refusedTogether = 500
+	refusedBytes    = 1 << 20
+	// maxReason bounds the text of a refusal. Servers often quote the value that they reject.
+	maxReason = 2000
+	// reportDeadFor is how long dead letters are reported as a problem if the sink does not support RESYNC, which would clear them.
+	reportDeadFor = 24 * time.Hour
 )
 
-// refuser keeps the rows of one commit that the target refuses.
+// refuser stores the rows of one commit that the target refuses.
 type refuser struct {
 	*session
 	ctx     context.Context
 	waiting []Refusal
+	bytes   int // of waiting
 	count   uint64
 }
 
@@ -32,15 +40,24 @@ func (r *refuser) refuse(c *connect.Change, reason error) error {
 		}
 		row = connect.AppendJSON(nil, columns, key)
 	}
-	text := connect.Scrub(reason.Error(), r.hidden())
+	text := shorten(connect.Scrub(reason.Error(), r.hidden()))
 	if r.Sink.Options.Text("on_error") == "stop" {
-		return fault.New(fault.Conflict, "the target refuses %s: %s; on_error = 'dead_letter' would go on without it", row, text)
+		r.stopped = true
+		return fault.New(fault.Conflict, "the target refuses %s: %s; correct the row or the target, or create the sink with on_error = 'dead_letter'", shorten(string(row)), text)
 	}
-	r.waiting = append(r.waiting, Refusal{Tick: c.Tick, Number: c.Number, Row: row, Reason: text})
-	if r.count++; r.count > refusedSingly && len(r.waiting) < refusedTogether {
+	r.waiting, r.bytes = append(r.waiting, Refusal{Tick: c.Tick, Number: c.Number, Row: row, Reason: text}), r.bytes+len(row)
+	if r.count++; r.count > refusedSingly && len(r.waiting) < refusedTogether && r.bytes < refusedBytes {
 		return nil
 	}
 	return r.flush()
+}
+
+// shorten returns a valid TEXT value of about maxReason bytes at most.
+func shorten(text string) string {
+	if len(text) > maxReason {
+		text = text[:maxReason] + "..."
+	}
+	return connect.ValidText(text)
 }
 
 func (r *refuser) flush() error {
@@ -51,6 +68,27 @@ func (r *refuser) flush() error {
 		return err
 	}
 	r.Writer.refused.Add(uint64(len(r.waiting)))
-	r.waiting = r.waiting[:0]
+	r.mu.Lock()
+	r.dead = DeadLetters{Count: r.dead.Count + uint64(len(r.waiting)), Reason: r.waiting[len(r.waiting)-1].Reason, At: time.Now()}
+	r.mu.Unlock()
+	r.waiting, r.bytes = r.waiting[:0], 0
 	return nil
+}
+
+// loadDeadLetters reads the stored dead letters, so that a restart does not hide them from the status.
+func (s *session) loadDeadLetters(ctx context.Context) error {
+	dead, err := s.Store.DeadLetters(ctx)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dead = dead
+	return nil
+}
+
+// checkRepairable records whether RESYNC is supported, which decides for how long dead letters are reported.
+func (s *session) checkRepairable(ctx context.Context) {
+	_, err := s.comparer(ctx, s.sink)
+	s.repairable.Store(fault.KindOf(err) != fault.Unsupported)
 }

@@ -50,6 +50,7 @@ func (s *session) allRows(ctx context.Context, tick ids.Tick) iter.Seq2[*connect
 			done <- struct{}{}
 		}
 		if err != nil {
+			s.unreadable = err
 			yield(nil, err)
 		}
 	}

@@ -1,6 +1,7 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,12 +38,18 @@ type Writer struct {
 	rows    atomic.Uint64
 	refused atomic.Uint64
 
+	repairable atomic.Bool // the sink supports RESYNC
+	once       sync.Once   // initializes requests
+	requests   requests
+
 	mu    sync.Mutex
 	since time.Time // when the batch that is being written was handed over; zero: none is
+	dead  DeadLetters
 }
 
 // Run writes until ctx ends, again after each failure.
 func (w *Writer) Run(ctx context.Context) {
+	defer w.channels().end()
 	w.health.Keep(ctx, w.Log, w.hidden, w.run)
 }
 
@@ -65,6 +72,8 @@ type Status struct {
 	Tick    ids.Tick // the target is as of it; 0: not known yet
 	Rows    uint64   // written since the writer began
 	Refused uint64
+	// DeadLetters is the number of rows that are set aside and need the user's attention, including those from before the writer began.
+	DeadLetters uint64
 }
 
 // Status returns how the sink does now.
@@ -73,6 +82,12 @@ func (w *Writer) Status() Status {
 	s.State, s.Error, s.At, s.Retries = w.health.Report()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.dead.Count > 0 && (w.repairable.Load() || time.Since(w.dead.At) < reportDeadFor) {
+		s.DeadLetters = w.dead.Count
+	}
+	if w.dead.Count > 0 && (s.Error == "" || s.State == connect.Running && w.dead.At.After(s.At)) {
+		s.Error, s.At = "a row was set aside as a dead letter: "+w.dead.Reason, w.dead.At
+	}
 	if waits := time.Since(w.since); !w.since.IsZero() && waits > silence && s.State == connect.Running {
 		s.State, s.Error, s.At = connect.Away, fmt.Sprintf("no answer for %v", waits.Round(time.Second)), time.Now()
 	}
@@ -95,6 +110,11 @@ type session struct {
 	saved    time.Time
 	flushed  time.Time
 	target   int64 // its identity
+
+	keepsTick  bool     // the target stores the sink's position
+	pending    *request // received but not answered yet
+	stopped    bool     // a row was refused with on_error = 'stop'
+	unreadable error    // the feed's error while reading all rows
 }
 
 func (w *Writer) run(ctx context.Context) error {
@@ -106,6 +126,10 @@ func (w *Writer) run(ctx context.Context) error {
 	w.secrets.Store(&secrets)
 	s := &session{Writer: w, Work: work}
 	if s.progress, err = w.Store.Begin(ctx); err != nil {
+		return err
+	}
+	defer s.reply(answer{failed: true})
+	if err := s.loadDeadLetters(ctx); err != nil {
 		return err
 	}
 	work.Sink.Epoch = s.progress.Epoch + work.Epochs
@@ -121,7 +145,8 @@ func (w *Writer) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.at = s.progress.Tick; kept {
+	s.checkRepairable(ctx)
+	if s.at, s.keepsTick = s.progress.Tick, kept; kept {
 		s.at = max(ids.Tick(tick), s.progress.From)
 	}
 	if err := s.recognise(ctx); err != nil {
@@ -170,30 +195,17 @@ func (s *session) skip(ctx context.Context) error {
 	return err
 }
 
-// whole writes all rows as of the newest tick.
-func (s *session) whole(ctx context.Context) error {
-	s.health.Set(connect.Snapshot)
-	tick, err := s.Feed.Newest(ctx)
-	if err != nil {
-		return err
-	}
-	commit := &connect.Commit{Tick: uint64(tick), Previous: uint64(s.at), Whole: true, Changes: s.allRows(ctx, tick)}
-	if err := s.write(ctx, commit); err != nil {
-		return err
-	}
-	if err := s.sameTarget(ctx); err != nil {
-		return err
-	}
-	s.progress.Round, s.progress.From = s.Round, 0
-	return s.settle(ctx, s.at, true)
-}
-
 // follow writes the changes after the tick that the target is at, until something fails.
 func (s *session) follow(ctx context.Context) error {
 	for {
 		s.health.Set(connect.Running)
 		err := s.followOnce(ctx)
 		switch {
+		case errors.Is(err, errRequest):
+			if err := s.serve(ctx); err != nil {
+				return err
+			}
+			continue
 		case !errors.Is(err, ErrNotKept):
 			return err
 		case s.Stream:
@@ -221,24 +233,27 @@ func (s *session) followOnce(ctx context.Context) error {
 	return err
 }
 
-// writeAll writes one batch after another.
+// writeAll writes one batch after another. It returns errRequest when the pending request can be served.
 func (s *session) writeAll(ctx context.Context, g *gathering) error {
 	every := s.Sink.Options.Duration("commit")
 	wrote := time.Now()
 	for began := wrote; ; {
-		b, err := g.take(ctx, every-time.Since(began))
+		wait, requests := every-time.Since(began), s.channels().next
+		if s.pending != nil {
+			wait, requests = requestPoll, nil
+		}
+		b, r, err := g.take(ctx, wait, requests)
 		if err != nil {
 			return err
 		}
+		// A resync does not wait for the batch, because the difference that it repairs may be what makes the batch fail.
+		if s.pending = cmp.Or(s.pending, r); s.pending != nil && s.pending.resync {
+			return errRequest
+		}
 		began = time.Now()
-		if len(b.entries) > 0 || b.tick > s.at && began.Sub(wrote) >= idleEvery {
-			if err := s.sameTarget(ctx); err != nil {
-				return err
-			}
-			limited, cancel := context.WithTimeoutCause(ctx, writeLimit, errNoAnswer)
-			err := s.write(limited, &connect.Commit{Tick: uint64(b.tick), Previous: uint64(s.at), Changes: b.changes()})
-			cancel()
-			if err != nil {
+		due := s.pending != nil && b.tick >= s.pending.least
+		if len(b.entries) > 0 || b.tick > s.at && (due || began.Sub(wrote) >= idleEvery) {
+			if err := s.writeBatch(ctx, b); err != nil {
 				return err
 			}
 			wrote = time.Now()
@@ -247,7 +262,19 @@ func (s *session) writeAll(ctx context.Context, g *gathering) error {
 		if err := s.settle(ctx, b.tick, false); err != nil {
 			return err
 		}
+		if due {
+			return errRequest
+		}
 	}
+}
+
+func (s *session) writeBatch(ctx context.Context, b *batch) error {
+	if err := s.sameTarget(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, writeLimit, errNoAnswer)
+	defer cancel()
+	return s.write(ctx, &connect.Commit{Tick: uint64(b.tick), Previous: uint64(s.at), Changes: b.changes()})
 }
 
 var errNoAnswer = fault.New(fault.Deadline, "no answer for %v", writeLimit)

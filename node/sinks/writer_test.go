@@ -152,6 +152,9 @@ func (x *target) Refuse(_ context.Context, rows []Refusal) error {
 	return nil
 }
 
+func (x *target) DeadLetters(context.Context) (DeadLetters, error) { return DeadLetters{}, nil }
+func (x *target) ForgetRefusals(context.Context, ids.Tick) error   { return nil }
+
 func (x *target) Check(context.Context) error { return nil }
 func (x *target) Close() error                { return nil }
 

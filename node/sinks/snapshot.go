@@ -1,0 +1,76 @@
+package sinks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/ids"
+)
+
+// While an initial snapshot is being written, Progress.Offsets has its tick and its round under these keys, which no partition has.
+const (
+	snapshotTickKey  = -2
+	snapshotRoundKey = -3
+)
+
+// whole writes all rows as of the newest tick, or repeats an interrupted initial snapshot.
+func (s *session) whole(ctx context.Context) error {
+	s.health.Set(connect.Snapshot)
+	tick, err := s.Feed.Newest(ctx)
+	if err != nil {
+		return err
+	}
+	if _, gathers := s.sink.(connect.Gatherer); s.at != 0 || s.keepsTick || s.repairable.Load() || gathers {
+		return s.writeWhole(ctx, &connect.Commit{Tick: uint64(tick), Previous: uint64(s.at)})
+	}
+	return s.pinnedSnapshot(ctx, tick)
+}
+
+// pinnedSnapshot writes the initial snapshot to a target that cannot take rows back, such as a queue. Every attempt uses the tick of the first attempt.
+// With a newer tick, the messages would get other IDs, and the target would never be told about rows that were deleted between the attempts.
+func (s *session) pinnedSnapshot(ctx context.Context, newest ids.Tick) error {
+	tick := ids.Tick(s.progress.Offsets[snapshotTickKey])
+	repeated := tick != 0 && uint64(s.progress.Offsets[snapshotRoundKey]) == s.Round
+	if !repeated {
+		tick = newest
+		if s.progress.Offsets == nil {
+			s.progress.Offsets = map[int64]int64{}
+		}
+		s.progress.Offsets[snapshotTickKey], s.progress.Offsets[snapshotRoundKey] = int64(tick), int64(s.Round)
+		if err := s.save(ctx, s.progress.Tick); err != nil {
+			return err
+		}
+	}
+	err := s.writeWhole(ctx, &connect.Commit{Tick: uint64(tick)})
+	switch {
+	case s.stopped:
+		// The remedy for a refused row is to correct it, which only a newer tick shows.
+		s.unpin()
+		return errors.Join(err, s.save(ctx, s.progress.Tick))
+	case repeated && s.unreadable != nil && outage(s.unreadable) == nil:
+		return fmt.Errorf("the interrupted initial snapshot cannot be repeated (%v): %w", s.unreadable, connect.ErrCantReplace)
+	}
+	return err
+}
+
+func (s *session) unpin() {
+	delete(s.progress.Offsets, snapshotTickKey)
+	delete(s.progress.Offsets, snapshotRoundKey)
+}
+
+// writeWhole completes a commit with all rows as of its tick, writes it, and saves the progress.
+func (s *session) writeWhole(ctx context.Context, c *connect.Commit) error {
+	s.health.Set(connect.Snapshot)
+	c.Whole, c.Changes = true, s.allRows(ctx, ids.Tick(c.Tick))
+	if err := s.write(ctx, c); err != nil {
+		return err
+	}
+	if err := s.sameTarget(ctx); err != nil {
+		return err
+	}
+	s.progress.Round, s.progress.From = s.Round, 0
+	s.unpin()
+	return s.settle(ctx, s.at, true)
+}
