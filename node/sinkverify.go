@@ -48,7 +48,7 @@ func (r *sinkRunner) request(ctx context.Context, id uint64) (*sinkRequest, erro
 	}
 	last, _ := r.n.coord.LastTick()
 	feed := *work.Feed.(*viewFeed)
-	feed.least = max(feed.least, last+1)
+	feed.least = max(feed.least, last+1, r.n.written.Newest())
 	q.newest, err = feed.Newest(ctx)
 	return q, err
 }

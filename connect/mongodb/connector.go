@@ -1,17 +1,21 @@
-// Package mongodb writes views, tables and streams into collections of MongoDB, and of what speaks its protocol.
+// Package mongodb writes views, tables and streams into MongoDB collections.
 //
-// A row is a document whose _id is its key. The document has the tick of its commit as _tick, and is replaced only by one with a later tick: so a write that is
-// repeated changes nothing. That can't be told of a deleted document, which leaves no tick; so writers also take turns: the collection _millrace_sinks
-// says whose it is, and an older one stops before its next request.
+// A row is a document whose _id is its key. The document has the tick of its commit in _tick and is replaced only by a document with a later tick, so writes
+// are idempotent. A deleted document leaves no tick, so writers are also fenced: _millrace_sinks records the current writer, and an older writer stops before
+// its next request.
 package mongodb
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
+	"go.mongodb.org/mongo-driver/v2/mongo/readpref"
+	"go.mongodb.org/mongo-driver/v2/mongo/writeconcern"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
@@ -35,9 +39,10 @@ func Connector() *connect.Connector {
 			{Name: "collection", Aliases: []string{"collection.name", "table"}, Required: true, Help: "created when the first row comes; with its database unless the connection has it: 'shop.orders'"},
 			{Name: "batch", Kind: connect.Number, Default: "1000", Help: "how many documents a request has at most"},
 			{Name: "parallel", Kind: connect.Number, Default: "4", Help: "how many requests are on their way"},
+			{Name: "exact_keys", Kind: connect.Bool, Default: "false", Help: "whether a time with microseconds is text in _id instead of being rounded; true for new sinks"},
 		},
 		Check: func(ctx context.Context, o connect.Options) error {
-			client, _, err := dial(o)
+			client, err := dial(o)
 			if err != nil {
 				return err
 			}
@@ -45,19 +50,22 @@ func Connector() *connect.Connector {
 			return explain(client.Ping(ctx, nil), "can't connect to MongoDB")
 		},
 		OpenSink: openSink,
+		Target: func(o connect.Options) (string, string) {
+			database, collection := names(o)
+			hosts := options.Client().ApplyURI(strings.Replace(o.Text("url"), "mongodb+srv:", "mongodb:", 1)).Hosts // without a DNS lookup
+			return "collection", fmt.Sprintf("%q", []string{strings.Join(slices.Sorted(slices.Values(hosts)), ","), database, collection})
+		},
 	}
 }
 
-// dial returns a client, which connects when it is asked something, and the database that the options name; empty: none.
-func dial(o connect.Options) (*mongo.Client, string, error) {
+// dial returns a client, which connects at its first request.
+func dial(o connect.Options) (*mongo.Client, error) {
 	config := options.Client().SetAppName("millrace").SetServerSelectionTimeout(8 * time.Second).SetConnectTimeout(5 * time.Second).SetDialer(silence.Dialer(connect.Silence)).ApplyURI(o.Text("url"))
 	if err := config.Validate(); err != nil {
-		return nil, "", &connect.OptionError{Option: "url", Message: "option url: " + err.Error(), Hint: "write 'mongodb://host:27017'"}
+		return nil, &connect.OptionError{Option: "url", Message: "option url: " + err.Error(), Hint: "write 'mongodb://host:27017'"}
 	}
-	database := o.Text("database")
-	if _, path, ok := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(o.Text("url"), "mongodb://"), "mongodb+srv://"), "/"); ok && database == "" {
-		database, _, _ = strings.Cut(path, "?")
-	}
+	// A secondary could return an outdated owner document.
+	config.SetReadPreference(readpref.Primary()).SetWriteConcern(durable(config.WriteConcern))
 	if user := o.Text("user"); user != "" {
 		login := options.Credential{Username: user, Password: o.Text("password"), PasswordSet: o.Has("password"), AuthSource: o.Text("auth_source")}
 		if given := config.Auth; given != nil {
@@ -71,15 +79,31 @@ func dial(o connect.Options) (*mongo.Client, string, error) {
 	if o.Bool("tls") || o.Has("ca") || o.Has("certificate") {
 		encrypted, err := connect.TLSConfig(o, "") // the driver puts each host's name in
 		if err != nil {
-			return nil, "", err
+			return nil, err
 		}
 		config.SetTLSConfig(encrypted)
 	}
 	client, err := mongo.Connect(config)
 	if err != nil {
-		return nil, "", fault.Wrap(fault.Invalid, err, "the options of MongoDB can't be used")
+		return nil, fault.Wrap(fault.Invalid, err, "the options of MongoDB can't be used")
 	}
-	return client, database, nil
+	return client, nil
+}
+
+// durable completes the write concern of the URL, which may be nil. The cluster discards changes once they are acknowledged, so by default they must
+// survive a crash and a failover.
+func durable(given *writeconcern.WriteConcern) *writeconcern.WriteConcern {
+	concern := &writeconcern.WriteConcern{W: writeconcern.WCMajority}
+	if given != nil {
+		concern.Journal = given.Journal
+		if given.W != nil {
+			concern.W = given.W
+		}
+	}
+	if journal := true; concern.Journal == nil && concern.W != 0 {
+		concern.Journal = &journal
+	}
+	return concern
 }
 
 func disconnect(client *mongo.Client) {

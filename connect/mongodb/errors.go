@@ -13,24 +13,26 @@ import (
 
 const duplicateKey = 11000
 
-// denied are the codes of a refused login and of missing rights; passing those of errors that say that the server can't now: it steps down, is shut down,
-// or had no time.
+// Error codes of the server.
 var (
-	denied  = map[int]bool{13: true, 18: true, 8000: true}
-	passing = map[int]bool{6: true, 7: true, 50: true, 64: true, 89: true, 91: true, 112: true, 189: true, 202: true, 262: true, 9001: true, 10107: true,
-		11600: true, 11602: true, 13435: true, 13436: true}
+	// denied means a failed login or a missing privilege.
+	denied = map[int]bool{13: true, 18: true, 8000: true}
+	// transient means that the server is stepping down, shutting down or busy.
+	transient = map[int]bool{6: true, 7: true, 24: true, 46: true, 50: true, 63: true, 64: true, 89: true, 91: true, 112: true, 133: true, 146: true, 175: true, 189: true,
+		202: true, 262: true, 9001: true, 10107: true, 11600: true, 11601: true, 11602: true, 13388: true, 13435: true, 13436: true, 16500: true}
+	// unwritable is reported for a document but concerns the collection: an illegal operation, a missing shard key, a bad name, a view, blocked writes, a
+	// quota or a full disk.
+	unwritable = map[int]bool{20: true, 61: true, 72: true, 73: true, 166: true, 371: true, 12501: true, 14031: true}
 )
 
-// tooLarge tells whether the driver or the server refuses something for its size.
-func tooLarge(err error) bool {
-	text := err.Error()
-	return strings.Contains(text, "document is too large") || strings.Contains(text, "BSONObj size") || strings.Contains(text, "larger than")
-}
-
-// otherIndex tells whether a duplicate key is one of an index that isn't that of _id: "... index: email_1 dup key: ..."
-func otherIndex(message string) bool {
-	_, index, named := strings.Cut(message, "index: ")
-	return named && !strings.HasPrefix(index, "_id_")
+// malformed reports whether a whole request failed because of one of its documents, which is too large, too deeply nested or invalid.
+func malformed(err error) bool {
+	var server mongo.ServerError
+	if errors.As(err, &server) && (server.HasErrorCode(15) || server.HasErrorCode(22) || server.HasErrorCode(10334)) {
+		return true
+	}
+	// The driver has no types for these errors.
+	return strings.Contains(err.Error(), "document is too large") || strings.Contains(err.Error(), "cannot contain keys beginning with")
 }
 
 // explain makes an error of the driver one of ours; nil stays nil.
@@ -49,7 +51,7 @@ func explain(err error, format string, args ...any) error {
 				return fault.Wrap(fault.Invalid, err, format, args...)
 			}
 		}
-		for code := range passing {
+		for code := range transient {
 			if server.HasErrorCode(code) {
 				return connect.Outage(err, format, args...)
 			}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,24 +13,28 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
+	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// database connects to the server that MILLRACE_TEST_MONGODB names, such as mongodb://127.0.0.1:27017, and names a database for the test.
+// database returns a new database of the shared server.
 func database(t *testing.T) (url, name string, db *mongo.Database) {
 	t.Helper()
-	url = os.Getenv("MILLRACE_TEST_MONGODB")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_MONGODB names no server")
-	}
+	return databaseOf(t, systems.Shared(t, "mongodb"))
+}
+
+func databaseOf(t *testing.T, server *systems.Server) (url, name string, db *mongo.Database) {
+	t.Helper()
+	url = server.Get("MONGODB_URL")
 	o, err := connect.ParseOptions(Connector().Connection, map[string]string{"url": url})
 	if err != nil {
 		t.Fatal(err)
 	}
-	client, _, err := dial(o)
+	client, err := dial(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,8 +49,7 @@ func database(t *testing.T) (url, name string, db *mongo.Database) {
 	return url, name, db
 }
 
-// TestSink: FerretDB, which may stand in for MongoDB, needs the options parallel = 1 and batch = 1.
-func TestSink(t *testing.T) {
+func TestSystemSink(t *testing.T) {
 	url, name, db := database(t)
 	sinkcheck.Run(t, sinkcheck.Target{
 		Connector: Connector(), Options: map[string]string{"url": url, "database": name, "collection": "rows"}, Rule: sinkcheck.Repeatable,
@@ -76,8 +78,8 @@ func open(t *testing.T, options map[string]string, columns record.Schema, key ..
 	return sink, err
 }
 
-// TestRows: keys of several columns and of none, values that MongoDB doesn't have, documents that others have written, and a newer writer.
-func TestRows(t *testing.T) {
+// TestSystemRows: keys of several columns and of none, values that MongoDB doesn't have, documents that others have written, and a newer writer.
+func TestSystemRows(t *testing.T) {
 	url, name, db := database(t)
 	columns := record.Schema{{Name: "a", Type: record.BigInt}, {Name: "b", Type: record.Text}, {Name: "n", Type: record.Numeric}}
 	row := func(a int64, b, n string) []record.Value {
@@ -193,13 +195,11 @@ func TestDocument(t *testing.T) {
 	}
 }
 
-func TestOtherIndex(t *testing.T) {
-	for message, want := range map[string]bool{
-		`E11000 duplicate key error collection: shop.c index: _id_ dup key: { _id: 1 }`:      false,
-		`E11000 duplicate key error collection: shop.c index: email_1 dup key: { email: 1 }`: true,
-	} {
-		if otherIndex(message) != want {
-			t.Error(message)
+func TestWriteConcern(t *testing.T) {
+	for query, want := range map[string]string{"": "majority true", "w=1": "1 true", "journal=false": "majority false", "w=2&journal=true": "2 true"} {
+		concern := durable(options.Client().ApplyURI("mongodb://127.0.0.1/?" + query).WriteConcern)
+		if got := fmt.Sprint(concern.W, " ", *concern.Journal); got != want {
+			t.Errorf("%q: got %s, want %s", query, got, want)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func convert(v any, t record.Type) (any, error) {
 	case json.RawMessage:
 		d := json.NewDecoder(bytes.NewReader(v))
 		d.UseNumber()
-		return document(d)
+		return document(d, 1)
 	case []any:
 		out := make(bson.A, len(v))
 		for i := range v {
@@ -52,7 +52,7 @@ func convert(v any, t record.Type) (any, error) {
 	return v, nil
 }
 
-// number returns a number of JSON as the first of these that has all its digits: a whole number, a double, a decimal. One that is too long for all is a double.
+// number returns a JSON number as the first type that preserves its digits: an integer, a double or a decimal.
 func number(text string) (any, error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return n, nil
@@ -64,7 +64,7 @@ func number(text string) (any, error) {
 	if exact, inexact := bson.ParseDecimal128(text); inexact == nil {
 		return exact, nil
 	}
-	return f, err
+	return nil, fmt.Errorf("the number %.50s does not fit into a decimal of MongoDB, which has 34 digits", text)
 }
 
 // digits returns those of a number that count, without its sign, point and exponent.
@@ -73,8 +73,11 @@ func digits(number string) string {
 	return strings.Trim(strings.NewReplacer("-", "", ".", "").Replace(number), "0")
 }
 
-// document reads a JSON value with its fields in order.
-func document(d *json.Decoder) (any, error) {
+// maxDepth is the deepest nesting that MongoDB stores. Much deeper documents make it reject the whole request.
+const maxDepth = 180
+
+// document reads a JSON value at a nesting depth, with its fields in order.
+func document(d *json.Decoder, depth int) (any, error) {
 	token, err := d.Token()
 	if err != nil {
 		return nil, err
@@ -83,10 +86,13 @@ func document(d *json.Decoder) (any, error) {
 	case json.Number:
 		return number(token.String())
 	case json.Delim:
+		if depth > maxDepth {
+			return nil, fmt.Errorf("nesting exceeds %d levels, which is MongoDB's limit", maxDepth)
+		}
 		if token == '[' {
 			out := bson.A{}
 			for d.More() {
-				v, err := document(d)
+				v, err := document(d, depth+1)
 				if err != nil {
 					return nil, err
 				}
@@ -101,7 +107,7 @@ func document(d *json.Decoder) (any, error) {
 			if err != nil {
 				return nil, err
 			}
-			v, err := document(d)
+			v, err := document(d, depth+1)
 			if err != nil {
 				return nil, err
 			}

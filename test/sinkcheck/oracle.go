@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/proxy"
@@ -223,10 +222,13 @@ func (r *run) catchUp() {
 // CatchUp waits until every sink of a node that is not paused has written the changes that were made before the call.
 func CatchUp(t testing.TB, n *process.Node) {
 	t.Helper()
-	now := time.Now().UnixMicro() // ticks are microseconds of the same clock
+	now, err := strconv.ParseInt(n.SQL("SELECT current_tick()")[0][0], 10, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
 	process.Eventually(t, func() error {
 		for _, sink := range n.Show("SHOW SINKS") {
-			if tick, _ := strconv.ParseInt(sink["tick"], 10, 64); sink["state"] == "paused" || sink["state"] == "running" && tick > now {
+			if tick, _ := strconv.ParseInt(sink["tick"], 10, 64); sink["state"] == "paused" || sink["state"] == "running" && tick >= now {
 				continue
 			}
 			if sink["state"] == "failed" {

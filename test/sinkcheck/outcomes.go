@@ -24,7 +24,7 @@ func (r *run) check(when string) {
 		if len(o.violations) > 0 {
 			r.Errorf("%s, %s has %d wrong rows:\n%s", when, t.Name, len(o.violations), strings.Join(o.violations[:min(len(o.violations), 20)], "\n"))
 		}
-		r.Logf("%s, %s has %d rows, of which %d are set aside", when, t.Name, o.rows, o.missing+o.different)
+		r.Logf("%s, %s has %d rows, of which %d did not arrive", when, t.Name, o.rows, o.missing+o.different)
 		r.checkVisible(t)
 	}
 	if r.Failed() {

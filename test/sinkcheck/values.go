@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -61,6 +62,8 @@ func quote(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", "''") + "'"
 }
 
+var negativeYear = regexp.MustCompile(`^-(\d{4,6})(-.*)$`)
+
 // textOf returns the text format of a value that a target's client library returned for a column of a type.
 func textOf(v any, typ string) string {
 	element, array := strings.CutSuffix(typ, "[]")
@@ -79,6 +82,11 @@ func textOf(v any, typ string) string {
 		d := json.NewDecoder(strings.NewReader(v))
 		if d.UseNumber(); array && strings.HasPrefix(v, "[") && d.Decode(&list) == nil {
 			return textOf(list, typ)
+		}
+		// ISO 8601 writes the year 44 BC as -0043, which SQL does not accept.
+		if m := negativeYear.FindStringSubmatch(v); m != nil && (typ == "date" || strings.HasPrefix(typ, "timestamp")) {
+			year, _ := strconv.Atoi(m[1])
+			return fmt.Sprintf("%04d%s BC", year+1, m[2])
 		}
 		return v
 	case float64:
