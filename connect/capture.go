@@ -31,7 +31,7 @@ type CapturedTable struct {
 	// Position is the place in the change log up to which the table is complete. It is empty for a table that has to start from scratch: a new table, or one
 	// after RESYNC. For a table of release bf9dab99 it is at first the position that that release stored, and State is empty.
 	Position string
-	// State is what the connector stored with TableIntake.SetState.
+	// State is what the connector stored with TableIntake.SetState. It remains when Position becomes empty.
 	State string
 	// Inactive is set for a table that is paused or stopped. The connector must not use its TableIntake. It keeps the table published, and retains the log
 	// from the table's Position unless that is empty.

@@ -9,6 +9,9 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
+// JSONNull, written exactly so as the value of a JSONB column in a JSON record, is the JSON document null. A plain null there is SQL's NULL.
+const JSONNull = `{"$json_null":true}`
+
 // jsonFormat reads records that are JSON objects. A first pass validates the whole document and notes where the
 // declared columns' values stand, so that the last of doubled fields wins; a second one converts those.
 type jsonFormat struct {
@@ -131,6 +134,8 @@ func wrongKind(t Type, token []byte) error {
 // convert sets v to the value of token, which is not null, for column c.
 func (f *jsonFormat) convert(token []byte, c *declared, v *Value) error {
 	switch first := token[0]; {
+	case c.typ == JSONB && string(token) == JSONNull:
+		return f.convertJSONB([]byte("null"), c, v)
 	case c.typ == JSONB:
 		return f.convertJSONB(token, c, v)
 	case first == '"':

@@ -53,6 +53,9 @@ func TestPositions(t *testing.T) {
 	def.Connector = &internalv1.Connector{Type: "x", Round: 1}
 	stream := k.create(def).def.Stream.Id
 	id, name := SourceID(stream), SourceGroup(stream, 1)
+	if _, node, err := k.srv.journal.Partition(t.Context(), id); node != "n1" || err != nil {
+		t.Fatal(node, err)
+	}
 	begin := kmsg.NewPtrInitProducerIDRequest()
 	begin.TransactionalID, begin.TransactionTimeoutMillis = &id, 10_000
 	if got := tell[*kmsg.InitProducerIDResponse](t, k, 4, begin); got.ErrorCode != kerr.TransactionalIDAuthorizationFailed.Code {

@@ -104,9 +104,9 @@ func (c *checkpoint) align(j *Job, changed changes) {
 			}
 			clear(c.splits)
 			delete(c.positions, id)
-			c.setTarget(changed, id, targetState{Round: round})
+			c.setTarget(changed, id, targetState{Round: round, State: state.State})
 		case state.Sweep: // the keys that the interrupted snapshot has sent are not known any more
-			state.State, state.Sweep = nil, false
+			state.Sweep = false
 			delete(c.positions, id)
 			c.setTarget(changed, id, state)
 		}
