@@ -1,6 +1,6 @@
-// Package files writes what a view, table or stream has as files, and reads files as records: JSON lines, CSV, Parquet, and tables of Iceberg. Where the files
-// are is a Store's business; each kind of store is a connector of its own, which gives its options to Connector.
+// Package files writes views, tables and streams as files, and reads files as records. It supports JSON lines, CSV, Parquet and Iceberg tables. Each kind
+// of Store is a connector of its own.
 //
-// A file is written whole under its final name or not at all. What has been written is noted in a log beside the files (see journal.go), so that a writer that
-// died is followed by one that writes the same files again, and an older one that still lives is kept out.
+// A file appears under its final name complete or not at all. A sink records its position beside the files (journal.go) or in the table's metadata
+// (iceberg.go), where it also fences older writers. A sink deletes or overwrites only files that it wrote, which it recognizes by a tag in their names.
 package files

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"maps"
 	"os"
 	"path"
@@ -13,17 +14,18 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// fileSet is the files that are being gathered, one for each partition, all up to the same tick. They are temporary files of the node without a name: whatever ends the
-// node, nothing is left.
+// fileSet gathers one file for each partition. The files are unlinked temporary files, so a crash leaves nothing behind.
 type fileSet struct {
 	store  Store
 	layout *layout
-	name   string // of the files, before their tick
 	open   map[string]*openFile
-	rows   int64
-	number int // of files that were written already
-	folder []byte
-	row    []record.Value
+	// waiting holds the rows of partitions beyond maxOpen. The sink writes after the commit that brought them, which bounds their size.
+	waiting map[string][][]record.Value
+	checker encoder // discards its output; it finds waiting rows that the format cannot hold
+	rows    int64
+	number  int // of the next files of this tick
+	folder  []byte
+	row     []record.Value
 }
 
 // layout is how the rows are kept.
@@ -35,66 +37,80 @@ type layout struct {
 	encoder    func(io.Writer) (encoder, error)
 }
 
+// openFile is a file that is being encoded.
 type openFile struct {
-	folder string // below the root
-	temp   *os.File
-	enc    encoder
-	rows   int64
+	temp *os.File
+	enc  encoder
+	rows int64
 }
 
-// maxOpen bounds the partitions that are gathered at once, as each takes memory and a file handle.
-const maxOpen = 200
+const (
+	// maxOpen bounds the files that are encoded at once, because each needs memory and a file descriptor.
+	maxOpen = 200
+	// maxPartitionPath bounds a row's directories below the root, in bytes. S3 allows 1,024 bytes for the whole name.
+	maxPartitionPath = 700
+)
 
-func newFileSet(store Store, layout *layout, name string) *fileSet {
-	return &fileSet{store: store, layout: layout, name: name, open: map[string]*openFile{}}
+func newFileSet(store Store, layout *layout) *fileSet {
+	return &fileSet{store: store, layout: layout, open: map[string]*openFile{}, waiting: map[string][][]record.Value{}}
 }
 
-// add appends a row.
-func (s *fileSet) add(row []record.Value) error {
+// add appends a row. An *unfitError means that the row cannot be stored, and that nothing was added.
+func (s *fileSet) add(row []record.Value) (err error) {
 	s.folder = s.folder[:0]
 	for i, p := range s.layout.partitions {
 		if i > 0 {
 			s.folder = append(s.folder, '/')
 		}
-		s.folder = p.appendFolder(s.folder, row)
-	}
-	f := s.open[string(s.folder)]
-	if f == nil {
-		var err error
-		if f, err = s.begin(string(s.folder)); err != nil {
+		if s.folder, err = p.appendFolder(s.folder, row); err != nil {
 			return err
 		}
+	}
+	if len(s.folder) > maxPartitionPath {
+		return &unfitError{fmt.Sprintf("the values of partition_by make a path of more than %d bytes", maxPartitionPath)}
 	}
 	s.row = s.row[:0]
 	for _, i := range s.layout.columns {
 		s.row = append(s.row, row[i])
 	}
-	if err := f.enc.encode(s.row); err != nil {
+	f := s.open[string(s.folder)]
+	if f == nil && len(s.open) == maxOpen {
+		return s.postpone(string(s.folder), s.row)
+	}
+	if f == nil {
+		if f, err = newOpenFile(s.layout.encoder); err != nil {
+			return err
+		}
+		s.open[string(s.folder)] = f
+	}
+	if err = f.add(s.row); err == nil {
+		s.rows++
+	}
+	return err
+}
+
+func (s *fileSet) postpone(folder string, row []record.Value) (err error) {
+	if s.checker == nil {
+		if s.checker, err = s.layout.encoder(io.Discard); err != nil {
+			return err
+		}
+	}
+	if err := s.checker.encode(row); err != nil {
 		return err
 	}
-	f.rows++
+	row = slices.Clone(row)
+	for i := range row {
+		row[i].Bytes = slices.Clone(row[i].Bytes)
+	}
+	s.waiting[folder] = append(s.waiting[folder], row)
 	s.rows++
 	return nil
 }
 
-func (s *fileSet) begin(folder string) (*openFile, error) {
-	temp, err := os.CreateTemp("", "millrace-sink-*")
-	if err != nil {
-		return nil, err
-	}
-	if err = os.Remove(temp.Name()); err != nil {
-		return nil, errors.Join(err, temp.Close())
-	}
-	enc, err := s.layout.encoder(temp)
-	if err != nil {
-		return nil, errors.Join(err, temp.Close())
-	}
-	f := &openFile{folder: folder, temp: temp, enc: enc}
-	s.open[folder] = f
-	return f, nil
-}
+// crowded reports whether there are more partitions than can be encoded at once.
+func (s *fileSet) crowded() bool { return len(s.waiting) > 0 }
 
-// sizes returns those of the largest file and of all.
+// sizes returns the size of the largest file, and the total.
 func (s *fileSet) sizes() (largest, all int64) {
 	for _, f := range s.open {
 		n := f.enc.size()
@@ -103,51 +119,91 @@ func (s *fileSet) sizes() (largest, all int64) {
 	return largest, all
 }
 
-// written is a file that is in the store.
-type written struct {
-	name string
-	size int64
-}
-
-// write brings the files into the store, named by a tick, and begins new ones.
-func (s *fileSet) write(ctx context.Context, tick uint64) ([]written, error) {
-	var out []written
-	for _, folder := range slices.Sorted(maps.Keys(s.open)) {
-		f := s.open[folder]
-		if f.rows == 0 { // its only ones were refused
-			continue
+// write stores the files under the names that a journal entry announces, and empties the set. If repeated is set, an earlier writer may have
+// stored some of them. Those are complete and are left alone, because a reader may be in the middle of one.
+func (s *fileSet) write(ctx context.Context, e entry, repeated bool) error {
+	name := func(folder string) string {
+		return path.Join(s.layout.root, folder, fmt.Sprintf("%s-%016d-%04d%s%s", e.Name, e.Writing, s.number, e.Tag, s.layout.suffix))
+	}
+	for _, folder := range slices.Concat(slices.Sorted(maps.Keys(s.open)), slices.Sorted(maps.Keys(s.waiting))) {
+		if repeated {
+			if _, err := s.store.Stat(ctx, name(folder)); err == nil {
+				continue
+			} else if !errors.Is(err, ErrMissing) {
+				return err
+			}
 		}
-		name := path.Join(s.layout.root, folder, fmt.Sprintf("%s-%016d-%04d%s", s.name, tick, s.number, s.layout.suffix))
-		size, err := f.put(ctx, s.store, name)
+		var err error
+		if f := s.open[folder]; f == nil {
+			_, err = putRows(ctx, s.store, name(folder), s.layout.encoder, slices.Values(s.waiting[folder]))
+		} else if f.rows > 0 { // otherwise all its rows were refused
+			_, err = f.put(ctx, s.store, name(folder))
+		}
 		if err != nil {
-			return out, err
+			return err
 		}
-		out = append(out, written{name, size})
 	}
-	return out, s.close()
+	return s.close()
 }
 
-func (f *openFile) put(ctx context.Context, store Store, name string) (int64, error) {
-	if err := f.enc.finish(); err != nil {
-		return 0, err
-	}
-	size, err := f.temp.Seek(0, io.SeekEnd)
-	if err == nil {
-		_, err = f.temp.Seek(0, io.SeekStart)
-	}
-	if err != nil {
-		return 0, err
-	}
-	return size, store.Put(ctx, name, f.temp, size)
-}
-
-// close drops what wasn't written.
+// close discards the rows that were not written.
 func (s *fileSet) close() error {
 	var errs []error
 	for _, f := range s.open {
 		errs = append(errs, f.temp.Close())
 	}
 	clear(s.open)
-	s.rows = 0
+	clear(s.waiting)
+	s.rows, s.checker = 0, nil
 	return errors.Join(errs...)
+}
+
+func newOpenFile(newEncoder func(io.Writer) (encoder, error)) (*openFile, error) {
+	temp, err := os.CreateTemp("", "millrace-sink-*")
+	if err != nil {
+		return nil, err
+	}
+	if err = os.Remove(temp.Name()); err != nil {
+		return nil, errors.Join(err, temp.Close())
+	}
+	enc, err := newEncoder(temp)
+	if err != nil {
+		return nil, errors.Join(err, temp.Close())
+	}
+	return &openFile{temp: temp, enc: enc}, nil
+}
+
+func (f *openFile) add(row []record.Value) error {
+	if err := f.enc.encode(row); err != nil {
+		return err
+	}
+	f.rows++
+	return nil
+}
+
+// put completes the file, stores it, and returns its size.
+func (f *openFile) put(ctx context.Context, store Store, name string) (int64, error) {
+	if err := f.enc.finish(); err != nil {
+		return 0, err
+	}
+	size, err := f.temp.Seek(0, io.SeekEnd)
+	if err != nil {
+		return 0, err
+	}
+	return size, store.Put(ctx, name, io.NewSectionReader(f.temp, 0, size), size)
+}
+
+// putRows encodes and stores a file at once, and returns its size.
+func putRows(ctx context.Context, store Store, name string, newEncoder func(io.Writer) (encoder, error), rows iter.Seq[[]record.Value]) (int64, error) {
+	f, err := newOpenFile(newEncoder)
+	if err != nil {
+		return 0, err
+	}
+	defer f.temp.Close()
+	for row := range rows {
+		if err := f.add(row); err != nil {
+			return 0, err
+		}
+	}
+	return f.put(ctx, store, name)
 }

@@ -2,6 +2,7 @@ package files
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,8 +11,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/twmb/avro/ocf"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/test/sinkcheck"
@@ -24,24 +23,51 @@ func TestIceberg(t *testing.T) {
 		Connector: &connect.Connector{Sink: SinkOptions, OpenSink: func(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) {
 			return OpenSink(ctx, spec, m.open)
 		}},
-		Options: map[string]string{"path": "out", "format": "iceberg", "size": "1B"}, // each commit is a snapshot
+		Options: map[string]string{"path": "out", "format": "iceberg", "size": "1B", "keep_snapshots": "0"}, // each commit is a snapshot
 		Rule:    sinkcheck.Atomic,
 		Rows:    func(ctx context.Context) ([]sinkcheck.Row, error) { return readTable(ctx, m) },
 	})
 }
 
-// readTable returns the rows of a table's newest snapshot.
+// readTable returns the rows of a table's current snapshot.
 func readTable(ctx context.Context, m *memory) ([]sinkcheck.Row, error) {
-	t := icebergTable{store: m, folder: "out"}
-	if err := t.load(ctx); errors.Is(err, ErrMissing) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	_, manifests, err := t.current(ctx)
+	meta, err := newestMetadata(ctx, m)
 	if err != nil {
 		return nil, err
 	}
+	rows, err := scan(ctx, m, meta.current(), map[string]bool{})
+	var out []sinkcheck.Row
+	for _, row := range rows {
+		at, err := time.Parse(time.RFC3339Nano, row["at"].(string))
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, sinkcheck.Row{ID: int64(row["id"].(float64)), Name: row["name"].(string), Amount: row["amount"].(float64), At: at})
+	}
+	return out, err
+}
+
+// newestMetadata returns empty metadata if there is no table.
+func newestMetadata(ctx context.Context, m *memory) (*tableMetadata, error) {
+	c, meta := &directoryCatalog{store: m, folder: "out"}, &tableMetadata{}
+	version, err := c.newestListed(ctx)
+	if errors.Is(err, ErrMissing) {
+		return meta, nil
+	} else if err != nil {
+		return nil, err
+	}
+	text, err := readAll(ctx, m, c.file(version))
+	return meta, errors.Join(err, json.Unmarshal(text, meta))
+}
+
+// scan applies a snapshot's deletes to its rows as the specification prescribes, and adds the files that it reads to used.
+func scan(ctx context.Context, m *memory, s *snapshot, used map[string]bool) ([]map[string]any, error) {
+	t := &tableFiles{store: m, folder: "out"}
+	manifests, err := t.manifests(ctx, s)
+	if err != nil || s == nil {
+		return nil, err
+	}
+	used[s.ManifestList] = true
 	type file struct {
 		dataFile
 		sequence int64
@@ -49,51 +75,34 @@ func readTable(ctx context.Context, m *memory) ([]sinkcheck.Row, error) {
 	}
 	var files []file
 	for _, l := range manifests {
-		text, err := readSmall(ctx, m, strings.TrimPrefix(l.Path, "memory://"))
+		entries, err := readAvro[manifestEntry](ctx, t, l.Path, nil)
 		if err != nil {
 			return nil, err
 		}
-		r, err := ocf.NewReader(bytes.NewReader(text))
-		if err != nil {
-			return nil, err
-		}
-		for {
-			var e manifestEntry
-			if err := r.Decode(&e); errors.Is(err, io.EOF) {
-				break
-			} else if err != nil {
-				return nil, err
-			}
-			rows, err := readParquet(ctx, m, strings.TrimPrefix(e.File.Path, "memory://"))
+		for _, e := range entries {
+			used[l.Path], used[e.File.Path] = true, true
+			rows, err := readParquet(ctx, m, strings.TrimPrefix(e.File.Path, m.URL("")))
 			if err != nil || int64(len(rows)) != e.File.Records {
 				return nil, fmt.Errorf("%s has %d rows, not %d: %w", e.File.Path, len(rows), e.File.Records, err)
 			}
-			files = append(files, file{e.File, l.Sequence, rows})
+			files = append(files, file{e.File, *cmp.Or(e.Sequence, &l.Sequence), rows})
 		}
 	}
-	var out []sinkcheck.Row
-	for _, f := range files {
-		if f.Content != 0 {
-			continue
-		}
-		gone := map[any]bool{}
-		positions := map[float64]bool{}
-		for _, d := range files {
-			for _, row := range d.rows {
-				if d.Content == 2 && d.sequence > f.sequence {
-					gone[row["id"]] = true
-				} else if d.Content == 1 && row["file_path"] == f.Path {
-					positions[row["pos"].(float64)] = true
-				}
+	deletedAt, positions := map[any]int64{}, map[[2]any]bool{}
+	for _, d := range files {
+		for _, row := range d.rows {
+			if d.Content == contentEqualityDeletes {
+				deletedAt[row["id"]] = max(deletedAt[row["id"]], d.sequence)
+			} else if d.Content == contentPositionDeletes {
+				positions[[2]any{row["file_path"], row["pos"]}] = true
 			}
 		}
+	}
+	var out []map[string]any
+	for _, f := range files {
 		for i, row := range f.rows {
-			if !gone[row["id"]] && !positions[float64(i)] {
-				at, err := time.Parse(time.RFC3339Nano, row["at"].(string))
-				if err != nil {
-					return nil, err
-				}
-				out = append(out, sinkcheck.Row{ID: int64(row["id"].(float64)), Name: row["name"].(string), Amount: row["amount"].(float64), At: at})
+			if f.Content == contentRows && deletedAt[row["id"]] <= f.sequence && !positions[[2]any{f.Path, float64(i)}] {
+				out = append(out, row)
 			}
 		}
 	}
@@ -101,7 +110,7 @@ func readTable(ctx context.Context, m *memory) ([]sinkcheck.Row, error) {
 }
 
 func readParquet(ctx context.Context, m *memory, name string) ([]map[string]any, error) {
-	text, err := readSmall(ctx, m, name)
+	text, err := readAll(ctx, m, name)
 	if err != nil {
 		return nil, err
 	}

@@ -6,25 +6,33 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// journalFolder is beside the files of a sink. Spark, Hive and others pass over names that begin so.
+// journalFolder is stored beside a sink's files. Spark, Hive and others ignore names that start with an underscore.
 const journalFolder = "_millrace"
 
-// entry is what a sink notes of itself.
+// entry is the state of a sink.
 type entry struct {
 	Epoch int64  `json:"epoch"` // of the writer
-	Tick  uint64 `json:"tick"`  // all up to it is in files
-	// Writing is the tick up to which files are being written, and some may be there already; 0: none. They are written again with the same rows under the same names,
-	// or, where they are Whole, all rows of the view, deleted, as a later attempt is of another tick.
+	Tick  uint64 `json:"tick"`  // all changes up to this tick are in files
+	// Round counts how often the user has restarted the sink from the beginning. It keeps new file names apart from old ones.
+	Round int `json:"round,omitempty"`
+	// Writing is the tick of files that may be partly written, or 0. The next writer adds the missing ones. If they are Whole, it deletes
+	// them instead, because its snapshot has another tick.
 	Writing uint64 `json:"writing,omitempty"`
 	Whole   bool   `json:"whole,omitempty"`
+	// Name and Tag are the parts of those files' names. Earlier releases recorded neither, and used no tag.
+	Name string `json:"name,omitempty"`
+	Tag  string `json:"tag,omitempty"`
 }
 
-// journal is the log of a sink: a file for each entry, numbered, of which the last counts. As only one writer can create the next number, another one notices that
-// it isn't alone before it writes anything.
+// journal is a sink's log, with one numbered file for each entry. Only one writer can create the next number, which fences all others. The last two entries
+// are kept, so an entry without its predecessor shows that the directory was deleted.
 type journal struct {
 	store  Store
 	folder string
@@ -32,80 +40,96 @@ type journal struct {
 	last   entry
 }
 
-var errFenced = fault.New(fault.Unavailable, "another node writes the files of this sink by now")
+var (
+	errFenced  = fault.New(fault.Unavailable, "another node has taken over this sink")
+	errDeleted = fault.New(fault.Unavailable, "the sink's directory or table was deleted, so all rows are written again")
+)
 
 func (j *journal) name(number uint64) string {
 	return path.Join(j.folder, fmt.Sprintf("%020d.json", number))
 }
 
-// open reads the last entry, and makes epoch the writer's.
-func (j *journal) open(ctx context.Context, epoch int64) error {
-	names, err := j.names(ctx)
-	if err != nil {
+// load reads the last entry. The number is 0 if there is no journal.
+func (j *journal) load(ctx context.Context) error {
+	numbers, err := j.numbers(ctx)
+	if err != nil || len(numbers) == 0 {
 		return err
 	}
-	for i := len(names) - 1; i >= 0; i-- {
-		text, err := readSmall(ctx, j.store, names[i])
-		if err != nil && !errors.Is(err, ErrMissing) {
-			return err
+	if n := numbers[len(numbers)-1]; n > 1 && !slices.Contains(numbers, n-1) {
+		return j.delete(ctx, numbers)
+	}
+	j.number = numbers[len(numbers)-1]
+	for _, number := range slices.Backward(numbers) {
+		text, err := readAll(ctx, j.store, j.name(number))
+		if errors.Is(err, ErrMissing) { // another writer is advancing the journal, or it is being deleted
+			return errFenced
 		}
-		// One that a crash cut in a store whose Create can leave half a file says nothing; the one before it is still there.
-		if err == nil && json.Unmarshal(text, &j.last) == nil {
-			break
+		// In HDFS a crash can truncate the last entries. They never took effect.
+		if err != nil || json.Unmarshal(text, &j.last) == nil {
+			return err
 		}
 		j.last = entry{}
 	}
-	if n := len(names); n > 0 {
-		if _, err := fmt.Sscanf(path.Base(names[n-1]), "%d.json", &j.number); err != nil {
-			return fault.New(fault.Corrupted, "%s isn't a file of Millrace's; delete it", j.store.URL(names[n-1]))
-		}
+	if numbers[0] > 1 {
+		return fault.New(fault.Corrupted, "the sink's journal in %s is damaged; to write all rows again, delete it together with the sink's files", j.store.URL(j.folder))
 	}
-	if j.last.Epoch > epoch {
-		return errFenced
-	}
-	next := j.last
-	next.Epoch = epoch
-	return j.note(ctx, next)
+	return nil
 }
 
-func (j *journal) names(ctx context.Context) ([]string, error) {
-	var names []string
+// numbers lists the entries in ascending order.
+func (j *journal) numbers(ctx context.Context) ([]uint64, error) {
+	var numbers []uint64
 	err := j.store.List(ctx, j.folder, func(e Entry) error {
-		names = append(names, e.Name)
+		if n, err := strconv.ParseUint(strings.TrimSuffix(path.Base(e.Name), ".json"), 10, 64); err == nil && e.Name == j.name(n) {
+			numbers = append(numbers, n)
+		}
 		return nil
 	})
-	return names, err
+	return numbers, err
 }
 
-// note writes the next entry, unless another writer has.
-func (j *journal) note(ctx context.Context, e entry) error {
+func (j *journal) delete(ctx context.Context, numbers []uint64) error {
+	for _, n := range numbers {
+		if err := j.store.Delete(ctx, j.name(n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// append writes the next entry. It returns errFenced or errDeleted if this writer must stop.
+func (j *journal) append(ctx context.Context, e entry) error {
 	text, err := json.Marshal(e)
 	if err != nil {
 		return err
 	}
-	err = j.store.Create(ctx, j.name(j.number+1), text)
-	if errors.Is(err, ErrExists) {
+	next := j.number + 1
+	if err = createOnce(ctx, j.store, j.name(next), text); errors.Is(err, ErrExists) {
 		return errFenced
-	}
-	if err != nil {
+	} else if err != nil {
 		return err
 	}
-	j.number++
-	j.last = e
-	// The others go, but for the one before. A writer that slept may have created a number that was deleted: then there is a higher one.
-	names, err := j.names(ctx)
-	if err != nil {
+	numbers, err := j.numbers(ctx)
+	switch {
+	case err != nil:
 		return err
+	case len(numbers) > 0 && numbers[len(numbers)-1] > next: // a stalled writer can create a number that was already cleaned up
+		return errFenced
+	case j.number > 0 && !slices.Contains(numbers, j.number):
+		return errDeleted
 	}
-	if len(names) > 0 && names[len(names)-1] > j.name(j.number) {
+	j.number, j.last = next, e
+	return j.delete(ctx, slices.DeleteFunc(numbers, func(n uint64) bool { return n >= next-1 }))
+}
+
+// probe returns errDeleted if this writer's last entry is gone.
+func (j *journal) probe(ctx context.Context) error {
+	numbers, err := j.numbers(ctx)
+	switch {
+	case err != nil || slices.Contains(numbers, j.number):
+		return err
+	case len(numbers) > 0 && numbers[len(numbers)-1] > j.number:
 		return errFenced
 	}
-	for _, name := range names {
-		if name < j.name(j.number-1) {
-			if err := j.store.Delete(ctx, name); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return errDeleted
 }

@@ -19,11 +19,15 @@ type memory struct {
 	mu    sync.Mutex
 	files map[string][]byte
 	left  int // calls until they fail; negative: they don't
+	// afterCreate runs after a file was created. Its error is returned, as after a lost response.
+	afterCreate func(name string) error
 }
 
 func newMemory() *memory { return &memory{files: map[string][]byte{}, left: -1} }
 
-func (m *memory) open(context.Context, connect.Options) (Store, string, error) { return m, "out", nil }
+func (m *memory) open(context.Context, connect.Options, string) (Store, string, error) {
+	return m, "out", nil
+}
 
 func (m *memory) call() error {
 	if m.left == 0 {
@@ -48,6 +52,13 @@ func (m *memory) Put(_ context.Context, name string, content io.ReadSeeker, _ in
 }
 
 func (m *memory) Create(_ context.Context, name string, content []byte) error {
+	if err := m.create(name, content); err != nil || m.afterCreate == nil {
+		return err
+	}
+	return m.afterCreate(name)
+}
+
+func (m *memory) create(name string, content []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.call(); err != nil {
@@ -66,15 +77,36 @@ func (m *memory) names() []string {
 	return slices.Sorted(maps.Keys(m.files))
 }
 
-func (m *memory) List(_ context.Context, folder string, fn func(Entry) error) error {
+func (m *memory) List(ctx context.Context, folder string, fn func(Entry) error) error {
 	for _, name := range m.names() {
 		if strings.HasPrefix(name, folder+"/") {
-			if err := fn(Entry{Name: name, Size: int64(len(m.files[name])), Modified: time.Now()}); err != nil {
+			e, err := m.Stat(ctx, name)
+			if err != nil {
+				continue // deleted since
+			}
+			if err := fn(e); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+func (m *memory) Stat(_ context.Context, name string) (Entry, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	b, ok := m.files[name]
+	if !ok {
+		return Entry{}, ErrMissing
+	}
+	return Entry{Name: name, Size: int64(len(b)), Modified: time.Now(), Version: string(b)}, nil
+}
+
+// remove deletes the files with a prefix.
+func (m *memory) remove(prefix string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.files, func(name string, _ []byte) bool { return strings.HasPrefix(name, prefix) })
 }
 
 func (m *memory) Open(_ context.Context, name string) (io.ReadCloser, error) {
@@ -94,6 +126,6 @@ func (m *memory) Delete(_ context.Context, name string) error {
 	return m.call()
 }
 
-func (m *memory) URL(name string) string { return "memory://" + name }
+func (m *memory) URL(name string) string { return "memory://bucket/" + name }
 
 func (m *memory) Close() error { return nil }

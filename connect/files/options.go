@@ -8,7 +8,10 @@ import (
 
 // SinkOptions are those of all sinks of files.
 var SinkOptions = []connect.Option{
-	{Name: "path", Required: true, Help: "the folder of the files, such as 'lake/hot'"},
+	{Name: "path", Help: "the directory of the files, such as 'lake/hot'"},
+	{Name: "table", Help: "with a catalog, the Iceberg table as 'namespace.name'"},
+	{Name: "keep_snapshots", Kind: connect.Number, Default: "100", Help: "how many of its Iceberg snapshots the sink keeps; 0 keeps all"},
+	{Name: "round_numeric", Kind: connect.Bool, Default: "true", Help: "false makes a row a dead letter if Parquet's DECIMAL cannot hold one of its values exactly"},
 	{Name: "format", Choices: []string{"parquet", "json", "csv", "iceberg"}, Default: "parquet", Help: "json is an object a line; iceberg a table that Spark and others read as of whole ticks"},
 	{Name: "partition_by", Aliases: []string{"partition"}, Kind: connect.List, Help: "columns that folders are made by, or the year, month, day or hour of one: 'region, day(at)'"},
 	{Name: "size", Aliases: []string{"file_size", "target_file_size"}, Kind: connect.Size, Default: "128MiB", Help: "a file is written when it has this size"},

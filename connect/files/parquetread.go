@@ -28,6 +28,7 @@ type parquetRecords struct {
 	number int64
 	leaves [][]parquet.Value // of the row, by leaf
 	out    []byte
+	unfit  error // why a value of the row cannot be converted
 }
 
 func newParquetRecords(in io.Reader, spec fileSpec) (_ *parquetRecords, err error) {
@@ -50,12 +51,12 @@ func newParquetRecords(in io.Reader, spec fileSpec) (_ *parquetRecords, err erro
 	r := &parquetRecords{temp: temp, batch: make([]parquet.Row, 128), folders: spec.folders}
 	err = guarded(func() error {
 		r.file, err = parquet.OpenFile(temp, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
-		if err != nil {
-			return err
+		if err != nil { // not wrapped, so that an offset outside the file is not taken for a failure of the disk
+			return errors.New(err.Error())
 		}
 		leaves := 0
 		for _, f := range r.file.Schema().Fields() {
-			r.columns = append(r.columns, newParquetColumn(f, f.Name(), 0, 0, &leaves))
+			r.columns = append(r.columns, newParquetColumn(f, f.Name(), 0, 0, &leaves, &r.unfit))
 		}
 		r.leaves = make([][]parquet.Value, leaves)
 		return r.match(spec.columns)
@@ -108,12 +109,19 @@ func (r *parquetRecords) next() (value []byte, err error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, &brokenFile{err}
 	}
+	if err != nil {
+		return nil, err
+	}
 	r.at++
 	r.number++
+	if unfit := r.unfit; unfit != nil {
+		r.unfit = nil
+		return nil, &datafile.LineError{Err: unfit}
+	}
 	if len(value) > maxRecord {
 		return nil, &datafile.LineError{Err: fmt.Errorf("longer than the %d bytes that a record may have", maxRecord)}
 	}
-	return value, err
+	return value, nil
 }
 
 // fill makes sure that there is a row in the batch; io.EOF: there is none.

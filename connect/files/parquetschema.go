@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/apd/v3"
 	"github.com/parquet-go/parquet-go"
@@ -26,6 +27,7 @@ type shape struct {
 	id    int // Iceberg's number of the field
 	leaf  int // number of the first leaf
 	below []*shape
+	exact bool // a NUMERIC that would be rounded is refused
 
 	// Definition and repetition levels of a value that is there: see Dremel (Melnik and others, 2010), after which Parquet is made.
 	defined, repeated int
@@ -68,6 +70,35 @@ func newShapes(columns record.Schema) []*shape {
 		level = next
 	}
 	return out
+}
+
+// newSinkShapes is newShapes with a sink's options applied.
+func newSinkShapes(columns record.Schema, o connect.Options) []*shape {
+	out := newShapes(columns)
+	for level := slices.Clone(out); len(level) > 0; level = append(level[1:], level[0].below...) {
+		level[0].exact = !o.Bool("round_numeric")
+	}
+	return out
+}
+
+// roundingNotice names the columns whose values a sink may round.
+func roundingNotice(spec connect.SinkSpec) []string {
+	var unconstrained func(record.Field) bool
+	unconstrained = func(f record.Field) bool {
+		numeric := f.Type == record.Numeric || f.Type.IsArray() && f.Type.Elem() == record.Numeric
+		return numeric && f.Declared.Kind == record.DeclaredNothing || slices.ContainsFunc(f.Declared.Fields, unconstrained)
+	}
+	var names []string
+	for _, f := range spec.Columns {
+		if unconstrained(f) {
+			names = append(names, f.Name)
+		}
+	}
+	if len(names) == 0 || !spec.Options.Bool("round_numeric") {
+		return nil
+	}
+	return []string{fmt.Sprintf("NUMERIC without a precision is rounded to %d decimal places (%s); cast it to NUMERIC(p, s) or TEXT, or set round_numeric = false",
+		freeScale, strings.Join(names, ", "))}
 }
 
 func (s *shapes) shape(f record.Field, defined, repeated int) *shape {
@@ -260,6 +291,9 @@ func (s *shape) value(v record.Value) (parquet.Value, error) {
 	case kindBool:
 		return parquet.BooleanValue(v.Int != 0), nil
 	case kindInt:
+		if v.Int != int64(int32(v.Int)) {
+			return parquet.Value{}, &unfitError{fmt.Sprintf("column %s: %d does not fit 32 bits", s.field.Name, v.Int)}
+		}
 		return parquet.Int32Value(int32(v.Int)), nil
 	case kindLong:
 		return parquet.Int64Value(v.Int), nil
@@ -292,6 +326,10 @@ func (s *shape) decimal(text []byte) (parquet.Value, error) {
 	}
 	if err != nil || d.Form != apd.Finite {
 		return parquet.Value{}, &unfitError{fmt.Sprintf("column %s: %s is no DECIMAL(%d, %d)", s.field.Name, text, precision, scale)}
+	}
+	var given apd.Decimal
+	if s.exact && (record.ParseNumeric(&given, text) != nil || given.Cmp(&d) != 0) {
+		return parquet.Value{}, &unfitError{fmt.Sprintf("column %s: %s has more than %d decimal places; cast it to NUMERIC(p, s) or TEXT", s.field.Name, text, scale)}
 	}
 	n := d.Coeff.MathBigInt()
 	n.Mul(n, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(d.Exponent)+int64(scale)), nil))

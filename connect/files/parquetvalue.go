@@ -3,6 +3,7 @@ package files
 import (
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"math"
 	"math/big"
 	"strconv"
@@ -28,10 +29,11 @@ type parquetColumn struct {
 	defined  int // definition level of a value that is there
 	repeats  int // repetition level of the next value of a list
 	below    []*parquetColumn
+	unfit    *error // receives the reason why a value cannot be converted
 }
 
-func newParquetColumn(n parquet.Node, name string, defined, repeats int, leaves *int) *parquetColumn {
-	c := &parquetColumn{name: name, leaf: *leaves, optional: n.Optional(), repeated: n.Repeated()}
+func newParquetColumn(n parquet.Node, name string, defined, repeats int, leaves *int, unfit *error) *parquetColumn {
+	c := &parquetColumn{name: name, leaf: *leaves, optional: n.Optional(), repeated: n.Repeated(), unfit: unfit}
 	if c.optional || c.repeated {
 		defined++
 	}
@@ -48,7 +50,7 @@ func newParquetColumn(n parquet.Node, name string, defined, repeats int, leaves 
 		return c
 	}
 	for _, f := range n.Fields() {
-		c.below = append(c.below, newParquetColumn(f, f.Name(), defined, repeats, leaves))
+		c.below = append(c.below, newParquetColumn(f, f.Name(), defined, repeats, leaves, unfit))
 	}
 	return c
 }
@@ -159,7 +161,7 @@ func (c *parquetColumn) value(dst []byte, v parquet.Value) []byte {
 		if t.IsAdjustedToUTC {
 			kind = record.TimestampTZ
 		}
-		return record.AppendJSONValue(dst, record.Value{Type: kind, Int: micros(v.Int64(), t.Unit)})
+		return c.timestamp(dst, kind, v.Int64(), t.Unit)
 	case *format.TimeType:
 		n := v.Int64()
 		if c.kind == parquet.Int32 {
@@ -167,7 +169,11 @@ func (c *parquetColumn) value(dst []byte, v parquet.Value) []byte {
 		}
 		return record.AppendJSONValue(dst, record.Value{Type: record.Time, Int: micros(n, t.Unit)})
 	case *format.DateType:
-		return record.AppendJSONValue(dst, record.Value{Type: record.Date, Int: int64(v.Int32())})
+		days := int64(v.Int32())
+		if days == math.MaxInt32 || days == -math.MaxInt32 { // DuckDB's infinities
+			days = infinity(days)
+		}
+		return record.AppendJSONValue(dst, record.Value{Type: record.Date, Int: days})
 	case *format.DecimalType:
 		return c.decimal(dst, v, t.Scale)
 	case *format.IntType:
@@ -219,7 +225,10 @@ func (c *parquetColumn) plain(dst []byte, v parquet.Value) []byte {
 	case parquet.Int96: // how Spark and Impala wrote times once: nanoseconds of a Julian day
 		n := v.Int96()
 		nanos, day := int64(n[0])|int64(n[1])<<32, int64(n[2])-2440588
-		return record.AppendJSONValue(dst, record.Value{Type: record.TimestampTZ, Int: day*86_400_000_000 + nanos/1000})
+		if day < record.MinTimestamp/microsPerDay || day >= record.MaxTimestamp/microsPerDay || nanos < 0 || nanos/1000 > microsPerDay {
+			return c.refuse(dst, "the timestamp is out of range")
+		}
+		return record.AppendJSONValue(dst, record.Value{Type: record.TimestampTZ, Int: day*microsPerDay + nanos/1000})
 	case parquet.Float:
 		if f := float64(v.Float()); !math.IsNaN(f) && !math.IsInf(f, 0) {
 			return strconv.AppendFloat(dst, f, 'g', -1, 32) // as short as it was
@@ -233,6 +242,8 @@ func (c *parquetColumn) plain(dst []byte, v parquet.Value) []byte {
 	switch {
 	case c.want == record.JSONB && json.Valid(b): // as Parquet has no such type that all read, it is text there
 		return append(dst, b...)
+	case c.want == record.Text && !utf8.Valid(b):
+		return c.refuse(dst, "the value is not valid UTF-8; declare the column as BYTEA")
 	case c.want == record.Bytea || !isText && c.want != record.Text && c.logical == nil || !utf8.Valid(b):
 		return record.AppendJSONValue(dst, record.Value{Type: record.Bytea, Bytes: b})
 	}
@@ -256,11 +267,41 @@ func (c *parquetColumn) decimal(dst []byte, v parquet.Value, scale int32) []byte
 	return append(dst, d.Text('f')...)
 }
 
+const microsPerDay = 86_400_000_000
+
+// refuse makes the row a dead letter.
+func (c *parquetColumn) refuse(dst []byte, reason string) []byte {
+	*c.unfit = fmt.Errorf("column %q: %s", c.name, reason)
+	return append(dst, "null"...)
+}
+
+func infinity(sign int64) int64 {
+	if sign < 0 {
+		return record.MinusInfinity
+	}
+	return record.Infinity
+}
+
+func (c *parquetColumn) timestamp(dst []byte, kind record.Type, n int64, unit format.TimeUnit) []byte {
+	_, millis := unit.Value.(*format.MilliSeconds)
+	switch {
+	case n == math.MaxInt64 || n == -math.MaxInt64: // DuckDB's infinities
+		return record.AppendJSONValue(dst, record.Value{Type: kind, Int: infinity(n)})
+	case millis && (n > record.MaxTimestamp/1000 || n < record.MinTimestamp/1000) || micros(n, unit) < record.MinTimestamp:
+		return c.refuse(dst, "the timestamp is out of range")
+	}
+	return record.AppendJSONValue(dst, record.Value{Type: kind, Int: micros(n, unit)})
+}
+
+// micros converts a time to microseconds. It drops further digits, which rounds down also before 1970.
 func micros(n int64, unit format.TimeUnit) int64 {
 	switch unit.Value.(type) {
 	case *format.MilliSeconds:
 		return n * 1000
 	case *format.NanoSeconds:
+		if n%1000 < 0 {
+			return n/1000 - 1
+		}
 		return n / 1000
 	}
 	return n

@@ -49,6 +49,9 @@ func parsePartitions(parts []string, columns record.Schema) ([]partition, error)
 		case p.layout == "" && (t.IsArray() || slices.Contains([]record.Type{record.Row, record.JSONB, record.Bytea, record.Double}, t)):
 			return nil, wrong("files can't be kept apart by %s, which is %s", part, columns[p.column].TypeName())
 		}
+		if p.layout != "" && columns.Index(p.name) >= 0 {
+			return nil, wrong("the directories would be named %s, like another column", p.name)
+		}
 		if slices.ContainsFunc(out, func(o partition) bool { return o.name == p.name }) {
 			return nil, wrong("%s is given twice", p.name)
 		}
@@ -57,22 +60,35 @@ func parsePartitions(parts []string, columns record.Schema) ([]partition, error)
 	return out, nil
 }
 
-// appendFolder appends the partition's folder of a row, region=north.
-func (p partition) appendFolder(dst []byte, row []record.Value) []byte {
-	dst = append(append(dst, p.name...), '=')
+// maxDirectoryName is the limit of HDFS, and of S3 servers that store objects in a file system, in bytes.
+const maxDirectoryName = 255
+
+// appendFolder appends a row's directory, such as region=north. An *unfitError means that no directory can represent the value.
+func (p partition) appendFolder(dst []byte, row []record.Value) ([]byte, error) {
+	start := len(dst)
+	dst = append(appendEscaped(dst, []byte(p.name)), '=')
 	v := row[p.column]
-	text := record.AppendTextValue(nil, v)
-	switch {
-	case v.Null || len(text) == 0: // Hive has no folder for an empty text either
-		return append(dst, nullFolder...)
+	if v.Null {
+		return append(dst, nullFolder...), nil
+	}
+	switch text := record.AppendTextValue(nil, v); {
+	case len(text) == 0:
+		return dst, &unfitError{fmt.Sprintf("column %s: readers take the directory of an empty string for NULL; partition by nullif(%[1]s, '') or another value", p.name)}
 	case p.layout != "" && !record.IsInfinite(v.Int):
 		at := time.UnixMicro(v.Int)
 		if v.Type == record.Date {
 			at = time.Unix(v.Int*24*3600, 0)
 		}
-		return at.UTC().AppendFormat(dst, p.layout)
+		dst = at.UTC().AppendFormat(dst, p.layout)
+	case string(text) == nullFolder || strings.EqualFold(string(text), "NULL"): // DuckDB reads the second as NULL too
+		dst = append(fmt.Appendf(dst, "%%%02X", text[0]), text[1:]...)
+	default:
+		dst = appendEscaped(dst, text)
 	}
-	return appendEscaped(dst, text)
+	if len(dst)-start > maxDirectoryName {
+		return dst, &unfitError{fmt.Sprintf("column %s: the value makes a directory name of more than %d bytes", p.name, maxDirectoryName)}
+	}
+	return dst, nil
 }
 
 // appendEscaped writes what a folder's name can't have as Hive does: %3A.

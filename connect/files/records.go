@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/datafile"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/spelling"
 )
@@ -51,12 +53,14 @@ type folderValue struct {
 
 func folderValues(folders string, columns record.Schema) []folderValue {
 	var out []folderValue
+	names := columnNames(columns)
 	for part := range strings.SplitSeq(folders, "/") {
 		name, value, ok := strings.Cut(part, "=")
-		if !ok || columns.Index(name) < 0 {
+		i := names.Find(unescape(name))
+		if !ok || i < 0 {
 			continue
 		}
-		v := folderValue{name, []byte("null")}
+		v := folderValue{columns[i].Name, []byte("null")}
 		if value != nullFolder {
 			v.json = connect.AppendJSONText(nil, unescape(value))
 		}
@@ -82,7 +86,9 @@ func openRecords(in io.Reader, spec fileSpec) (records, error) {
 	} else {
 		out, err = newTextRecords(in, spec)
 	}
-	if err != nil {
+	if _, local := errors.AsType[*fs.PathError](err); local { // the node's temporary file failed, which says nothing about this file
+		return nil, fault.Wrap(fault.Unavailable, err, "copying %s to a temporary file", spec.name)
+	} else if err != nil {
 		return nil, &brokenFile{err}
 	}
 	return out, nil

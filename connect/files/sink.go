@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 )
 
@@ -21,8 +22,8 @@ const (
 	tickColumn = "_tick"
 )
 
-// sink writes files. It gathers commits until a file is large or old enough, notes the tick up to which it writes, writes the files and notes that they are there. After a
-// crash in between the same changes come again: those up to the noted tick go into files of the same names.
+// sink writes plain files. It gathers commits until a file is large or old enough. It then records the tick in the journal, writes the files, and records
+// that they are complete. After a crash in between, the same changes arrive again, and the missing files are written.
 type sink struct {
 	spec    connect.SinkSpec
 	store   Store
@@ -31,7 +32,10 @@ type sink struct {
 	journal journal
 	set     *fileSet
 	roll    rolling
-	again   uint64 // tick of the files that a writer before this one may have left in part; 0: none
+	again   uint64    // the tick of files that an earlier writer may have written in part, or 0
+	started bool      // Write has been called
+	probed  time.Time // when the journal was last known to exist
+	notices []string
 	row     []record.Value
 	now     func() time.Time
 }
@@ -39,7 +43,12 @@ type sink struct {
 // OpenSink returns a sink of files.
 func OpenSink(ctx context.Context, spec connect.SinkSpec, open Opener) (connect.Sink, error) {
 	format := spec.Options.Text("format")
-	if format == "iceberg" {
+	switch {
+	case spec.Options.Has("table") && format != "iceberg":
+		return nil, &connect.OptionError{Option: "table", Message: "the option table requires format = 'iceberg'"}
+	case !spec.Options.Has("table") && !spec.Options.Has("path"):
+		return nil, &connect.OptionError{Option: "path", Message: "the option path is missing", Hint: "write the directory of the files, such as path = 'lake/hot'"}
+	case format == "iceberg":
 		return openTable(ctx, spec, open)
 	}
 	compression, err := compressionOf(spec.Options, format)
@@ -52,6 +61,9 @@ func OpenSink(ctx context.Context, spec connect.SinkSpec, open Opener) (connect.
 	}
 	columns := spec.Columns
 	if s.changes {
+		if columns.Index(opColumn) >= 0 || columns.Index(tickColumn) >= 0 {
+			return nil, &connect.OptionError{Option: "envelope", Message: "the envelope 'changes' adds the columns _op and _tick, and the rows already have one of them", Hint: "rename that column"}
+		}
 		columns = append(columns[:len(columns):len(columns)], record.Field{Name: opColumn, Type: record.Text}, record.Field{Name: tickColumn, Type: record.BigInt})
 	}
 	if s.layout, err = newLayout(spec.Options, columns, format, compression); err != nil {
@@ -60,15 +72,18 @@ func OpenSink(ctx context.Context, spec connect.SinkSpec, open Opener) (connect.
 	if s.changes {
 		for _, p := range s.layout.partitions {
 			if !slices.Contains(spec.Key, p.column) {
-				return nil, &connect.OptionError{Option: "partition_by", Message: fmt.Sprintf("%s isn't in the key: that a row has gone couldn't be said where the row was", columns[p.column].Name)}
+				return nil, &connect.OptionError{Option: "partition_by", Message: fmt.Sprintf("%s is not part of the key, so a deletion could not be written to the row's directory", columns[p.column].Name)}
 			}
 		}
 	}
-	if s.store, s.layout.root, err = open(ctx, spec.Options); err != nil {
+	if s.store, s.layout.root, err = open(ctx, spec.Options, spec.Options.Text("path")); err != nil {
 		return nil, err
 	}
 	s.journal = journal{store: s.store, folder: path.Join(s.layout.root, journalFolder, spec.ID)}
-	s.set = newFileSet(s.store, s.layout, fileName(spec.Name))
+	s.set = newFileSet(s.store, s.layout)
+	if format == "parquet" {
+		s.notices = roundingNotice(spec)
+	}
 	return s, nil
 }
 
@@ -105,7 +120,7 @@ func newLayout(o connect.Options, columns record.Schema, format, compression str
 		return nil, &connect.OptionError{Option: "partition_by", Message: "no column is left for the files"}
 	}
 	if format == "parquet" {
-		shapes := newShapes(kept)
+		shapes := newSinkShapes(kept, o)
 		l.suffix = "." + compression + ".parquet"
 		l.encoder = func(w io.Writer) (encoder, error) { return newParquetEncoder(w, shapes, compression), nil }
 		return l, nil
@@ -115,41 +130,75 @@ func newLayout(o connect.Options, columns record.Schema, format, compression str
 	return l, nil
 }
 
-func (s *sink) Check(ctx context.Context) error { return checkWritable(ctx, s.store, s.journal.folder) }
-
-// checkWritable writes a file and deletes it.
-func checkWritable(ctx context.Context, store Store, folder string) error {
-	name := path.Join(folder, "check")
-	if err := store.Put(ctx, name, strings.NewReader("ok"), 2); err != nil {
+func (s *sink) Check(ctx context.Context) error {
+	if err := checkWritable(ctx, s.store, s.layout.root); err != nil {
 		return err
 	}
-	return store.Delete(ctx, name)
+	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
+		if hidden(strings.TrimPrefix(e.Name, s.layout.root)) {
+			return nil
+		}
+		return errEnough
+	})
+	if errors.Is(err, errEnough) {
+		s.notices = append(s.notices, fmt.Sprintf("%s already has files; they remain, and readers see their rows beside the new ones", s.store.URL(s.layout.root)))
+		return nil
+	}
+	return err
 }
 
+// Notice implements connect.Noticer.
+func (s *sink) Notice() string { return strings.Join(s.notices, "; ") }
+
 func (s *sink) Position(ctx context.Context) (uint64, bool, error) {
-	if err := s.journal.open(ctx, s.spec.Epoch); err != nil {
+	if err := s.journal.load(ctx); err != nil {
 		return 0, true, err
 	}
+	if s.journal.number == 0 {
+		if err := s.checkNoOwnFiles(ctx); err != nil {
+			return 0, true, err
+		}
+	}
 	last := s.journal.last
+	if last.Epoch > s.spec.Epoch {
+		return 0, true, errFenced
+	}
+	if last.Epoch = s.spec.Epoch; last.Writing != 0 && last.Name == "" {
+		last.Name = fileName(s.spec.Name)
+	}
+	if err := s.journal.append(ctx, last); err != nil {
+		return 0, true, err
+	}
 	if last.Whole {
-		if err := s.deleteWhole(ctx, last.Writing); err != nil {
+		if err := s.deleteUnfinished(ctx); err != nil {
 			return 0, true, err
 		}
-		last.Writing, last.Whole = 0, false
-		if err := s.journal.note(ctx, last); err != nil {
-			return 0, true, err
-		}
+		return 0, true, s.noteWritten(ctx, 0)
 	}
 	s.again = last.Writing
 	return last.Tick, true, nil
 }
 
-// deleteWhole deletes the files of a first writing that didn't come to its end.
-func (s *sink) deleteWhole(ctx context.Context, tick uint64) error {
+// checkNoOwnFiles prevents a restart from the beginning from duplicating rows. It deletes nothing, because the stream may no longer have those rows.
+func (s *sink) checkNoOwnFiles(ctx context.Context) error {
+	own := regexp.MustCompile(`-\d{16}-\d+-` + tagOf(s.spec.ID) + `(r\d+)?\.`)
+	return s.store.List(ctx, s.layout.root, func(e Entry) error {
+		if name := path.Base(e.Name); hidden(name) || !own.MatchString(name) {
+			return nil
+		}
+		// This is retried soon, because the directory may be in the middle of being deleted.
+		return fault.New(fault.Unavailable, "the sink's journal %s was deleted, but files such as %s remain; delete or move the sink's files to have all rows written again",
+			s.store.URL(s.journal.folder), s.store.URL(e.Name))
+	})
+}
+
+// deleteUnfinished deletes the files that the journal's last entry announces.
+func (s *sink) deleteUnfinished(ctx context.Context) error {
+	last := s.journal.last
+	pattern := regexp.MustCompile(fmt.Sprintf(`^%s-%016d-\d+%s$`, regexp.QuoteMeta(last.Name), last.Writing, regexp.QuoteMeta(last.Tag+s.layout.suffix)))
 	var names []string
-	of := fmt.Sprintf("%s-%016d-", s.set.name, tick)
 	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
-		if strings.HasPrefix(path.Base(e.Name), of) {
+		if pattern.MatchString(path.Base(e.Name)) {
 			names = append(names, e.Name)
 		}
 		return nil
@@ -161,44 +210,61 @@ func (s *sink) deleteWhole(ctx context.Context, tick uint64) error {
 }
 
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
+	if c.Whole && c.Previous != 0 {
+		return connect.ErrCantReplace
+	}
+	// RESUME WITH (start = 'earliest') goes back behind the journal's tick. The files of the earlier round remain.
+	if last := s.journal.last; (c.Whole || !s.started) && c.Previous < last.Tick {
+		if err := errors.Join(s.set.close(), s.journal.append(ctx, entry{Epoch: s.spec.Epoch, Tick: c.Previous, Round: last.Round + 1})); err != nil {
+			return err
+		}
+		s.again = 0
+	}
+	s.started = true
 	if c.Whole {
 		return s.writeWhole(ctx, c)
 	}
+	after := uint64(0)
 	if s.again != 0 && c.Tick >= s.again {
-		upTo := s.again
-		if err := s.gather(ctx, c, 0, upTo); err != nil {
+		after = s.again
+		if err := s.gather(ctx, c, 0, after); err != nil {
 			return err
 		}
-		if err := s.write(ctx, upTo); err != nil {
+		if err := s.write(ctx, after); err != nil {
 			return err
 		}
-		if err := s.gather(ctx, c, upTo, c.Tick); err != nil {
-			return err
-		}
-	} else if err := s.gather(ctx, c, 0, c.Tick); err != nil {
+	}
+	if err := s.gather(ctx, c, after, c.Tick); err != nil {
 		return err
 	}
-	if s.again == 0 && (s.roll.full(s.set.sizes()) || len(s.set.open) > maxOpen) {
+	if s.again == 0 && (s.roll.full(s.set.sizes()) || s.set.crowded()) {
 		return s.write(ctx, c.Tick)
 	}
 	return nil
 }
 
-// writeWhole writes all rows that a view has. They may be many: files are written as they are full.
+// writeWhole writes all rows of a view. Files are stored as they fill up.
 func (s *sink) writeWhole(ctx context.Context, c *connect.Commit) error {
-	if c.Previous != 0 || s.journal.last.Tick != 0 {
-		return connect.ErrCantReplace
-	}
-	if err := s.journal.note(ctx, entry{Epoch: s.spec.Epoch, Writing: c.Tick, Whole: true}); err != nil {
+	if err := s.announce(ctx, c.Tick, true); err != nil {
 		return err
 	}
 	if err := s.gather(ctx, c, 0, c.Tick); err != nil {
 		return err
 	}
-	if _, err := s.set.write(ctx, c.Tick); err != nil {
+	if err := s.set.write(ctx, s.journal.last, false); err != nil {
 		return err
 	}
 	return s.noteWritten(ctx, c.Tick)
+}
+
+// announce records the names of the files that are about to be written.
+func (s *sink) announce(ctx context.Context, tick uint64, whole bool) error {
+	next := s.journal.last
+	next.Writing, next.Whole, next.Name, next.Tag = tick, whole, fileName(s.spec.Name), "-"+tagOf(s.spec.ID)
+	if next.Round > 0 {
+		next.Tag += fmt.Sprint("r", next.Round)
+	}
+	return s.journal.append(ctx, next)
 }
 
 // gather takes in the changes of the ticks after one, up to another.
@@ -220,8 +286,8 @@ func (s *sink) gather(ctx context.Context, c *connect.Commit, after, upTo uint64
 		if taken++; taken%1000 != 0 {
 			continue
 		}
-		if largest, all := s.set.sizes(); c.Whole && (s.roll.full(largest, all) || len(s.set.open) > maxOpen) {
-			if _, err := s.set.write(ctx, c.Tick); err != nil {
+		if largest, all := s.set.sizes(); c.Whole && (s.roll.full(largest, all) || s.set.crowded()) {
+			if err := s.set.write(ctx, s.journal.last, false); err != nil {
 				return err
 			}
 			s.set.number++
@@ -241,7 +307,7 @@ func (s *sink) take(c *connect.Commit, change *connect.Change) error {
 		}
 		s.row = append(s.row, record.Value{Type: record.Text, Bytes: []byte(op)}, record.Value{Type: record.BigInt, Int: int64(change.Tick)})
 	} else if change.Delete {
-		return c.Refuse(change, errors.New("the row has gone, which files of rows can't say; write envelope = 'changes' or format = 'iceberg'"))
+		return c.Refuse(change, errors.New("the envelope 'rows' cannot represent a deletion; use envelope = 'changes' or format = 'iceberg'"))
 	}
 	err := s.set.add(s.row)
 	var unfit *unfitError
@@ -252,28 +318,27 @@ func (s *sink) take(c *connect.Commit, change *connect.Change) error {
 }
 
 func (s *sink) Flush(ctx context.Context) (uint64, error) {
-	noted := s.journal.last.Tick
-	if now := s.now(); !s.roll.old(now, noted) || s.roll.tick <= noted {
+	noted, now := s.journal.last.Tick, s.now()
+	// While an earlier writer's files are being repeated, a write would cover only some of their rows, and the others would later appear twice.
+	if s.again == 0 && s.roll.old(now, noted) && s.roll.tick > noted {
+		return s.roll.tick, s.write(ctx, s.roll.tick)
+	}
+	if now.Sub(s.probed) < probeEvery {
 		return noted, nil
 	}
-	if s.set.rows == 0 { // nothing to write, but changes up to here needn't be kept
-		return s.roll.tick, s.noteWritten(ctx, s.roll.tick)
-	}
-	tick := s.roll.tick
-	return tick, s.write(ctx, tick)
+	s.probed = now
+	return noted, s.journal.probe(ctx)
 }
 
-// write writes what is gathered, all up to a tick.
+// write stores the gathered rows, which are all changes up to a tick.
 func (s *sink) write(ctx context.Context, tick uint64) error {
 	if s.set.rows > 0 {
 		if s.journal.last.Writing != tick {
-			next := s.journal.last
-			next.Writing = max(tick, s.again) // as the files are called
-			if err := s.journal.note(ctx, next); err != nil {
+			if err := s.announce(ctx, tick, false); err != nil {
 				return err
 			}
 		}
-		if _, err := s.set.write(ctx, s.journal.last.Writing); err != nil {
+		if err := s.set.write(ctx, s.journal.last, s.again != 0); err != nil {
 			return err
 		}
 	}
@@ -281,18 +346,19 @@ func (s *sink) write(ctx context.Context, tick uint64) error {
 }
 
 func (s *sink) noteWritten(ctx context.Context, tick uint64) error {
-	s.again, s.set.number = 0, 0
+	s.again, s.set.number, s.probed = 0, 0, s.now()
 	s.roll.wrote()
-	return s.journal.note(ctx, entry{Epoch: s.spec.Epoch, Tick: tick})
+	err := s.journal.append(ctx, entry{Epoch: s.spec.Epoch, Tick: tick, Round: s.journal.last.Round})
+	if errors.Is(err, errDeleted) && s.journal.last.Writing != 0 { // these files may have been written after the deletion
+		return errors.Join(err, s.deleteUnfinished(ctx))
+	}
+	return err
 }
 
 func (s *sink) Close() error { return errors.Join(s.set.close(), s.store.Close()) }
 
-// Drop deletes the sink's journal. The files stay.
+// Drop deletes the sink's journal. The files remain.
 func (s *sink) Drop(ctx context.Context) error {
-	names, err := s.journal.names(ctx)
-	for _, name := range names {
-		err = errors.Join(err, s.store.Delete(ctx, name))
-	}
-	return err
+	numbers, err := s.journal.numbers(ctx)
+	return errors.Join(err, s.journal.delete(ctx, numbers))
 }

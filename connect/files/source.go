@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,9 +21,10 @@ import (
 
 // Bounds of what a source has in memory.
 const (
-	batchRecords = 1000
-	batchBytes   = 1 << 20
-	mostListed   = 100_000 // new files of which a look takes note; the next look finds the others
+	batchRecords   = 1000
+	batchBytes     = 1 << 20
+	mostListed     = 100_000 // new files of which a look takes note; the next look finds the others
+	describeListed = 5000    // files that CREATE lists, to notice the metadata of a table
 )
 
 // source reads the files of a folder, each once, in the order of their names, and those that come as they come.
@@ -40,8 +42,9 @@ type source struct {
 
 // place is the position of the split "file".
 type place struct {
-	Name string `json:"file"`
-	Row  int64  `json:"row"` // how many records of it are in
+	Name    string `json:"file"`
+	Row     int64  `json:"row"`               // the number of records that were read
+	Version uint32 `json:"version,omitempty"` // see versionOf; 0 in positions of earlier releases
 }
 
 // currentSplit has the place in the file that is being read.
@@ -55,7 +58,7 @@ func OpenSource(ctx context.Context, spec connect.SourceSpec, open Opener) (conn
 	if s.encoding, err = datafile.FindEncoding(o.Text("encoding")); err != nil {
 		return nil, &connect.OptionError{Option: "encoding", Message: err.Error()}
 	}
-	if s.store, s.folder, err = open(ctx, o); err != nil {
+	if s.store, s.folder, err = open(ctx, o, o.Text("path")); err != nil {
 		return nil, err
 	}
 	if i := strings.IndexAny(s.folder, "*?["); i >= 0 && s.match == "" { // path = 'incoming/*.csv'
@@ -76,16 +79,24 @@ func (s *source) below(name string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(name, s.folder), "/")
 }
 
-// wants tells whether a file is one to be read: not those that Hadoop, Spark and Millrace hide, nor those that are being copied.
+// hidden reports whether Hadoop's convention hides a relative path.
+func hidden(name string) bool {
+	for part := range strings.SplitSeq(name, "/") {
+		if strings.HasPrefix(part, ".") || strings.HasPrefix(part, "_") && !strings.Contains(part, "=") {
+			return true
+		}
+	}
+	return false
+}
+
+// tableLog matches the metadata of an Iceberg, Delta Lake or Hudi table.
+var tableLog = regexp.MustCompile(`(^|/)(metadata/[^/]*\.metadata\.json|_delta_log/\d{20}\.json|\.hoodie/hoodie\.properties)$`)
+
+// wants reports whether a file is to be read. Hidden files and files that are being copied are not.
 func (s *source) wants(e Entry) bool {
 	below := s.below(e.Name)
-	if e.Size == 0 || strings.HasSuffix(below, "._COPYING_") || strings.HasSuffix(below, ".tmp") {
+	if e.Size == 0 || strings.HasSuffix(below, "._COPYING_") || strings.HasSuffix(below, ".tmp") || hidden(below) {
 		return false
-	}
-	for part := range strings.SplitSeq(below, "/") {
-		if strings.HasPrefix(part, ".") || strings.HasPrefix(part, "_") && !strings.Contains(part, "=") {
-			return false
-		}
 	}
 	switch {
 	case s.match == "":
@@ -97,29 +108,34 @@ func (s *source) wants(e Entry) bool {
 	return ok
 }
 
-// look calls fn with the files to be read. The path may be that of one file.
+// look calls fn for each file to be read. The path may name a single file.
 func (s *source) look(ctx context.Context, fn func(Entry) error) error {
 	found := false
-	each := func(e Entry) error {
+	err := s.store.List(ctx, s.folder, func(e Entry) error {
 		found = true
+		if s.match == "" && tableLog.MatchString(s.below(e.Name)) {
+			return fault.New(fault.Unsupported, "%s belongs to an Iceberg, Delta Lake or Hudi table, whose files include deleted and uncommitted rows; "+
+				"read an export of the table, or select files with the option match", s.store.URL(e.Name))
+		}
 		if !s.wants(e) {
 			return nil
 		}
 		return fn(e)
-	}
-	if err := s.store.List(ctx, s.folder, each); err != nil || found || !strings.Contains(path.Base(s.folder), ".") {
+	})
+	if found || s.folder == "" || connect.IsOutage(err) || ctx.Err() != nil {
 		return err
 	}
-	parent := path.Dir(s.folder)
-	if parent == "." {
-		parent = ""
+	// A policy for a single file denies the listing, and a policy for a directory denies this request. Either answer suffices.
+	e, statErr := s.store.Stat(ctx, s.folder)
+	switch {
+	case connect.IsOutage(statErr):
+		return statErr
+	case statErr != nil:
+		return err
+	case e.Size == 0:
+		return nil
 	}
-	return s.store.List(ctx, parent, func(e Entry) error {
-		if e.Name != s.folder || e.Size == 0 {
-			return nil
-		}
-		return fn(e)
-	})
+	return fn(e)
 }
 
 var errEnough = errors.New("enough")
@@ -130,10 +146,13 @@ func (s *source) Describe(ctx context.Context) (*connect.Description, error) {
 	if s.spec.Format == record.FormatRaw {
 		d.Format = record.FormatRaw
 	}
-	var first string
+	first, listed := "", 0
 	err := s.look(ctx, func(e Entry) error {
-		first = e.Name
-		return errEnough
+		first = cmp.Or(first, e.Name)
+		if listed++; listed == describeListed {
+			return errEnough
+		}
+		return nil
 	})
 	if err != nil && !errors.Is(err, errEnough) {
 		return nil, err
@@ -174,8 +193,8 @@ func (s *source) columnsOf(ctx context.Context, name string) (record.Schema, err
 	defer p.close()
 	columns := p.schema()
 	for part := range strings.SplitSeq(s.below(path.Dir(name)), "/") { // region=north
-		if column, _, ok := strings.Cut(part, "="); ok && columns.Index(column) < 0 {
-			columns = append(columns, record.Field{Name: column, Type: record.Text})
+		if column, _, ok := strings.Cut(part, "="); ok && columns.Index(unescape(column)) < 0 {
+			columns = append(columns, record.Field{Name: unescape(column), Type: record.Text})
 		}
 	}
 	return columns, nil
@@ -210,37 +229,35 @@ func (s *source) Read(ctx context.Context, from connect.Positions, to connect.In
 	}
 }
 
-// readNew reads the files that are new; more: there are others.
+// readNew reads the new files, and reports those that have changed. more is true if it left some for the next call.
 func (s *source) readNew(ctx context.Context, to connect.Intake) (more bool, err error) {
 	var files []Entry
-	s.done.looked()
+	begun := false
+	s.done.beginListing()
 	err = s.look(ctx, func(e Entry) error {
-		if !s.done.has(e.Name) {
+		switch state := s.done.see(e); {
+		case state == fileRead:
+		case e.Name == s.current.Name: // it comes first, because the position has room for only one unfinished file
+			files, begun = slices.Insert(files, 0, e), true
+		case len(files) < mostListed:
 			files = append(files, e)
-		}
-		if len(files) == mostListed {
-			return errEnough
+		default:
+			more = true
 		}
 		return nil
 	})
-	more = errors.Is(err, errEnough)
-	if err != nil && !more {
+	if err != nil {
 		return false, err
 	}
-	if !more {
-		s.done.lookedAtAll()
-	}
-	// The file that was begun comes first, though others with lower names may have come since.
-	if i := slices.IndexFunc(files, func(e Entry) bool { return e.Name == s.current.Name }); i > 0 {
-		begun := files[i]
-		files = slices.Insert(slices.Delete(files, i, i+1), 0, begun)
+	s.done.endListing()
+	if !begun && s.current.Name != "" {
+		if err := s.abandon(ctx, to); err != nil {
+			return false, err
+		}
 	}
 	for _, e := range files {
-		if len(s.done.in) >= mostDone {
-			return false, fault.New(fault.Exhausted, "%s has more than %d files that were read; delete or move old ones", s.store.URL(s.folder), mostDone)
-		}
 		to.Behind(currentSplit, -1, time.Since(e.Modified))
-		if err := s.readFile(ctx, e, to); err != nil {
+		if err := s.handle(ctx, e, to); err != nil {
 			return false, err
 		}
 	}
@@ -248,15 +265,65 @@ func (s *source) readNew(ctx context.Context, to connect.Intake) (more bool, err
 	return more, nil
 }
 
-// readFile reads one file from where it was left. What can't be read of it becomes a dead letter of the stream that says so.
-func (s *source) readFile(ctx context.Context, e Entry, to connect.Intake) error {
-	if s.current.Name != e.Name {
+// abandon gives up the unfinished file, which has disappeared.
+func (s *source) abandon(ctx context.Context, to connect.Intake) error {
+	if s.current.Row > 0 && !s.done.has(s.current) { // a crash can leave the place in a file that is complete
+		if err := s.report(ctx, to, errors.New("the file was deleted before it was read to its end")); err != nil {
+			return err
+		}
+	}
+	s.current = place{}
+	to.Reached(currentSplit, "")
+	return nil
+}
+
+// errChanged is the reason for not reading a file whose rows may partly be in the stream already.
+var errChanged = errors.New("the file changed after it had been read, and its new contents are ignored; to load them, copy the file to a new name")
+
+// handle reads a file, or makes a dead letter that says why it cannot be read.
+func (s *source) handle(ctx context.Context, e Entry, to connect.Intake) (err error) {
+	state, version := s.done.see(e), versionOf(e)
+	if state == fileNew && s.done.full() {
+		return fault.New(fault.Exhausted, "%s has more than %d files that were read; delete or move old ones", s.store.URL(s.folder), mostDone)
+	}
+	resumed := s.current.Name == e.Name
+	if !resumed {
 		s.current = place{Name: e.Name}
 	}
-	r, err := s.store.Open(ctx, e.Name)
-	if errors.Is(err, ErrMissing) { // deleted since
-		return nil
+	if resumed && s.current.Version != 0 && s.current.Version != version || !resumed && state == fileChanged {
+		err = &brokenFile{errChanged}
+	} else {
+		s.current.Version = version
+		err = s.readFile(ctx, e, to)
 	}
+	if errors.Is(err, ErrMissing) {
+		return s.abandon(ctx, to)
+	}
+	if broken, ok := errors.AsType[*brokenFile](err); ok {
+		err = s.report(ctx, to, broken.err)
+	}
+	if err != nil {
+		return err
+	}
+	s.done.add(e, to)
+	s.current = place{}
+	to.Reached(currentSplit, "")
+	return nil
+}
+
+// report shows that the rest of the current file is not read, in a dead letter and in the source's last error.
+func (s *source) report(ctx context.Context, to connect.Intake, reason error) error {
+	letter := s.deadLetter(fmt.Sprintf("after %d records", s.current.Row), reason)
+	s.spec.Log.Warn("a file cannot be read", "file", s.store.URL(s.current.Name), "after", s.current.Row, "error", reason)
+	if user, ok := to.(connect.Teller); ok {
+		user.Tell(string(letter.Value))
+	}
+	return to.Send(ctx, letter)
+}
+
+// readFile reads a file from the current place on. A *brokenFile means that the rest cannot be read.
+func (s *source) readFile(ctx context.Context, e Entry, to connect.Intake) error {
+	r, err := s.store.Open(ctx, e.Name)
 	if err != nil {
 		return err
 	}
@@ -267,24 +334,7 @@ func (s *source) readFile(ctx context.Context, e Entry, to connect.Intake) error
 		err = s.send(ctx, f, in, to)
 		f.close()
 	}
-	if in.err != nil { // the store's: it has nothing to say about the file
-		return in.err
-	}
-	var broken *brokenFile
-	if errors.As(err, &broken) {
-		s.spec.Log.Warn("a file can't be read", "file", s.store.URL(e.Name), "after", s.current.Row, "error", broken.err)
-		if user, ok := to.(connect.Teller); ok {
-			user.Tell(fmt.Sprintf("%s can't be read after %d records: %v", s.store.URL(e.Name), s.current.Row, broken.err))
-		}
-		err = to.Send(ctx, s.deadLetter(fmt.Sprintf("after %d records", s.current.Row), broken.err))
-	}
-	if err != nil {
-		return err
-	}
-	s.done.add(e.Name, to)
-	s.current = place{}
-	to.Reached(currentSplit, "")
-	return nil
+	return cmp.Or(in.err, err) // a failure of the store says nothing about the file
 }
 
 func (s *source) fileSpec(name string) fileSpec {
@@ -296,12 +346,14 @@ func (s *source) fileSpec(name string) fileSpec {
 
 // deadLetter is a record that no format has, so that dead_letters shows it: where and why something can't be read.
 func (s *source) deadLetter(where string, err error) connect.Record {
-	return connect.Record{Value: fmt.Appendf(nil, "%s, %s: %v", s.store.URL(s.current.Name), where, err)}
+	return connect.Record{Value: []byte(connect.ValidText(fmt.Sprintf("%s, %s: %v", s.store.URL(s.current.Name), where, err)))}
 }
 
 // send hands over the records after the current place.
 func (s *source) send(ctx context.Context, f records, in *watched, to connect.Intake) error {
-	if err := f.skip(s.current.Row); err != nil {
+	if err := f.skip(s.current.Row); errors.Is(err, io.EOF) {
+		return &brokenFile{errChanged}
+	} else if err != nil {
 		return err
 	}
 	batch, size := make([]connect.Record, 0, batchRecords), 0
@@ -329,7 +381,7 @@ func (s *source) send(ctx context.Context, f records, in *watched, to connect.In
 		case errors.As(err, &bad):
 			batch = append(batch, s.deadLetter(f.where(), bad))
 		case err != nil:
-			return errors.Join(flush(), err)
+			return cmp.Or(flush(), err)
 		default:
 			batch = append(batch, connect.Record{Value: slices.Clone(value)})
 		}

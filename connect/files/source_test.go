@@ -114,22 +114,22 @@ func TestSourceFiles(t *testing.T) {
 	in.read(t, m, -1, map[string]string{})
 	want := []string{
 		`{"id":1,"v":"x;y"}`, `{"id":2,"v":null}`,
-		"memory://out/b.csv, line 2: malformed CSV: the quote that opens in line 2, column 3 has no end", `{"id":4,"v":"fine"}`,
+		"memory://bucket/out/b.csv, line 2: malformed CSV: the quote that opens in line 2, column 3 has no end", `{"id":4,"v":"fine"}`,
 		`{"id":5}`, `{"id":6}`, `{"id":7}`,
-		"memory://out/e.json.gz, after 0 records: unexpected EOF",
-		"memory://out/f.parquet, after 0 records: ", "memory://out/g.csv, after 0 records: line 1: the first line must name the columns",
+		"memory://bucket/out/e.json.gz, after 0 records: unexpected EOF",
+		"memory://bucket/out/f.parquet, after 0 records: ", "memory://bucket/out/g.csv, after 0 records: line 1: the first line must name the columns",
 		`{"v":"a/b","id":10}`, `{"id":11,"v":"own"}`,
 	}
 	if !slices.EqualFunc(in.committed, want, strings.HasPrefix) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(in.committed, "\n"), strings.Join(want, "\n"))
 	}
-	// What comes later is read whatever its name, what was read isn't, and an empty file is once there is something in it.
+	// What comes later is read whatever its name, a changed file is reported, and an empty file is once there is something in it.
 	in.committed = nil
 	m.files["out/a.csv"] = []byte("id,v\n1,changed\n")
 	m.files["out/Early.json"] = []byte(`{"id":12}`)
 	m.files["out/empty.csv"] = []byte("id\n13")
 	in.read(t, m, -1, map[string]string{})
-	if want := []string{`{"id":12}`, `{"id":13}`}; !slices.Equal(in.committed, want) {
+	if want := []string{`{"id":12}`, "memory://bucket/out/a.csv, after 0 records: the file changed", `{"id":13}`}; !slices.EqualFunc(in.committed, want, strings.HasPrefix) {
 		t.Errorf("later: %q, want %q", in.committed, want)
 	}
 }

@@ -1,55 +1,106 @@
 package files
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
+	"path"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/fault"
 )
 
-// Store keeps files under names with slashes between their folders. Errors that pass by themselves are of kind fault.Unavailable, and all name the file.
+// Store keeps files under slash-separated names. Temporary errors are of kind fault.Unavailable, and every error names the file.
 type Store interface {
-	// Put writes a file. Readers see it whole or not at all; one of the same name is replaced.
+	// Put writes a file atomically, and replaces a file of the same name.
 	Put(ctx context.Context, name string, content io.ReadSeeker, size int64) error
-	// Create writes a small file unless there is one of this name: then it is ErrExists. Of two that try at once only one can.
+	// Create writes a small file, or returns ErrExists. Of concurrent calls at most one succeeds. ErrExists may also mean that this call wrote the file,
+	// lost the response and retried.
 	Create(ctx context.Context, name string, content []byte) error
-	// List calls fn with all files in a folder and those below it, by name. A folder that isn't there has none. fn's error ends it, and is returned.
+	// List calls fn for each file in a directory and its subdirectories, ordered by name. A missing directory has no files. An error of fn is returned.
 	List(ctx context.Context, folder string, fn func(Entry) error) error
-	// Open reads a file. Errors of reading are as those of the other methods. One that isn't there is ErrMissing.
+	// Stat describes a file, or returns ErrMissing.
+	Stat(ctx context.Context, name string) (Entry, error)
+	// Open reads a file, or returns ErrMissing.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// Delete removes a file; one that isn't there is no error.
+	// Delete removes a file. A missing file is not an error.
 	Delete(ctx context.Context, name string) error
-	// URL is how others name a file: s3://bucket/folder/file.
+	// URL returns the name by which other programs know a file, such as s3://bucket/directory/file.
 	URL(name string) string
 	Close() error
 }
 
-// Entry is a file that a Store has.
+// Entry is a file in a Store.
 type Entry struct {
-	Name     string // from the store's root, as the other methods take it
+	Name     string // from the store's root, as the methods of Store expect it
 	Size     int64
 	Modified time.Time
+	Version  string // changes when the content changes
 }
 
 // Errors of a Store.
 var (
-	ErrExists  = errors.New("there is a file of this name")
-	ErrMissing = errors.New("there is no such file")
+	ErrExists  = errors.New("the file already exists")
+	ErrMissing = errors.New("the file does not exist")
 )
 
-// Opener opens the store that options describe, and returns it with the folder in it that the option path names.
-type Opener func(ctx context.Context, o connect.Options) (store Store, folder string, err error)
+// Opener opens the store that the options describe, and returns the directory in it that location names. location has the form of the option path.
+type Opener func(ctx context.Context, o connect.Options, location string) (store Store, folder string, err error)
 
-// maxSmallFile bounds the files that are read whole: those in which the sinks note where they are, and Iceberg's metadata. Bytes.
-const maxSmallFile = 64 << 20
+// maxMetadata bounds the files that are read into memory, in bytes: journal entries and Iceberg's metadata.
+const maxMetadata = 1 << 30
 
-func readSmall(ctx context.Context, store Store, name string) ([]byte, error) {
+func readAll(ctx context.Context, store Store, name string) ([]byte, error) {
 	r, err := store.Open(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	return io.ReadAll(io.LimitReader(r, maxSmallFile))
+	content, err := io.ReadAll(io.LimitReader(r, maxMetadata+1))
+	if len(content) > maxMetadata {
+		return nil, fault.New(fault.TooLarge, "%s is larger than %d MiB, the limit for metadata", store.URL(name), maxMetadata>>20)
+	}
+	return content, err
 }
+
+// createOnce is Store.Create for content that no other writer produces. It recognizes its own write after a lost response.
+func createOnce(ctx context.Context, store Store, name string, content []byte) error {
+	err := store.Create(ctx, name, content)
+	if !errors.Is(err, ErrExists) {
+		return err
+	}
+	stored, err := readAll(ctx, store, name)
+	if errors.Is(err, ErrMissing) || err == nil && !bytes.Equal(stored, content) {
+		return ErrExists
+	}
+	return err
+}
+
+// checkWritable verifies that files can be created, listed and deleted below root, and that the store refuses to create a file twice.
+func checkWritable(ctx context.Context, store Store, root string) error {
+	folder := path.Join(root, journalFolder)
+	name := path.Join(folder, "check-"+rand.Text())
+	if err := createOnce(ctx, store, name, []byte("1")); err != nil {
+		return err
+	}
+	err := store.Create(ctx, name, []byte("2"))
+	switch {
+	case err == nil:
+		err = fault.New(fault.Unsupported, "the server of %s ignores If-None-Match, so rows could be written twice; use a server version with conditional writes", store.URL(root))
+	case errors.Is(err, ErrExists):
+		err = store.List(ctx, folder, func(Entry) error { return nil })
+	}
+	return errors.Join(err, store.Delete(ctx, name))
+}
+
+// tagOf returns a short mark for file names, by which a sink recognizes the files that it wrote.
+func tagOf(identity string) string { return fmt.Sprintf("%08x", uint32(xxhash.Sum64String(identity))) }
+
+// probeEvery is how often a sink checks that its directory has not been deleted.
+const probeEvery = 5 * time.Second

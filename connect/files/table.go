@@ -2,172 +2,123 @@ package files
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"path"
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 )
 
-// tableSink writes a table of Iceberg. A snapshot holds whole commits, and the same new version of the metadata has the tick, as a property and in the snapshot's summary.
+// tableSink writes the data and delete files of an Iceberg table. Each snapshot holds whole commits.
 //
-// A row that changes is deleted by its key and written anew, so that nothing has to be read: a delete by key applies to the files of older snapshots. A row that this snapshot
-// itself has written before is deleted by its position.
+// A changed row is deleted by key and written again, so the sink never reads the table. An equality delete applies only to older snapshots, so a row that
+// the same snapshot has written before is deleted by position.
 type tableSink struct {
-	spec   connect.SinkSpec
-	table  icebergTable
-	shapes []*shape
-	key    []*shape
-	roll   rolling
-	noted  uint64 // the tick that the table is at
-	now    func() time.Time
+	spec    connect.SinkSpec
+	table   *icebergTable
+	key     []*shape // the columns of an equality delete file
+	roll    rolling
+	probed  time.Time
+	notices []string
+	now     func() time.Time
 
-	rows    *tableFile
-	deletes *tableFile
-	files   []dataFile       // of this snapshot that are in the store
-	latest  map[string]int64 // by key, where in rows its row is; gone: it was deleted
-	stale   []int64          // rows that later ones replace
+	// The snapshot that is being gathered.
+	rows    *openFile
+	deletes *openFile
+	files   []dataFile       // already in the store
+	latest  map[string]int64 // the position in rows of each key's row, or gone
+	stale   []int64          // positions of rows that later ones replace
 	buf     []byte
 	values  []record.Value
 }
 
-// gone stands for a position in latest.
+// gone is the position of a deleted row in latest.
 const gone = -1
 
-// mostKeys bounds the keys of a snapshot, as they are in memory.
+// mostKeys bounds the keys of a snapshot, because they are held in memory.
 const mostKeys = 1 << 20
 
-// Iceberg's numbers of the columns in files of deletes by position.
+// Iceberg's field IDs for the columns of position delete files.
 const (
 	deletedPathID = 2147483546
 	deletedPosID  = 2147483545
 )
 
-// tableFile is one that is being written.
-type tableFile struct {
-	openFile
-	encoder *parquetEncoder
-}
-
-func newTableFile(shapes []*shape) (*tableFile, error) {
-	layout := &layout{encoder: func(w io.Writer) (encoder, error) { return newParquetEncoder(w, shapes, "zstd"), nil }}
-	f, err := newFileSet(nil, layout, "").begin("")
-	if err != nil {
-		return nil, err
-	}
-	return &tableFile{openFile: *f, encoder: f.enc.(*parquetEncoder)}, nil
-}
-
-func (f *tableFile) add(row []record.Value) error {
-	if err := f.enc.encode(row); err != nil {
-		return err
-	}
-	f.openFile.rows++
-	return nil
+func tableEncoder(shapes []*shape) func(io.Writer) (encoder, error) {
+	return func(w io.Writer) (encoder, error) { return newParquetEncoder(w, shapes, "zstd"), nil }
 }
 
 func openTable(ctx context.Context, spec connect.SinkSpec, open Opener) (connect.Sink, error) {
 	o := spec.Options
 	for _, name := range []string{"partition_by", "envelope", "compression"} {
 		if o.Has(name) {
-			return nil, &connect.OptionError{Option: name, Message: name + " isn't taken with format = 'iceberg'"}
+			return nil, &connect.OptionError{Option: name, Message: name + " is not supported with format = 'iceberg'"}
 		}
 	}
-	s := &tableSink{spec: spec, shapes: newShapes(spec.Columns), roll: newRolling(o), now: time.Now}
+	shapes := newSinkShapes(spec.Columns, o)
 	for _, i := range spec.Key {
-		if s.shapes[i].kind == kindDouble || len(s.shapes[i].below) > 0 {
-			return nil, &connect.OptionError{Option: "key", Message: fmt.Sprintf("Iceberg can't find rows by %s, which is %s", spec.Columns[i].Name, spec.Columns[i].TypeName())}
+		if shapes[i].kind == kindDouble || len(shapes[i].below) > 0 {
+			return nil, &connect.OptionError{Option: "key", Message: fmt.Sprintf("Iceberg cannot identify rows by %s, which has type %s", spec.Columns[i].Name, spec.Columns[i].TypeName())}
 		}
-		// In a file of its own it has another place among the leaves.
-		k := *s.shapes[i]
-		k.leaf = len(s.key)
-		s.key = append(s.key, &k)
+		shapes[i].exact = true // rounding would merge keys
 	}
-	store, folder, err := open(ctx, o)
+	table, err := openIcebergTable(ctx, spec, shapes, open)
 	if err != nil {
 		return nil, err
 	}
-	s.table = icebergTable{store: store, folder: folder, location: store.URL(folder)}
-	return s, s.begin()
-}
-
-// begin begins a snapshot.
-func (s *tableSink) begin() (err error) {
-	s.latest, s.stale, s.files = map[string]int64{}, nil, nil
-	if s.rows, err = newTableFile(s.shapes); err != nil || len(s.key) == 0 {
-		return err
-	}
-	s.deletes, err = newTableFile(s.key)
-	return err
+	return &tableSink{spec: spec, table: table, roll: newRolling(o), notices: roundingNotice(spec), now: time.Now}, nil
 }
 
 func (s *tableSink) Check(ctx context.Context) error {
-	if err := s.table.load(ctx); err == nil {
-		return s.table.checkSchema(s.shapes)
-	} else if !errors.Is(err, ErrMissing) {
-		return err
+	hasRows, err := s.table.check(ctx)
+	if hasRows && len(s.spec.Key) == 0 {
+		s.notices = append(s.notices, "the table already has rows; the records of a stream are added to them")
 	}
-	if err := s.table.create(ctx, s.shapes); err != nil {
-		return err
-	}
-	return checkWritable(ctx, s.table.store, path.Join(s.table.folder, "metadata"))
+	return err
 }
 
-func (s *tableSink) tickProperty() string  { return "millrace." + s.spec.ID + ".tick" }
-func (s *tableSink) epochProperty() string { return "millrace." + s.spec.ID + ".epoch" }
-
-// property reads a number that this sink keeps in the table.
-func (s *tableSink) property(name string) uint64 {
-	text, _ := s.table.properties()[name].(string)
-	n, _ := strconv.ParseUint(text, 10, 64)
-	return n
-}
-
-// change changes the newest version of the table, again if somebody else was faster.
-func (s *tableSink) change(ctx context.Context, edit func() error) error {
-	const tries = 20
-	for range tries {
-		err := s.table.load(ctx)
-		if errors.Is(err, ErrMissing) {
-			err = s.table.create(ctx, s.shapes)
-		}
-		if err != nil {
-			return err
-		}
-		if err := s.table.checkSchema(s.shapes); err != nil {
-			return err
-		}
-		if s.property(s.epochProperty()) > uint64(s.spec.Epoch) {
-			return errFenced
-		}
-		if err := edit(); err != nil {
-			return err
-		}
-		if err := s.table.save(ctx); !errors.Is(err, ErrExists) {
-			return err
-		}
-	}
-	return fault.New(fault.Unavailable, "others change the table %s all the time", s.table.location)
-}
+// Notice implements connect.Noticer.
+func (s *tableSink) Notice() string { return strings.Join(s.notices, "; ") }
 
 func (s *tableSink) Position(ctx context.Context) (uint64, bool, error) {
-	err := s.change(ctx, func() error {
-		s.noted = s.property(s.tickProperty())
-		s.table.properties()[s.epochProperty()] = strconv.FormatInt(s.spec.Epoch, 10)
-		return nil
-	})
-	return s.noted, true, err
+	if err := s.table.begin(ctx); err != nil {
+		return 0, true, err
+	}
+	// The field IDs are known only now.
+	s.key, s.probed = nil, s.now()
+	for leaf, i := range s.spec.Key {
+		k := *s.table.shapes[i]
+		k.leaf = leaf
+		s.key = append(s.key, &k)
+	}
+	return s.table.tick, true, s.reset()
+}
+
+// reset discards what is gathered and begins a new snapshot.
+func (s *tableSink) reset() (err error) {
+	s.discard()
+	s.latest, s.stale, s.files = map[string]int64{}, nil, nil
+	if s.rows, err = newOpenFile(tableEncoder(s.table.shapes)); err != nil || len(s.key) == 0 {
+		return err
+	}
+	s.deletes, err = newOpenFile(tableEncoder(s.key))
+	return err
 }
 
 func (s *tableSink) Write(ctx context.Context, c *connect.Commit) error {
-	if c.Whole { // instead of all that was there, and of what is gathered
-		if err := errors.Join(s.close(), s.begin()); err != nil {
+	// In a shared table the sink cannot tell its rows from those of others. It then adds all rows, if the user asked for that.
+	replace := c.Whole && !s.table.isShared
+	if c.Whole && !replace && c.Previous != 0 {
+		return connect.ErrCantReplace
+	}
+	if c.Whole {
+		if err := s.reset(); err != nil {
 			return err
 		}
 	}
@@ -179,10 +130,10 @@ func (s *tableSink) Write(ctx context.Context, c *connect.Commit) error {
 		if first == 0 || change.Tick < first {
 			first = change.Tick
 		}
-		if err := s.take(c, change); err != nil {
+		if err := s.take(c, change, replace); err != nil {
 			return err
 		}
-		if c.Whole && s.rows.openFile.rows%1000 == 0 && s.rows.enc.size() >= s.roll.size {
+		if c.Whole && s.rows.rows%1000 == 0 && s.rows.enc.size() >= s.roll.size {
 			if err := s.putRows(ctx, c.Tick); err != nil {
 				return err
 			}
@@ -194,24 +145,30 @@ func (s *tableSink) Write(ctx context.Context, c *connect.Commit) error {
 		size += s.deletes.enc.size()
 	}
 	if c.Whole || s.roll.full(size, size) || len(s.latest) >= mostKeys {
-		return s.commit(ctx, c.Tick, c.Whole)
+		return s.commit(ctx, c.Tick, replace)
 	}
 	return nil
 }
 
-func (s *tableSink) take(c *connect.Commit, change *connect.Change) error {
-	at := s.rows.openFile.rows
-	if change.Delete {
-		at = gone
-	} else if err := s.rows.add(change.Row); err != nil {
-		var unfit *unfitError
-		if errors.As(err, &unfit) {
-			return c.Refuse(change, err)
-		}
-		return err
+func (s *tableSink) take(c *connect.Commit, change *connect.Change, replace bool) error {
+	err := s.add(change, c.Whole, replace)
+	if _, unfit := errors.AsType[*unfitError](err); unfit {
+		return c.Refuse(change, err)
 	}
-	if len(s.key) == 0 || c.Whole {
-		return nil
+	return err
+}
+
+func (s *tableSink) add(change *connect.Change, whole, replace bool) error {
+	at := s.rows.rows
+	switch {
+	case change.Delete && len(s.key) == 0:
+		return &unfitError{"a row cannot be deleted without a key; set the option key"}
+	case change.Delete:
+		at = gone
+	default:
+		if err := s.rows.add(change.Row); err != nil || len(s.key) == 0 || replace {
+			return err
+		}
 	}
 	s.buf, s.values = s.buf[:0], s.values[:0]
 	for _, i := range s.spec.Key {
@@ -219,125 +176,125 @@ func (s *tableSink) take(c *connect.Commit, change *connect.Change) error {
 		s.buf = record.AppendOrderedValue(s.buf, change.Row[i])
 	}
 	before, seen := s.latest[string(s.buf)]
-	if s.latest[string(s.buf)] = at; !seen {
-		return s.deletes.add(s.values)
-	}
-	if before != gone {
+	if !seen {
+		if err := s.deletes.add(s.values); err != nil {
+			return err
+		}
+	} else if before != gone {
 		s.stale = append(s.stale, before)
+	}
+	if !whole { // which has each key once, and may have too many to remember
+		s.latest[string(s.buf)] = at
 	}
 	return nil
 }
 
-// putRows brings the rows so far into the store.
-func (s *tableSink) putRows(ctx context.Context, tick uint64) error {
-	if s.rows.openFile.rows == 0 {
-		return nil
-	}
-	if err := s.put(ctx, s.rows, tick, dataFile{}); err != nil {
-		return err
-	}
-	var err error
-	s.rows, err = newTableFile(s.shapes)
-	return err
+// newName returns the name of a data file. It is unique, so that a stale writer cannot overwrite a file of the table.
+func (s *tableSink) newName(tick uint64) string {
+	return path.Join(s.table.files.folder, "data", fmt.Sprintf("%s-%016d-%s-%s.parquet", fileName(s.spec.Name), tick, s.table.files.tag, strings.ToLower(rand.Text()[:12])))
 }
 
-// put brings a file into the store. No other writer has its name, so that one that was replaced can't touch what is in the table.
-func (s *tableSink) put(ctx context.Context, f *tableFile, tick uint64, d dataFile) error {
-	name := fmt.Sprintf("data/%s-%016d-%d-%04d.parquet", fileName(s.spec.Name), tick, s.spec.Epoch, len(s.files))
-	size, err := f.openFile.put(ctx, s.table.store, path.Join(s.table.folder, name))
+// stored adds a file to the snapshot.
+func (s *tableSink) stored(name string, size int64, f dataFile) {
+	f.Path, f.Format, f.Size = s.table.files.store.URL(name), "PARQUET", size
+	s.files = append(s.files, f)
+}
+
+// putRows stores the rows so far as a data file.
+func (s *tableSink) putRows(ctx context.Context, tick uint64) error {
+	if s.rows.rows == 0 {
+		return nil
+	}
+	name := s.newName(tick)
+	size, err := s.rows.put(ctx, s.table.files.store, name)
 	if err != nil {
 		return err
 	}
-	d.Path, d.Format, d.Records, d.Size = s.table.location+"/"+name, "PARQUET", f.openFile.rows, size
-	s.files = append(s.files, d)
-	return f.temp.Close()
+	s.stored(name, size, dataFile{Content: contentRows, Records: s.rows.rows})
+	s.rows.temp.Close() // its contents are stored
+	s.rows, err = newOpenFile(tableEncoder(s.table.shapes))
+	return err
+}
+
+// putPositionDeletes deletes the stale rows of the data file that was stored last.
+func (s *tableSink) putPositionDeletes(ctx context.Context, tick uint64) error {
+	if len(s.stale) == 0 {
+		return nil
+	}
+	shapes := newShapes(record.Schema{{Name: "file_path", Type: record.Text}, {Name: "pos", Type: record.BigInt}})
+	shapes[0].id, shapes[1].id = deletedPathID, deletedPosID
+	slices.Sort(s.stale) // the format requires it
+	file, name := []byte(s.files[len(s.files)-1].Path), s.newName(tick)
+	size, err := putRows(ctx, s.table.files.store, name, tableEncoder(shapes), func(yield func([]record.Value) bool) {
+		for _, at := range s.stale {
+			if !yield([]record.Value{{Type: record.Text, Bytes: file}, {Type: record.BigInt, Int: at}}) {
+				return
+			}
+		}
+	})
+	s.stored(name, size, dataFile{Content: contentPositionDeletes, Records: int64(len(s.stale))})
+	return err
+}
+
+func (s *tableSink) putEqualityDeletes(ctx context.Context, tick uint64) error {
+	if s.deletes == nil || s.deletes.rows == 0 || !s.table.hasRows {
+		return nil
+	}
+	ids := make([]int32, len(s.key))
+	for i, k := range s.key {
+		ids[i] = int32(k.id)
+	}
+	name := s.newName(tick)
+	size, err := s.deletes.put(ctx, s.table.files.store, name)
+	s.stored(name, size, dataFile{Content: contentEqualityDeletes, Records: s.deletes.rows, EqualityIDs: &ids})
+	return err
 }
 
 // commit makes a snapshot of what is gathered.
 func (s *tableSink) commit(ctx context.Context, tick uint64, replace bool) error {
-	if err := s.putRows(ctx, tick); err != nil {
+	// Probing before the uploads keeps new files out of a directory that is being deleted.
+	if err := s.table.probe(ctx); err != nil {
 		return err
 	}
-	if len(s.stale) > 0 {
-		if err := s.putStale(ctx, tick, s.files[len(s.files)-1].Path); err != nil {
+	for _, put := range []func(context.Context, uint64) error{s.putRows, s.putPositionDeletes, s.putEqualityDeletes} {
+		if err := put(ctx, tick); err != nil {
 			return err
 		}
 	}
-	if s.deletes != nil && s.deletes.openFile.rows > 0 && s.noted != 0 { // else there are no older rows
-		ids := make([]int32, len(s.key))
-		for i, k := range s.key {
-			ids[i] = int32(k.id)
-		}
-		if err := s.put(ctx, s.deletes, tick, dataFile{Content: 2, EqualityIDs: &ids}); err != nil {
-			return err
-		}
-		s.deletes = nil
-	}
-	files := s.files
-	err := s.change(ctx, func() error {
-		s.table.properties()[s.tickProperty()] = strconv.FormatUint(tick, 10)
-		if len(files) == 0 && !replace {
-			return nil
-		}
-		return s.table.add(ctx, files, replace, s.summary(files, tick))
-	})
-	if err != nil {
+	if err := s.table.commit(ctx, tick, s.files, replace); err != nil {
 		return err
 	}
-	s.noted = tick
+	s.probed = s.now()
 	s.roll.wrote()
-	return errors.Join(s.close(), s.begin())
-}
-
-func (s *tableSink) summary(files []dataFile, tick uint64) map[string]any {
-	var rows, deletes, number int64
-	for _, f := range files {
-		if f.Content == 0 {
-			rows, number = rows+f.Records, number+1
-		} else {
-			deletes += f.Records
-		}
-	}
-	return map[string]any{
-		"millrace.sink": s.spec.Name, "millrace.tick": strconv.FormatUint(tick, 10), "millrace.time": time.UnixMicro(int64(tick)).UTC().Format(time.RFC3339Nano),
-		"added-data-files": strconv.FormatInt(number, 10), "added-records": strconv.FormatInt(rows, 10), "added-delete-records": strconv.FormatInt(deletes, 10),
-	}
-}
-
-// putStale writes which rows of the snapshot's own file were replaced by later ones.
-func (s *tableSink) putStale(ctx context.Context, tick uint64, file string) error {
-	shapes := newShapes(record.Schema{{Name: "file_path", Type: record.Text}, {Name: "pos", Type: record.BigInt}})
-	shapes[0].id, shapes[1].id = deletedPathID, deletedPosID
-	f, err := newTableFile(shapes)
-	if err != nil {
-		return err
-	}
-	slices.Sort(s.stale) // as the format asks
-	for _, at := range s.stale {
-		if err := f.add([]record.Value{{Type: record.Text, Bytes: []byte(file)}, {Type: record.BigInt, Int: at}}); err != nil {
-			return errors.Join(err, f.temp.Close())
-		}
-	}
-	return s.put(ctx, f, tick, dataFile{Content: 1})
+	return s.reset()
 }
 
 func (s *tableSink) Flush(ctx context.Context) (uint64, error) {
-	if !s.roll.old(s.now(), s.noted) || s.roll.tick <= s.noted {
-		return s.noted, nil
+	var err error
+	if now := s.now(); s.roll.old(now, s.table.tick) && s.roll.tick > s.table.tick {
+		err = s.commit(ctx, s.roll.tick, false)
+	} else if now.Sub(s.probed) >= probeEvery {
+		s.probed, err = now, s.table.probe(ctx)
 	}
-	err := s.commit(ctx, s.roll.tick, false)
-	return s.noted, err
+	if err == nil {
+		err = s.table.deleteExpired(ctx)
+	}
+	return s.table.tick, err
 }
 
-// close drops what wasn't written.
-func (s *tableSink) close() error {
-	for _, f := range []*tableFile{s.rows, s.deletes} {
+func (s *tableSink) discard() {
+	for _, f := range []*openFile{s.rows, s.deletes} {
 		if f != nil {
-			f.temp.Close() // it may be closed
+			f.temp.Close() // its contents are not needed
 		}
 	}
 	s.rows, s.deletes = nil, nil
-	return nil
 }
 
-func (s *tableSink) Close() error { return errors.Join(s.close(), s.table.store.Close()) }
+func (s *tableSink) Close() error {
+	s.discard()
+	return s.table.close()
+}
+
+// Drop lets another sink take over the table. The rows remain.
+func (s *tableSink) Drop(ctx context.Context) error { return s.table.release(ctx) }

@@ -20,21 +20,23 @@ func Connector() *connect.Connector {
 		Type:    "hdfs",
 		Aliases: []string{"hadoop"},
 		Example: "url = 'hdfs://namenode:8020', user = 'millrace'",
-		Connection: []connect.Option{
+		Connection: append([]connect.Option{
 			{Name: "url", Aliases: []string{"namenode", "fs.defaultfs"}, Kind: connect.List, Required: true, Help: "the NameNode, such as hdfs://namenode:8020; several, of which one is active, are separated by commas"},
 			{Name: "user", Default: "millrace", Help: "as whom files are written and read"},
 			{Name: "datanode_names", Kind: connect.Bool, Default: "false", Help: "whether DataNodes are reached by name, as their addresses are those of another network"},
-		},
+		}, files.CatalogOptions...),
 		Source: files.SourceOptions,
 		Sink:   files.SinkOptions,
-		Check: func(_ context.Context, o connect.Options) error {
+		Check: func(ctx context.Context, o connect.Options) error {
 			c, err := newClient(o)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			_, err = c.Stat("/")
-			return explain(err, o.Text("user")+" at /")
+			if _, err = c.Stat("/"); err != nil {
+				return explain(err, o.Text("user")+" at /")
+			}
+			return files.CheckCatalog(ctx, o)
 		},
 		OpenSource: func(ctx context.Context, spec connect.SourceSpec) (connect.Source, error) {
 			return files.OpenSource(ctx, spec, open)
@@ -103,8 +105,7 @@ func newClient(o connect.Options) (*hdfs.Client, error) {
 }
 
 // open returns the store, and the folder that path names: hdfs://host:port/folder, or /folder.
-func open(_ context.Context, o connect.Options) (files.Store, string, error) {
-	path := o.Text("path")
+func open(_ context.Context, o connect.Options, path string) (files.Store, string, error) {
 	if rest, ok := strings.CutPrefix(path, "hdfs://"); ok {
 		_, path, _ = strings.Cut(rest, "/")
 	}

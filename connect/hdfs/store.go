@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/colinmarc/hdfs/v2"
 
@@ -56,8 +57,12 @@ func closeWritten(ctx context.Context, w *hdfs.FileWriter) error {
 		if !hdfs.IsErrReplicating(err) || ctx.Err() != nil {
 			return err
 		}
+		time.Sleep(replicationPause)
 	}
 }
+
+// replicationPause is the time between two attempts to close a file.
+const replicationPause = 10 * time.Millisecond
 
 // untilDone reads until a context ends.
 type untilDone struct {
@@ -87,6 +92,9 @@ func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) er
 		return nil
 	}
 	if err != nil {
+		if f, statErr := s.client.Stat("/" + folder); statErr == nil && !f.IsDir() {
+			return nil
+		}
 		return explain(err, "/"+folder)
 	}
 	// By the whole name, in which a folder has a slash after it.
@@ -105,13 +113,28 @@ func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) er
 		if f.IsDir() {
 			err = s.List(ctx, name, fn)
 		} else {
-			err = fn(files.Entry{Name: name, Size: f.Size(), Modified: f.ModTime()})
+			err = fn(entryOf(name, f))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func entryOf(name string, f os.FileInfo) files.Entry {
+	return files.Entry{Name: name, Size: f.Size(), Modified: f.ModTime(), Version: fmt.Sprint(f.Size(), " ", f.ModTime().UnixMilli())}
+}
+
+func (s *store) Stat(_ context.Context, name string) (files.Entry, error) {
+	f, err := s.client.Stat("/" + name)
+	if errors.Is(err, os.ErrNotExist) || err == nil && f.IsDir() {
+		return files.Entry{}, files.ErrMissing
+	}
+	if err != nil {
+		return files.Entry{}, explain(err, "/"+name)
+	}
+	return entryOf(name, f), nil
 }
 
 func (s *store) Open(ctx context.Context, name string) (io.ReadCloser, error) {

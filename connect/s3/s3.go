@@ -2,9 +2,12 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/files"
+	"github.com/millrace/millrace/internal/awsauth"
 	"github.com/millrace/millrace/internal/silence"
 )
 
@@ -22,15 +26,16 @@ func Connector() *connect.Connector {
 		Type:    "s3",
 		Aliases: []string{"minio", "s3a"},
 		Example: "url = 'https://s3.eu-central-1.amazonaws.com', region = 'eu-central-1', bucket = 'lake', access_key = 'AKIA...', secret_key = SECRET lake_key",
-		Connection: []connect.Option{
+		Connection: append([]connect.Option{
 			{Name: "url", Aliases: []string{"endpoint", "s3.endpoint", "s3.endpoint_url"}, Default: "https://s3.amazonaws.com", Help: "the server, such as http://minio:9000"},
-			{Name: "region", Aliases: []string{"s3.region", "s3.region_name"}, Default: "us-east-1", Help: "of the bucket"},
+			{Name: "region", Aliases: []string{"s3.region", "s3.region_name"}, Help: "the bucket's region; the default is us-east-1, or the node's with credentials = 'aws'"},
+			{Name: "credentials", Choices: []string{"keys", "aws"}, Default: "keys", Help: "aws uses the node's own identity, found by the AWS credential chain"},
 			{Name: "bucket", Aliases: []string{"s3.bucket", "s3.bucket_name"}, Help: "else path begins with it: 's3://bucket/folder'"},
 			{Name: "access_key", Aliases: []string{"user", "s3.access.key", "s3.credentials.access", "access_key_id"}, Help: "without it requests aren't signed, as public buckets allow"},
 			{Name: "secret_key", Aliases: []string{"password", "s3.secret.key", "s3.credentials.secret", "secret_access_key"}, Secret: true, Help: "that belongs to it"},
 			{Name: "session_token", Secret: true, Help: "of keys that are valid for a while"},
 			{Name: "address_style", Choices: []string{"auto", "path", "host"}, Default: "auto", Help: "where the bucket's name stands in requests: auto is host at Amazon and path elsewhere"},
-		},
+		}, files.CatalogOptions...),
 		Source: files.SourceOptions,
 		Sink:   files.SinkOptions,
 		Check:  check,
@@ -43,95 +48,124 @@ func Connector() *connect.Connector {
 	}
 }
 
-func newClient(o connect.Options) (*minio.Client, error) {
+func newClient(o connect.Options) (*minio.Client, *http.Transport, error) {
 	text := o.Text("url")
 	if !strings.Contains(text, "://") {
 		text = "https://" + text
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" || u.User != nil {
-		return nil, &connect.OptionError{Option: "url", Message: "the server's address is no http://host:port or https://host", Hint: "name a bucket in bucket or path, and keys in access_key and secret_key"}
+		return nil, nil, &connect.OptionError{Option: "url", Message: "url must have the form http://host:port or https://host", Hint: "name a bucket in bucket or path, and keys in access_key and secret_key"}
 	}
-	if (o.Text("access_key") == "") != (o.Text("secret_key") == "") {
-		return nil, &connect.OptionError{Option: "access_key", Message: "access_key and secret_key belong together", Hint: "write access_key = '...', secret_key = SECRET name"}
+	creds, region, err := credentialsOf(o)
+	if err != nil {
+		return nil, nil, err
 	}
 	transport, err := minio.DefaultTransport(u.Scheme == "https")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	dialer := silence.Dialer(connect.Silence)
 	dialer.Timeout = 10 * time.Second
 	transport.DialContext = dialer.DialContext
 	c, err := minio.New(u.Host, &minio.Options{
 		Transport:    transport,
-		Creds:        credentials.NewStaticV4(o.Text("access_key"), o.Text("secret_key"), o.Text("session_token")),
+		Creds:        creds,
 		Secure:       u.Scheme == "https",
-		Region:       o.Text("region"),
+		Region:       region,
 		BucketLookup: map[string]minio.BucketLookupType{"path": minio.BucketLookupPath, "host": minio.BucketLookupDNS}[o.Text("address_style")],
-		MaxRetries:   3, // the node tries again by itself, and shows that it does
+		MaxRetries:   3, // the node retries after that, and shows that it does
 	})
 	if err != nil {
-		return nil, &connect.OptionError{Option: "url", Message: err.Error()}
+		return nil, nil, &connect.OptionError{Option: "url", Message: err.Error()}
 	}
-	return c, nil
+	return c, transport, nil
 }
 
-// check asks for the bucket, or for the list of buckets where the connection names none; who may not list them has logged in all the same.
+// credentialsOf returns the credentials and the region. The node's own identity is used only on request, and only superusers can set connection options.
+func credentialsOf(o connect.Options) (*credentials.Credentials, string, error) {
+	switch aws := o.Text("credentials") == "aws"; {
+	case aws && (o.Has("access_key") || o.Has("secret_key") || o.Has("session_token")):
+		return nil, "", &connect.OptionError{Option: "credentials", Message: "credentials = 'aws' cannot be combined with access_key, secret_key or session_token"}
+	case aws:
+		return awsauth.Chain(true), cmp.Or(o.Text("region"), awsauth.Region()), nil
+	case o.Has("access_key") != o.Has("secret_key"):
+		return nil, "", &connect.OptionError{Option: "access_key", Message: "access_key and secret_key must be set together", Hint: "write access_key = '...', secret_key = SECRET name"}
+	}
+	return credentials.NewStaticV4(o.Text("access_key"), o.Text("secret_key"), o.Text("session_token")), cmp.Or(o.Text("region"), "us-east-1"), nil
+}
+
+// check verifies the credentials, the bucket if the connection names one, and the catalog.
 func check(ctx context.Context, o connect.Options) error {
-	c, err := newClient(o)
+	c, transport, err := newClient(o)
 	if err != nil {
 		return err
 	}
+	defer transport.CloseIdleConnections()
 	if bucket := o.Text("bucket"); bucket != "" {
-		return hasBucket(ctx, c, "bucket", bucket)
+		err = checkBucket(ctx, c, "bucket", bucket, "")
+	} else if o.Has("access_key") || o.Text("credentials") == "aws" {
+		if _, err = c.ListBuckets(ctx); minio.ToErrorResponse(err).Code == minio.AccessDenied { // the keys are valid
+			err = nil
+		}
+		err = explain(err, "%s", o.Text("url"))
 	}
-	if o.Text("access_key") == "" {
-		return nil
+	if err != nil {
+		return err
 	}
-	_, err = c.ListBuckets(ctx)
-	if r := minio.ToErrorResponse(err); err != nil && r.Code != minio.AccessDenied {
-		return explain(err, "%s", o.Text("url"))
-	}
-	return nil
+	return files.CheckCatalog(ctx, o)
 }
 
-func hasBucket(ctx context.Context, c *minio.Client, option, bucket string) error {
-	ok, err := c.BucketExists(ctx, bucket)
-	if err != nil {
-		return explain(err, "bucket %q", bucket)
-	}
-	if !ok {
-		// Some servers say so as well to keys that they don't know.
-		if _, err := c.ListBuckets(ctx); minio.ToErrorResponse(err).Code == "InvalidAccessKeyId" || minio.ToErrorResponse(err).Code == "SignatureDoesNotMatch" {
+// checkBucket fails if the server rejects the keys or has no such bucket. It lists instead of calling HeadBucket, which a policy for a prefix denies and
+// whose response has no error code. A denied listing passes, because the policy may allow another prefix.
+func checkBucket(ctx context.Context, c *minio.Client, option, bucket, prefix string) error {
+	_, err := firstKey(ctx, c, bucket, prefix)
+	switch minio.ToErrorResponse(err).Code {
+	case minio.AccessDenied:
+		return nil
+	case minio.NoSuchBucket:
+		// Some servers give this answer to unknown keys too.
+		if _, err := c.ListBuckets(ctx); rejectsKeys(err) {
 			return explain(err, "bucket %q", bucket)
 		}
 		return &connect.OptionError{Option: option, Message: fmt.Sprintf("there is no bucket %q at %s", bucket, c.EndpointURL())}
 	}
-	return nil
+	return explain(err, "bucket %q", bucket)
 }
 
-// open returns the store of a bucket, and the folder in it.
-func open(ctx context.Context, o connect.Options) (files.Store, string, error) {
-	c, err := newClient(o)
+// firstKey returns the name of the first object with a prefix, or "".
+func firstKey(ctx context.Context, c *minio.Client, bucket, prefix string) (string, error) {
+	for o := range c.ListObjectsIter(ctx, bucket, minio.ListObjectsOptions{Prefix: prefix, MaxKeys: 1}) {
+		return o.Key, o.Err
+	}
+	return "", ctx.Err()
+}
+
+// open implements files.Opener.
+func open(ctx context.Context, o connect.Options, location string) (files.Store, string, error) {
+	scheme, bucket, option := "s3", o.Text("bucket"), "bucket"
+	if before, rest, ok := strings.Cut(location, "://"); ok {
+		name, folder, _ := strings.Cut(rest, "/")
+		if bucket != "" && bucket != name {
+			return nil, "", &connect.OptionError{Option: "path", Message: fmt.Sprintf("%s is not in the connection's bucket %q", location, bucket)}
+		}
+		scheme, bucket, location, option = before, name, folder, "path"
+	}
+	if bucket == "" {
+		return nil, "", &connect.OptionError{Option: "path", Message: "no bucket is named", Hint: "write path = 's3://bucket/folder', or bucket = '...' in the connection"}
+	}
+	// On a server that resolves "..", such a path would leave the connection's bucket.
+	folder := strings.Trim(location, "/")
+	if slices.Contains(strings.Split(folder, "/"), "..") {
+		return nil, "", &connect.OptionError{Option: "path", Message: `path must not contain ".."`}
+	}
+	c, transport, err := newClient(o)
 	if err != nil {
 		return nil, "", err
 	}
-	path, option := o.Text("path"), "path"
-	scheme, bucket := "s3", o.Text("bucket")
-	if before, rest, ok := strings.Cut(path, "://"); ok {
-		scheme = before
-		name, folder, _ := strings.Cut(rest, "/")
-		if bucket != "" && bucket != name {
-			return nil, "", &connect.OptionError{Option: "path", Message: fmt.Sprintf("path names the bucket %q, and the connection %q", name, bucket)}
-		}
-		bucket, path = name, folder
-	} else if bucket == "" {
-		return nil, "", &connect.OptionError{Option: "path", Message: "no bucket is named", Hint: "write path = 's3://bucket/folder', or bucket = '...' in the connection"}
-	} else {
-		option = "bucket"
-	}
-	if err := hasBucket(ctx, c, option, bucket); err != nil {
+	if err := checkBucket(ctx, c, option, bucket, strings.TrimPrefix(folder+"/", "/")); err != nil {
+		transport.CloseIdleConnections()
 		return nil, "", err
 	}
-	return &store{client: c, scheme: scheme, bucket: bucket}, strings.Trim(path, "/"), nil
+	return &store{client: c, transport: transport, scheme: scheme, bucket: bucket}, folder, nil
 }

@@ -1,21 +1,18 @@
 package s3
 
 import (
-	"net/url"
-	"os"
 	"testing"
 
 	"github.com/millrace/millrace/connect/files/storetest"
+	"github.com/millrace/millrace/test/s3test"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// TestS3 needs a server: MILLRACE_TEST_S3=http://key:secret@127.0.0.1:9000/bucket.
-func TestS3(t *testing.T) {
-	u, err := url.Parse(os.Getenv("MILLRACE_TEST_S3"))
-	if err != nil || u.Host == "" {
-		t.Skip("MILLRACE_TEST_S3 names no server")
-	}
-	secret, _ := u.User.Password()
+// TestSystemStore runs with keys that are limited to a prefix.
+func TestSystemStore(t *testing.T) {
+	b := s3test.NewBucket(t, systems.Shared(t, "s3"))
+	keys := b.KeysFor("test")
 	storetest.Run(t, Connector(), open, map[string]string{
-		"url": u.Scheme + "://" + u.Host, "access_key": u.User.Username(), "secret_key": secret, "path": "s3:/" + u.Path + "/test",
+		"url": b.URL, "access_key": keys.AccessKeyID, "secret_key": keys.SecretAccessKey, "session_token": keys.SessionToken, "path": "s3://" + b.Name + "/test",
 	})
 }

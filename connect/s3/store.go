@@ -2,11 +2,14 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/minio/minio-go/v7"
 
@@ -16,9 +19,10 @@ import (
 )
 
 type store struct {
-	client *minio.Client
-	scheme string // as the path has it: Hadoop's programs say s3a
-	bucket string
+	client    *minio.Client
+	transport *http.Transport
+	scheme    string // as the path has it: Hadoop's programs say s3a
+	bucket    string
 }
 
 func (s *store) Put(ctx context.Context, name string, content io.ReadSeeker, size int64) error {
@@ -47,40 +51,61 @@ func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) er
 		if o.Err != nil {
 			return s.explain(o.Err, folder)
 		}
-		if o.Key[len(o.Key)-1] == '/' { // a folder that a console has made
+		if strings.HasSuffix(o.Key, "/") { // a folder that a console has made
 			continue
 		}
-		if err := fn(files.Entry{Name: o.Key, Size: o.Size, Modified: o.LastModified}); err != nil {
+		if err := fn(entryOf(o)); err != nil {
 			return err
 		}
 	}
 	return ctx.Err()
 }
 
+func entryOf(o minio.ObjectInfo) files.Entry {
+	return files.Entry{Name: o.Key, Size: o.Size, Modified: o.LastModified, Version: fmt.Sprint(o.Size, " ", strings.Trim(o.ETag, `"`))}
+}
+
+func (s *store) Stat(ctx context.Context, name string) (files.Entry, error) {
+	o, err := s.client.StatObject(ctx, s.bucket, name, minio.StatObjectOptions{})
+	return entryOf(o), s.explainRead(ctx, err, name)
+}
+
 func (s *store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	o, err := s.client.GetObject(ctx, s.bucket, name, minio.GetObjectOptions{})
-	if err == nil {
-		_, err = o.Stat() // only here is the server asked
-	}
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		return nil, files.ErrMissing
-	}
+	body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, name, minio.GetObjectOptions{})
 	if err != nil {
-		return nil, s.explain(err, name)
+		return nil, s.explainRead(ctx, err, name)
 	}
-	return &reader{s, name, o}, nil
+	return &reader{s, name, body}, nil
+}
+
+// explainRead is explain for a request for one object.
+func (s *store) explainRead(ctx context.Context, err error, name string) error {
+	r := minio.ToErrorResponse(err)
+	// For a missing object, S3 answers 403 instead of 404 unless the policy allows listing the whole bucket. The listing also has the error code that the
+	// response to HEAD lacks.
+	if r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusBadRequest {
+		first, listErr := firstKey(ctx, s.client, s.bucket, name)
+		if listErr == nil && first != name {
+			return files.ErrMissing
+		}
+		err = cmp.Or(listErr, err)
+	}
+	if r.Code == minio.NoSuchKey {
+		return files.ErrMissing
+	}
+	return s.explain(err, name)
 }
 
 type reader struct {
 	store *store
 	name  string
-	*minio.Object
+	io.ReadCloser
 }
 
 func (r *reader) Read(p []byte) (int, error) {
-	n, err := r.Object.Read(p)
-	if err != nil && !errors.Is(err, io.EOF) {
-		err = r.store.explain(err, r.name)
+	n, err := r.ReadCloser.Read(p)
+	if err != nil && err != io.EOF { // a wrapped EOF is a broken connection
+		err = r.store.explain(errors.New(err.Error()), r.name)
 	}
 	return n, err
 }
@@ -91,11 +116,25 @@ func (s *store) Delete(ctx context.Context, name string) error {
 
 func (s *store) URL(name string) string { return s.scheme + "://" + s.bucket + "/" + name }
 
-func (s *store) Close() error { return nil }
+func (s *store) Close() error {
+	s.transport.CloseIdleConnections()
+	return nil
+}
 
-func (s *store) explain(err error, name string) error { return explain(err, "%s", s.URL(name)) }
+func (s *store) explain(err error, name string) error {
+	// The keys were valid when the store was opened. An outage makes the node reopen it at once, with the current values of its secrets.
+	if rejectsKeys(err) {
+		return connect.Outage(err, "%s: the server no longer accepts the keys", s.URL(name))
+	}
+	return explain(err, "%s", s.URL(name))
+}
 
-// explain says what an error means: what the server answered with a reason is the user's to mend, all else passes.
+func rejectsKeys(err error) bool {
+	return slices.Contains([]string{"InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired"},
+		minio.ToErrorResponse(err).Code)
+}
+
+// explain classifies an error. The user must fix what the server refuses with a reason; everything else is an outage.
 func explain(err error, format string, args ...any) error {
 	what := fmt.Sprintf(format, args...)
 	r := minio.ToErrorResponse(err)
@@ -104,11 +143,16 @@ func explain(err error, format string, args ...any) error {
 		return nil
 	case errors.Is(err, context.Canceled):
 		return err
-	case r.Code == "InvalidAccessKeyId" || r.Code == "SignatureDoesNotMatch":
+	case rejectsKeys(err):
 		return &connect.OptionError{Option: "access_key", Message: "the server refuses the keys: " + r.Message}
+	case r.Code == "RequestTimeTooSkewed":
+		return fault.Wrap(fault.Invalid, err, "%s: set this machine's clock", what)
 	case r.Code == minio.AccessDenied || r.StatusCode == http.StatusForbidden:
-		return fault.SQL(fault.Invalid, "42501", "%s: refused (403): access_key or secret_key is wrong, they may not do that, or this machine's clock is off", what)
-	case r.StatusCode >= 400 && r.StatusCode < 500 && r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusRequestTimeout:
+		return fault.SQL(fault.Invalid, "42501", "%s: access is denied (403); a source needs s3:ListBucket and s3:GetObject for its prefix, and a sink also s3:PutObject and s3:DeleteObject", what)
+	case r.StatusCode == http.StatusMovedPermanently || r.Code == "AuthorizationHeaderMalformed":
+		return fault.Wrap(fault.Invalid, err, "%s: set the option region to the bucket's region", what)
+	case r.StatusCode >= 400 && r.StatusCode < 500 && !slices.Contains([]int{http.StatusTooManyRequests, http.StatusRequestTimeout, http.StatusConflict}, r.StatusCode) &&
+		r.Code != "RequestTimeout" && r.Code != "IncompleteBody":
 		return fault.Wrap(fault.Invalid, err, "%s", what)
 	}
 	return connect.Outage(err, "%s", what)

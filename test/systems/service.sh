@@ -55,16 +55,16 @@ conda() {
     touch "$prefix/.done"
 }
 
-# maven GROUP:ARTIFACT:VERSION...: the jars with all that they need; $(classpath) names them.
+# maven GROUP:ARTIFACT:VERSION[:CLASSIFIER]...: the jars with all that they need; $(classpath) names them.
 maven() {
-    local coordinates group artifact version folder=$cache/$system
+    local coordinates group artifact version classifier folder=$cache/$system
     mkdir -p "$folder"
     {
         echo '<project><modelVersion>4.0.0</modelVersion><groupId>peers</groupId>'
         echo "<artifactId>$system</artifactId><version>1</version><packaging>pom</packaging><dependencies>"
         for coordinates; do
-            IFS=: read -r group artifact version <<< "$coordinates"
-            echo "<dependency><groupId>$group</groupId><artifactId>$artifact</artifactId><version>$version</version></dependency>"
+            IFS=: read -r group artifact version classifier <<< "$coordinates"
+            echo "<dependency><groupId>$group</groupId><artifactId>$artifact</artifactId><version>$version</version>${classifier:+<classifier>$classifier</classifier>}</dependency>"
         done
         echo '</dependencies></project>'
     } > "$folder/pom.new"

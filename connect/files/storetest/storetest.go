@@ -51,7 +51,7 @@ func options(t *testing.T, connection, own []connect.Option, given map[string]st
 
 func checkStore(t *testing.T, open files.Opener, o connect.Options) {
 	ctx := context.Background()
-	store, folder, err := open(ctx, o)
+	store, folder, err := open(ctx, o, o.Text("path"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,6 +61,9 @@ func checkStore(t *testing.T, open files.Opener, o connect.Options) {
 	}
 	if err := store.Delete(ctx, folder+"/none"); err != nil {
 		t.Errorf("delete what isn't there: %v", err)
+	}
+	if _, err := store.Stat(ctx, folder+"/none"); !errors.Is(err, files.ErrMissing) {
+		t.Errorf("stat of a missing file: %v", err)
 	}
 	var made int
 	var mu sync.Mutex
@@ -87,8 +90,14 @@ func checkStore(t *testing.T, open files.Opener, o connect.Options) {
 			}
 		}
 	}
+	if err := store.List(ctx, folder+"/one", func(e files.Entry) error { return fmt.Errorf("found %s", e.Name) }); err != nil {
+		t.Errorf("listing a file as a directory: %v", err)
+	}
 	var found []string
 	err = store.List(ctx, folder, func(e files.Entry) error {
+		if single, err := store.Stat(ctx, e.Name); err != nil || single.Version != e.Version {
+			t.Errorf("the listing has %+v, but Stat returns %+v, %v", e, single, err)
+		}
 		found = append(found, fmt.Sprintf("%s %d", strings.TrimPrefix(e.Name, folder+"/"), e.Size))
 		return nil
 	})

@@ -1,0 +1,128 @@
+package files
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// expireAtMost bounds the snapshots that one commit expires, and those whose files await deletion.
+const expireAtMost = 100
+
+// expirable returns the snapshots that a commit may expire. manifests is the list of its new snapshot.
+func (t *icebergTable) expirable(m *tableMetadata, manifests []manifest) []*snapshot {
+	if t.keep == 0 || m.Properties["gc.enabled"] == "false" {
+		return nil
+	}
+	// Iceberg's own settings can only lengthen the history. They count as 0 if they are absent.
+	least, _ := strconv.Atoi(m.Properties["history.expire.min-snapshots-to-keep"])
+	ageMs, _ := strconv.ParseInt(m.Properties["history.expire.max-snapshot-age-ms"], 10, 64)
+	pinned := map[int64]bool{}
+	for name, ref := range m.Refs {
+		var id int64
+		if name != "main" && json.Unmarshal(ref["snapshot-id"], &id) == nil {
+			pinned[id] = true
+		}
+	}
+	for _, f := range manifests {
+		if t.isLegacy(m, f) { // only its snapshot identifies it
+			pinned[f.Snapshot] = true
+		}
+	}
+	own := slices.DeleteFunc(slices.Clone(m.Snapshots), func(s *snapshot) bool { return !t.committed(m, s) })
+	old := own[:max(0, len(own)+1-max(t.keep, least))]
+	old = slices.DeleteFunc(old, func(s *snapshot) bool {
+		return pinned[s.ID] || ageMs > 0 && s.TimestampMs > time.Now().UnixMilli()-ageMs
+	})
+	return old[:min(len(old), expireAtMost)]
+}
+
+// deleteExpired deletes the files that only expired snapshots need, provided that this sink wrote them.
+func (t *icebergTable) deleteExpired(ctx context.Context) error {
+	if len(t.expired) == 0 {
+		return nil
+	}
+	m, err := t.load(ctx)
+	if err != nil {
+		return err
+	}
+	expired := slices.DeleteFunc(t.expired, func(s *snapshot) bool { return m.snapshot(s.ID) != nil })
+	t.expired = nil
+	var garbage []string
+	dead := map[string]bool{} // manifests
+	for _, s := range expired {
+		manifests, err := t.files.manifests(ctx, s)
+		if err != nil && !errors.Is(err, ErrMissing) {
+			return err
+		}
+		for _, f := range manifests {
+			if t.files.wrote(f.Path) {
+				dead[f.Path] = true
+			}
+		}
+		garbage = append(garbage, s.ManifestList)
+	}
+	// The oldest remaining snapshot usually has all these manifests, which ends the search.
+	live := map[string]bool{}
+	for i := 0; i < len(m.Snapshots) && len(dead) > 0; i++ {
+		manifests, err := t.files.manifests(ctx, m.Snapshots[i])
+		if err != nil {
+			return err
+		}
+		for _, f := range manifests {
+			delete(dead, f.Path)
+			live[f.Path] = true
+		}
+	}
+	files, err := t.unreferencedFiles(ctx, dead, live)
+	if err != nil {
+		return err
+	}
+	return t.files.delete(ctx, slices.Concat(files, slices.Collect(maps.Keys(dead)), garbage))
+}
+
+// unreferencedFiles returns this sink's data files that are in dead manifests and in no live one.
+func (t *icebergTable) unreferencedFiles(ctx context.Context, dead, live map[string]bool) ([]string, error) {
+	files := map[string]bool{}
+	for url := range dead {
+		listed, err := t.files.liveFiles(ctx, url)
+		if err != nil && !errors.Is(err, ErrMissing) {
+			return nil, err
+		}
+		for _, file := range listed {
+			if t.files.wrote(file) {
+				files[file] = true
+			}
+		}
+	}
+	for url := range live {
+		if len(files) == 0 {
+			break
+		}
+		listed, err := t.files.liveFiles(ctx, url)
+		if err != nil {
+			return nil, err
+		}
+		for _, file := range listed {
+			delete(files, file)
+		}
+	}
+	return slices.Collect(maps.Keys(files)), nil
+}
+
+func (t *tableFiles) delete(ctx context.Context, urls []string) error {
+	for _, url := range urls {
+		name, err := t.resolve(url)
+		if err == nil {
+			err = t.store.Delete(ctx, name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

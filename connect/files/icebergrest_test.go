@@ -1,0 +1,95 @@
+package files
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/millrace/millrace/connect"
+)
+
+// restMock is a catalog with one table, a prefix and OAuth, which Iceberg's reference server in the system tests lacks. It stores the table in a directory.
+type restMock struct {
+	mu        sync.Mutex
+	table     *directoryCatalog
+	namespace bool
+	token     int  // the number of the valid token
+	loseReply bool // the next commit succeeds, but is answered with 504
+}
+
+func (c *restMock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	const tables = "/v1/lake/namespaces/shop\x1feu/tables"
+	meta, err := c.table.load(r.Context())
+	switch route := r.Method + " " + r.URL.Path; {
+	case route == "POST /v1/oauth/tokens" && r.FormValue("client_secret") == "hush":
+		fmt.Fprintf(w, `{"access_token":"t%d"}`, c.token)
+	case r.Header.Get("Authorization") != fmt.Sprint("Bearer t", c.token):
+		w.WriteHeader(http.StatusUnauthorized)
+	case route == "GET /v1/config" && r.FormValue("warehouse") == "w":
+		fmt.Fprint(w, `{"overrides":{"prefix":"lake"}}`)
+	case route == "POST /v1/lake/namespaces":
+		c.namespace = true
+	case route == "POST "+tables && c.namespace && c.table.create(r.Context(), newShapes(sinkColumns)) == nil:
+	case route == "GET "+tables+"/t" && err == nil:
+		json.NewEncoder(w).Encode(map[string]any{"metadata": meta})
+	case route == "POST "+tables+"/t" && err == nil:
+		w.WriteHeader(c.commit(r, meta))
+	default:
+		w.WriteHeader(http.StatusNotFound)
+	}
+}
+
+func (c *restMock) commit(r *http.Request, meta *tableMetadata) int {
+	var request struct {
+		Updates []struct {
+			Updates  map[string]string
+			Snapshot *snapshot
+		}
+	}
+	if json.NewDecoder(r.Body).Decode(&request) != nil {
+		return http.StatusBadRequest
+	}
+	u := &tableUpdate{set: request.Updates[0].Updates}
+	if len(request.Updates) > 1 {
+		u.snapshot = request.Updates[1].Snapshot
+	}
+	if c.table.commit(r.Context(), meta, u) != nil || c.loseReply {
+		c.loseReply = false
+		return http.StatusGatewayTimeout
+	}
+	return http.StatusOK
+}
+
+func TestRESTCatalog(t *testing.T) {
+	m := newMemory()
+	mock := &restMock{table: &directoryCatalog{store: m, folder: "out"}}
+	server := httptest.NewServer(mock)
+	defer server.Close()
+	d := newDriver(t, m, nil, asIceberg)
+	connectWith := func(secret string) (err error) {
+		d.spec.Options, err = connect.ParseOptions(slices.Concat(CatalogOptions, SinkOptions), map[string]string{
+			"format": "iceberg", "size": "1B", "table": "shop.eu.t", "catalog_url": server.URL, "catalog_warehouse": "w", "catalog_client_id": "sink", "catalog_client_secret": secret,
+		})
+		d.must(err)
+		return d.start()
+	}
+	d.fails(connectWith("wrong"), "obtaining a token")
+	d.must(connectWith("hush"), d.write(1, false, 1))
+	mock.mu.Lock()
+	mock.token, mock.loseReply = 1, true
+	mock.mu.Unlock()
+	if err := d.write(2, false, 2); !connect.IsOutage(err) {
+		t.Fatalf("got %v", err)
+	}
+	if d.must(d.start()); d.at != 2 {
+		t.Fatalf("the position is %d", d.at)
+	}
+	d.must(d.write(3, false, 3))
+	d.expect(1, 2, 3)
+}

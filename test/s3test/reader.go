@@ -1,0 +1,63 @@
+package s3test
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/millrace/millrace/test/systems"
+)
+
+// Reader reads a server's files with DuckDB and PyIceberg.
+type Reader struct {
+	requests *json.Encoder
+	answers  *json.Decoder
+}
+
+// Request is a DuckDB query, all of whose columns must be text.
+type Request struct {
+	Query string `json:"query"`
+	// Table is read by PyIceberg first, and is available to the query as "scanned". It is a location, or a name in Catalog.
+	Table   string `json:"table"`
+	Catalog string `json:"catalog"`
+}
+
+// NewReader starts a reader that stops when the test ends.
+func (b *Bucket) NewReader() *Reader {
+	b.t.Helper()
+	python := systems.Install(b.t, "lakereaders")["LAKE_PYTHON"]
+	root, err := systems.Root()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	cmd := exec.Command(python, filepath.Join(root, "test", "systems", "lakereaders", "read.py"), b.Addr, b.AccessKey, b.SecretKey)
+	cmd.Env, cmd.Stderr = append(os.Environ(), Isolation()...), os.Stderr
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		b.t.Fatal(err)
+	}
+	b.t.Cleanup(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+	})
+	return &Reader{json.NewEncoder(in), json.NewDecoder(bufio.NewReader(out))}
+}
+
+// Read returns the rows of a request. NULL is returned as an empty string.
+func (r *Reader) Read(request Request) ([][]string, error) {
+	var answer struct {
+		Rows  [][]string
+		Error string
+	}
+	if err := errors.Join(r.requests.Encode(request), r.answers.Decode(&answer)); err != nil {
+		return nil, err
+	}
+	if answer.Error != "" {
+		return nil, errors.New(answer.Error)
+	}
+	return answer.Rows, nil
+}
