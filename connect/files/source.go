@@ -344,9 +344,10 @@ func (s *source) fileSpec(name string) fileSpec {
 	}
 }
 
-// deadLetter is a record that no format has, so that dead_letters shows it: where and why something can't be read.
+// deadLetter says where and why the current file cannot be read.
 func (s *source) deadLetter(where string, err error) connect.Record {
-	return connect.Record{Value: []byte(connect.ValidText(fmt.Sprintf("%s, %s: %v", s.store.URL(s.current.Name), where, err)))}
+	text := connect.ValidText(fmt.Sprintf("%s, %s: %v", s.store.URL(s.current.Name), where, err))
+	return connect.Record{Value: []byte(text), Invalid: errors.New(text)}
 }
 
 // send hands over the records after the current place.

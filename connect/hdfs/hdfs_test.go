@@ -8,15 +8,32 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect/files/storetest"
+	"github.com/millrace/millrace/test/process"
+	"github.com/millrace/millrace/test/s3test"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// TestHDFS needs a server: MILLRACE_TEST_HDFS=hdfs://127.0.0.1:8020.
-func TestHDFS(t *testing.T) {
-	url := os.Getenv("MILLRACE_TEST_HDFS")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_HDFS names no server")
-	}
-	storetest.Run(t, Connector(), open, map[string]string{"url": url, "path": "/test"})
+func TestSystemStore(t *testing.T) {
+	systems.RequireAll(t)
+	storetest.Run(t, Connector(), open, map[string]string{"url": systems.Shared(t, "hdfs").Get("HDFS_URL"), "path": "/test"})
+}
+
+// TestSystemIceberg writes a table that Spark reads through a Hadoop catalog, across a restart and a deletion of its directory.
+func TestSystemIceberg(t *testing.T) {
+	systems.RequireAll(t)
+	url := systems.Shared(t, "hdfs").Get("HDFS_URL")
+	spark := s3test.StartSpark(t, "spark.hadoop.fs.defaultFS="+url, "spark.sql.catalog.lake.type=hadoop", "spark.sql.catalog.lake.warehouse="+url+"/lake")
+	n := process.Start(t, "--partitions", "2")
+	n.SQL("CREATE TABLE t (id BIGINT PRIMARY KEY, v TEXT)")
+	n.SQL("INSERT INTO t VALUES (1, 'a'), (2, 'b')")
+	n.SQL("CREATE SINK s FROM t WITH (connector = 'hdfs', url = '%s', path = '/lake/shop/t', format = 'iceberg', size = '1B', keep_snapshots = 2)", url)
+	spark.Await("SELECT * FROM lake.shop.t ORDER BY id", "[[1 a] [2 b]]")
+	n.SQL("UPDATE t SET v = 'c' WHERE id = 1")
+	n.Restart()
+	n.SQL("DELETE FROM t WHERE id = 2")
+	spark.Await("SELECT * FROM lake.shop.t ORDER BY id", "[[1 c]]")
+	spark.Await("DROP TABLE lake.shop.t", "[]")
+	spark.Await("SELECT * FROM lake.shop.t ORDER BY id", "[[1 c]]")
 }
 
 // TestTimedConn: a server that takes a connection and says nothing isn't waited for any longer than a time.

@@ -106,7 +106,8 @@ type session struct {
 	*Work
 	sink     connect.Sink
 	progress Progress
-	at       ids.Tick // that the target is at, or has taken in; 0: nothing was written yet
+	gathered []gathered // batches that are not durable yet
+	at       ids.Tick   // that the target is at, or has taken in; 0: nothing was written yet
 	saved    time.Time
 	flushed  time.Time
 	target   int64 // its identity
@@ -258,7 +259,7 @@ func (s *session) writeAll(ctx context.Context, g *gathering) error {
 			}
 			wrote = time.Now()
 		}
-		s.passed(b.next)
+		s.handedOver(b)
 		if err := s.settle(ctx, b.tick, false); err != nil {
 			return err
 		}
@@ -326,6 +327,7 @@ func (s *session) settle(ctx context.Context, tick ids.Tick, now bool) error {
 		}
 		s.flushed, tick = time.Now(), ids.Tick(durable)
 	}
+	s.durable(tick)
 	s.tick.Store(uint64(tick))
 	if !now && time.Since(s.saved) < saveEvery {
 		return nil

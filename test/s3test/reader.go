@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"testing"
 
 	"github.com/millrace/millrace/test/systems"
 )
@@ -28,20 +29,24 @@ type Request struct {
 // NewReader starts a reader that stops when the test ends.
 func (b *Bucket) NewReader() *Reader {
 	b.t.Helper()
-	python := systems.Install(b.t, "lakereaders")["LAKE_PYTHON"]
+	return startScript(b.t, systems.Install(b.t, "lakereaders")["LAKE_PYTHON"], "lakereaders/read.py", b.Addr, b.AccessKey, b.SecretKey)
+}
+
+func startScript(t testing.TB, python, script string, args ...string) *Reader {
+	t.Helper()
 	root, err := systems.Root()
 	if err != nil {
-		b.t.Fatal(err)
+		t.Fatal(err)
 	}
-	cmd := exec.Command(python, filepath.Join(root, "test", "systems", "lakereaders", "read.py"), b.Addr, b.AccessKey, b.SecretKey)
-	cmd.Env, cmd.Stderr = append(os.Environ(), Isolation()...), os.Stderr
+	cmd := exec.Command(python, append([]string{filepath.Join(root, "test", "systems", script)}, args...)...)
+	cmd.Dir, cmd.Env, cmd.Stderr = t.TempDir(), append(os.Environ(), Isolation()...), os.Stderr
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
-		b.t.Fatal(err)
+		t.Fatal(err)
 	}
-	b.t.Cleanup(func() {
-		cmd.Process.Kill()
+	t.Cleanup(func() {
+		in.Close() // the script ends with its input
 		cmd.Wait()
 	})
 	return &Reader{json.NewEncoder(in), json.NewDecoder(bufio.NewReader(out))}

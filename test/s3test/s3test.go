@@ -1,4 +1,4 @@
-// Package s3test provides buckets and restricted keys on the S3 server of package systems.
+// Package s3test provides buckets and restricted keys on the S3 server of package systems, and runs DuckDB, PyIceberg and Spark as independent readers.
 package s3test
 
 import (

@@ -1,0 +1,279 @@
+// Package backup_test checks the promises of docs/backup.md against the binary. TestRestore in package test covers several nodes.
+package backup_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/process"
+)
+
+// run runs the binary, checks its exit status, and returns its standard output and standard error.
+func run(t *testing.T, status int, args ...string) (stdout, stderr string) {
+	t.Helper()
+	var out, log bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), process.Binary(t), args...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "MILLRACE_PASSWORD=secret"), &out, &log
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() != status {
+		t.Fatalf("millrace %s: %v, want exit status %d\n%s%s", strings.Join(args, " "), err, status, &out, &log)
+	}
+	return out.String(), log.String()
+}
+
+func contains(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q is missing in:\n%s", part, text)
+		}
+	}
+}
+
+func expect(t *testing.T, n *process.Node, query, want string) {
+	t.Helper()
+	if got := fmt.Sprint(n.SQL("%s", query)); got != want {
+		t.Errorf("%s returns %s, want %s", query, got, want)
+	}
+}
+
+func take(t *testing.T, n *process.Node, archive string, flags ...string) (result backup.Result, stderr string) {
+	t.Helper()
+	stdout, stderr := run(t, 0, append([]string{"backup", archive, "--addr", n.GRPC, "--json"}, flags...)...)
+	if err := json.Unmarshal([]byte(stdout), &result); err != nil {
+		t.Fatal(err)
+	}
+	return result, stderr
+}
+
+// restored returns a running node that was restored from an archive, and the output of the restore.
+func restored(t *testing.T, archive string, flags ...string) (*process.Node, string) {
+	t.Helper()
+	n := process.New(t, "--partitions", "1")
+	stdout, _ := run(t, 0, append([]string{"restore", archive, "--data", n.Dir}, flags...)...)
+	n.Restart()
+	return n, stdout
+}
+
+func flipBit(t *testing.T, archive string) string {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(archive, "files", "*", "*", "log-*"))
+	content, err := os.ReadFile(files[0])
+	if err == nil {
+		content[len(content)/2] ^= 1
+		err = os.WriteFile(files[0], content, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files[0]
+}
+
+func TestDamagedArchive(t *testing.T) {
+	t.Parallel()
+	n, archive := process.Start(t, "--partitions", "1"), t.TempDir()
+	n.SQL("CREATE STREAM s (n BIGINT)")
+	n.SQL("INSERT INTO s SELECT generate_series(1, 1000)")
+	first, _ := take(t, n, archive)
+	n.SQL("INSERT INTO s VALUES (1001)")
+	victim := flipBit(t, archive)
+	_, stderr := run(t, 1, "restore", archive, "--data", t.TempDir())
+	contains(t, stderr, victim+" is damaged")
+
+	second, stderr := take(t, n, archive)
+	contains(t, stderr, victim+" is damaged")
+	list, _ := run(t, 0, "backup", "list", archive)
+	if lines := strings.Split(list, "\n"); !strings.Contains(lines[1], "is damaged") || strings.Contains(lines[2], "is damaged") {
+		t.Errorf("only the first backup is damaged:\n%s", list)
+	}
+	report, _ := run(t, 1, "backup", "verify", archive)
+	contains(t, report, victim, "needed by "+first.Backup+"\n")
+	run(t, 0, "backup", "verify", archive, "--backup", second.Backup)
+
+	before, _ := run(t, 0, "backup", "prune", archive, "--keep", "0s", "--dry-run")
+	after, _ := run(t, 0, "backup", "prune", archive, "--keep", "0s")
+	contains(t, before+after, "would remove 1 backups", "removed 1 backups")
+	// Damage that verify has found is repaired even by a backup that reads no files.
+	flipBit(t, archive)
+	run(t, 1, "backup", "verify", archive)
+	take(t, n, archive, "--no-verify")
+	again, _ := restored(t, archive)
+	expect(t, again, "SELECT count(*), sum(n) FROM s", "[[1001 501501]]")
+
+	flipBit(t, archive)
+	full, _ := take(t, n, archive, "--full")
+	if full.Written != full.Bytes {
+		t.Errorf("--full wrote %d of %d bytes", full.Written, full.Bytes)
+	}
+	run(t, 0, "backup", "verify", archive, "--backup", full.Backup)
+	run(t, 2, "backup", archive, "--full", "--no-verify")
+}
+
+// takeWithRecords repeats a backup until retention has not deleted the records just before it.
+func takeWithRecords(t *testing.T, n *process.Node, archive string) {
+	store, err := backup.Open(archive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	process.Eventually(t, func() error {
+		n.SQL("INSERT INTO kept SELECT generate_series(1, 1000)")
+		n.SQL("INSERT INTO released SELECT generate_series(1, 1000)")
+		take(t, n, archive)
+		m, err := backup.ReadManifest(t.Context(), store, "")
+		for _, o := range m.GetObjects() {
+			if o.Rows == 0 && (o.Name == "kept" || o.Name == "released") {
+				return fmt.Errorf("the backup has no records of %s", o.Name)
+			}
+		}
+		return err
+	})
+}
+
+func awaitEmpty(t *testing.T, n *process.Node, stream string) {
+	t.Helper()
+	process.Eventually(t, func() error {
+		if count := n.SQL("SELECT count(*) FROM %s", stream)[0][0]; count != "0" {
+			return fmt.Errorf("%s has %s records", stream, count)
+		}
+		return nil
+	})
+}
+
+func TestBackupOlderThanRetention(t *testing.T) {
+	t.Parallel()
+	old, archive := process.Start(t, "--partitions", "1"), t.TempDir()
+	old.SQL("CREATE STREAM kept (n BIGINT) WITH (retention = '1 second', partitions = 2)")
+	old.SQL("CREATE STREAM released (n BIGINT) WITH (retention = '1 second')")
+	definition := fmt.Sprint(old.SQL("SHOW CREATE STREAM kept"))
+	takeWithRecords(t, old, archive)
+	old.Kill()
+
+	applied, _ := restored(t, archive, "--apply-retention")
+	n, output := restored(t, archive, "--live")
+	statement := regexp.MustCompile(`ALTER STREAM released .*\)`).FindString(output)
+	suspended := func() (streams []string) {
+		for _, p := range n.Show("SHOW PROBLEMS") {
+			if text := fmt.Sprint(p); strings.Contains(text, "retention_suspended") {
+				streams = append(streams, regexp.MustCompile(`ALTER STREAM (\w+)`).FindStringSubmatch(text)[1])
+			}
+		}
+		return streams
+	}
+	if got := suspended(); !slices.Equal(got, []string{"kept", "released"}) || statement == "" {
+		t.Fatalf("the problems name %q, and the output is:\n%s", got, output)
+	}
+	n.SQL("%s", statement)
+	awaitEmpty(t, n, "released") // which shows that retention has run
+	expect(t, n, "SELECT count(DISTINCT n) FROM kept", "[[1000]]")
+	expect(t, n, "SHOW CREATE STREAM kept", definition)
+	if got := suspended(); !slices.Equal(got, []string{"kept"}) {
+		t.Errorf("the problems name %q", got)
+	}
+	awaitEmpty(t, applied, "kept")
+
+	run(t, 0, "restore", archive, "--only", "kept", "--as", "copy", "--addr", n.GRPC)
+	contains(t, fmt.Sprint(n.SQL("SHOW CREATE STREAM copy")), "retention = '1 second'")
+}
+
+func TestWhatABackupContains(t *testing.T) {
+	t.Parallel()
+	old, archive := process.Start(t, "--partitions", "1"), t.TempDir()
+	old.SQL("CREATE TABLE t (id BIGINT PRIMARY KEY, v TEXT)")
+	old.SQL("CREATE INDEX by_v ON t (v)")
+	old.SQL("INSERT INTO t VALUES (1, 'a')")
+	old.SQL("CREATE TABLE private (id BIGINT PRIMARY KEY)")
+	old.SQL("CREATE RECEIVER pager WITH (type = 'webhook', url = 'http://127.0.0.1:1/', token = 'receiver-token')")
+	old.SQL("CREATE ALERT never AS SELECT id FROM t WHERE id < 0")
+	old.SQL("CREATE ROLE boss LOGIN SUPERUSER PASSWORD 'secret'")
+	as := func(n *process.Node, role, password, sql string) ([][]string, error) {
+		return process.Query(fmt.Sprintf("postgres://%s:%s@%s/millrace?sslmode=disable", role, password, n.PG), sql)
+	}
+	var token [][]string
+	for _, sql := range []string{"CREATE ROLE app LOGIN PASSWORD 'secret'", "GRANT SELECT ON t TO app", "CREATE TOKEN machine FOR app"} {
+		var err error
+		if token, err = as(old, "boss", "secret", sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run(t, 1, "backup", archive, "--addr", old.GRPC, "--user", "app")
+	get := func(n *process.Node, path string, authorize func(*http.Request)) (int, string) {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.HTTP+path, nil)
+		authorize(req)
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		return resp.StatusCode, string(body)
+	}
+	succeeded := func() bool {
+		_, metrics := get(old, "/metrics", func(r *http.Request) { r.SetBasicAuth("boss", "secret") })
+		return regexp.MustCompile(`(?m)^millrace_backup_last_success_timestamp_seconds\S* [1-9]`).MatchString(metrics)
+	}
+	if succeeded() {
+		t.Error("the metric reports the backup that was denied")
+	}
+	take(t, old, archive, "--user", "boss")
+	process.Eventually(t, func() error {
+		if !succeeded() {
+			return fmt.Errorf("the metric does not report the backup")
+		}
+		return nil
+	})
+	store, err := backup.Open(archive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m, err := backup.ReadManifest(t.Context(), store, ""); err != nil || bytes.Contains(m.Catalog, []byte("receiver-token")) || !bytes.Contains(m.Catalog, []byte("pager")) {
+		t.Errorf("the catalog must have the receiver without its token: %v", err)
+	}
+
+	n, output := restored(t, archive)
+	contains(t, output, "silenced alerts: never")
+	if rows, err := as(n, "app", "secret", "SELECT id FROM t WHERE v = 'a'"); err != nil || fmt.Sprint(rows) != "[[1]]" {
+		t.Errorf("the role reads %v, %v", rows, err)
+	}
+	for _, denied := range [][3]string{{"app", "wrong", "SELECT 1"}, {"app", "secret", "SELECT * FROM private"}, {"boss", "secret", "CREATE INDEX by_v ON t (v)"}} {
+		if _, err := as(n, denied[0], denied[1], denied[2]); err == nil {
+			t.Errorf("%q succeeds", denied)
+		}
+	}
+	secret := slices.MaxFunc(token[0], func(a, b string) int { return len(a) - len(b) })
+	if status, body := get(n, "/ping", func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+secret) }); status >= http.StatusMultipleChoices {
+		t.Errorf("the token is answered with %d %s", status, body)
+	}
+}
+
+func TestInterruptedRestore(t *testing.T) {
+	t.Parallel()
+	old, archive := process.Start(t, "--partitions", "1"), t.TempDir()
+	old.SQL("CREATE STREAM s (n BIGINT)")
+	old.SQL("INSERT INTO s VALUES (1)")
+	first, _ := take(t, old, archive)
+	old.SQL("INSERT INTO s VALUES (2)")
+	take(t, old, archive)
+	lost := old.SQL("SELECT max(_tick) FROM s")[0][0]
+
+	n := process.New(t, "--partitions", "1")
+	if err := os.MkdirAll(filepath.Join(n.Dir, storage.RestoreDir, "log"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	_, stderr := run(t, 1, "serve", "--data", n.Dir, "--listen", n.GRPC, "--gossip", n.Gossip, "--http", n.HTTP, "--pg", n.PG, "--kafka", n.Kafka)
+	contains(t, stderr, "restore")
+	run(t, 0, "restore", archive, "--data", n.Dir, "--backup", first.Backup)
+	n.Restart()
+	n.SQL("INSERT INTO s VALUES (3)")
+	expect(t, n, "SELECT n, _offset, _tick > "+lost+" FROM s ORDER BY n", "[[1 0 f] [3 1 t]]")
+}
