@@ -18,16 +18,32 @@ export RAPID_SEED ?= 1
 # below views.
 RACED := ./views ./partition ./coordinator ./node ./node/reading ./node/session ./client
 
-TEST := $(GO) test -vet=off -timeout 30m -parallel 4
+TEST := $(GO) test -json -vet=off -parallel 4
+
+# test/summary prints the results and, last, what was skipped. A pipe hides the exit status of go test, so a failure is passed on as an event.
+FAILED := echo '{"Action": "fail", "Package": "go test"}'
+SUMMARY := $(GO) run ./test/summary
 
 # C code is compiled once more for -race, which doesn't look at it: without optimizing, but for what the tests build themselves.
 # ./test takes the longest, and begins first.
 .PHONY: test
-test: vet # all tests
-	@for b in chromium chromium-browser google-chrome; do command -v $$b >/dev/null && exit; done; \
-		echo "no Chromium on the PATH: the tests of the console in a browser are skipped"
-	$(TEST) -tags invariants -skip '^TestDeliberateFaults$$' ./test $$($(GO) list ./... | grep -v '/millrace/test$$')
-	CGO_CFLAGS=-O0 $(TEST) -race -short -exec 'env -u CGO_CFLAGS' $(RACED)
+test: vet # all tests that need only Go, a C compiler and make
+	@{ $(TEST) -timeout 30m -tags invariants -skip '^TestDeliberateFaults$$' ./test $$($(GO) list ./... | grep -v '/millrace/test$$') || $(FAILED); \
+	  CGO_CFLAGS=-O0 $(TEST) -timeout 30m -race -short -exec 'env -u CGO_CFLAGS' $(RACED) || $(FAILED); } | $(SUMMARY)
+
+QUICK := ./access ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./node/sinks ./node/sources ./node/session
+
+.PHONY: quick
+quick: # within a minute once the build cache is warm: formatting, compilation, and the short tests of SQL, the engine and the catalog
+	@test -z "$$(gofmt -l . | tee /dev/stderr)"
+	$(GO) build -tags invariants -o /dev/null ./node ./connect/all ./agent ./backup/...
+	@{ $(TEST) -tags invariants -short $(QUICK) || $(FAILED); } | $(SUMMARY)
+
+SYSTEM_PACKAGES = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func TestSystem' .)))
+
+.PHONY: test-systems
+test-systems: # the tests against real servers, which it installs and starts; ALL=1 adds the slow ones and other versions. See test/systems/README.md
+	@{ MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) -tags invariants -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: faults
 faults: # after a change of coordinator, partition, views/progress or their simulations: whether these find mistakes that are put in on purpose
@@ -50,7 +66,7 @@ vet: # formatting and vet, with the tests' tags so that packages are compiled on
 	$(GO) vet -tags invariants ./...
 
 .PHONY: lint
-lint: vet # before a change is landed: staticcheck too, which takes minutes, and the client for other systems
+lint: vet # staticcheck, and the client for other operating systems
 	$(GO) tool staticcheck -tags invariants ./...
 	GOOS=windows $(GO) build ./client
 	GOOS=darwin $(GO) build ./client

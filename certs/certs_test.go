@@ -16,6 +16,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -87,6 +88,8 @@ func handshake(t *testing.T, client func(net.Conn) *tls.Config, server *tls.Conf
 	}
 	t.Cleanup(func() { raw.Close(); there.Close() })
 	c, s = tls.Client(raw, client(raw)), tls.Server(there, server)
+	// The store refers to a connection weakly, so the server's side must stay reachable, as it is in a node.
+	t.Cleanup(func() { runtime.KeepAlive(s) })
 	done := make(chan error, 1)
 	go func() {
 		err := s.Handshake()

@@ -60,8 +60,7 @@ type Intake interface {
 	Behind(split string, records int64, by time.Duration)
 }
 
-// Clearer is an Intake of a table that can delete all rows which the source has brought: upstream the table was truncated, or it has to be read from its
-// beginning again.
+// Clearer is the Intake of a table. It deletes all rows when the upstream table was truncated.
 type Clearer interface {
 	// Clear deletes the rows that were sent before, and none that is sent afterwards. It counts as sent at this place: with what follows up to Reached it is
 	// there or isn't.

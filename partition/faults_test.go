@@ -165,7 +165,7 @@ var deliberateFaults = []mistakes.Mistake{
 // TestDeliberateFaults runs the simulation with each fault until a check catches it. DESIGN.md has the list.
 func TestDeliberateFaults(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds the package anew")
+		t.Skip("rebuilds the package; run make faults")
 	}
 	bin := mistakes.Build(t, "partition", deliberateFaults)
 	if check, out := simulate(t, bin, mistakes.Mistake{Name: "none"}, 100); check != "" {

@@ -33,7 +33,7 @@ func chromium(t *testing.T) string {
 			return path
 		}
 	}
-	t.Skip("no Chromium on the PATH")
+	t.Skip("needs Chromium on the PATH; install it and run make test, or run .ci/run")
 	return ""
 }
 

@@ -30,6 +30,7 @@ programs() { :; }
 
 installed() {
     mkdir -p "$cache"
+    [ -O "$cache" ] || { echo "$cache belongs to another user; set MILLRACE_SYSTEMS_CACHE to a directory of your own" >&2; exit 1; }
     (flock 9; install >&2) 9> "$cache/$system.lock"
 }
 

@@ -5,7 +5,6 @@
 package systems
 
 import (
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -14,16 +13,14 @@ import (
 const (
 	// selectionVariable selects the tests that run: empty for none, "standard" or "all".
 	selectionVariable = "MILLRACE_SYSTEMS"
-	// skipLogVariable names the file from which the Makefile summarizes skipped tests.
-	skipLogVariable = "MILLRACE_SKIP_LOG"
-	testPrefix      = "TestSystem"
+	testPrefix        = "TestSystem"
 )
 
 // Require skips the test unless "make test-systems" runs it. Benchmarks are never skipped.
 func Require(t testing.TB) {
 	t.Helper()
 	if selected(t) == "" {
-		Skip(t, "make test-systems")
+		t.Skip("needs a server; run make test-systems")
 	}
 }
 
@@ -31,7 +28,7 @@ func Require(t testing.TB) {
 func RequireAll(t testing.TB) {
 	t.Helper()
 	if selected(t) != "all" {
-		Skip(t, "make test-systems ALL=1")
+		t.Skip("needs a slow server or another version; run make test-systems ALL=1")
 	}
 }
 
@@ -44,25 +41,4 @@ func selected(t testing.TB) string {
 		t.Fatalf("the name of %s must start with %s; otherwise make test-systems never runs it", t.Name(), testPrefix)
 	}
 	return os.Getenv(selectionVariable)
-}
-
-// Skip skips the test and records the command that runs it, for the summary at the end of "make test".
-func Skip(t testing.TB, command string) {
-	t.Helper()
-	if path := os.Getenv(skipLogVariable); path != "" {
-		if err := appendLine(path, fmt.Sprintf("%s\t%s\n", command, t.Name())); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Skipf("run this test with: %s", command)
-}
-
-func appendLine(path, line string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	_, err = f.WriteString(line)
-	return err
 }

@@ -73,7 +73,7 @@ var deliberateFaults = []mistakes.Mistake{
 // TestDeliberateFaults runs the simulation with each fault until a check catches it.
 func TestDeliberateFaults(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds the package anew")
+		t.Skip("rebuilds the package; run make faults")
 	}
 	bin := mistakes.Build(t, "progress", deliberateFaults)
 	for _, f := range deliberateFaults {

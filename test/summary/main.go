@@ -1,0 +1,119 @@
+// Command summary reads the output of "go test -json". It prints each package's result and the output of failed tests, and ends with the tests that were
+// skipped, grouped by their reason, so that no test is skipped silently. It exits with status 1 if anything failed.
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// event is a line of the input; see "go doc test2json".
+type event struct {
+	Action, Package, Test, Output string
+}
+
+type test struct{ pkg, name string }
+
+type summary struct {
+	out     io.Writer
+	running map[test][]string // the output of each test so far
+	passed  map[test]bool
+	skipped map[test]string // with the reason
+	failed  []string
+}
+
+// location is the prefix that package testing gives to a message.
+var location = regexp.MustCompile(`^\s*\S+\.go:\d+: `)
+
+func main() {
+	if !summarize(os.Stdin, os.Stdout) {
+		os.Exit(1)
+	}
+}
+
+// summarize reports whether at least one test passed and none failed.
+func summarize(in io.Reader, out io.Writer) bool {
+	s := &summary{out: out, running: map[test][]string{}, passed: map[test]bool{}, skipped: map[test]string{}}
+	for lines := bufio.NewReader(in); ; {
+		line, err := lines.ReadBytes('\n')
+		var e event
+		if json.Unmarshal(line, &e) == nil {
+			s.add(e)
+		} else {
+			out.Write(line)
+		}
+		if err != nil {
+			break
+		}
+	}
+	s.print()
+	return len(s.failed) == 0 && len(s.passed) > 0
+}
+
+func (s *summary) add(e event) {
+	t := test{e.Package, e.Test}
+	switch {
+	case e.Action == "build-output":
+		fmt.Fprint(s.out, e.Output)
+	case e.Action == "output" && e.Test == "":
+		if e.Output != "PASS\n" && !strings.HasSuffix(e.Output, "[no test files]\n") {
+			fmt.Fprint(s.out, e.Output)
+		}
+	case e.Action == "output":
+		if !strings.HasPrefix(e.Output, "=== ") {
+			s.running[t] = append(s.running[t], e.Output)
+		}
+	case e.Action == "fail":
+		s.failed = append(s.failed, strings.TrimSpace(e.Package+" "+e.Test))
+		// A panic or a timeout fails the package, and leaves its output with tests that never finish.
+		for other, output := range s.running {
+			if other == t || e.Test == "" && other.pkg == e.Package {
+				fmt.Fprint(s.out, strings.Join(output, ""))
+				delete(s.running, other)
+			}
+		}
+	case e.Action == "pass" && e.Test != "":
+		s.passed[t] = true
+		delete(s.running, t)
+	case e.Action == "skip" && e.Test != "":
+		if _, again := s.skipped[t]; !again {
+			s.skipped[t] = reasonIn(s.running[t])
+		}
+		delete(s.running, t)
+	}
+}
+
+// reasonIn returns the last message in the output of a skipped test.
+func reasonIn(output []string) string {
+	for _, line := range slices.Backward(output) {
+		if prefix := location.FindString(line); prefix != "" {
+			return strings.TrimSpace(line[len(prefix):])
+		}
+	}
+	return "no reason was given"
+}
+
+func (s *summary) print() {
+	// A test may be skipped in one run, for example with -short, and pass in another.
+	maps.DeleteFunc(s.skipped, func(t test, _ string) bool { return s.passed[t] })
+	byReason := map[string][]string{}
+	for t, reason := range s.skipped {
+		byReason[reason] = append(byReason[reason], t.name)
+	}
+	fmt.Fprintln(s.out)
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		names := byReason[reason]
+		fmt.Fprintf(s.out, "skipped %d (such as %s): %s\n", len(names), slices.Min(names), reason)
+	}
+	for _, name := range s.failed {
+		fmt.Fprintln(s.out, "failed:", name)
+	}
+	fmt.Fprintf(s.out, "%d passed, %d failed, %d skipped\n", len(s.passed), len(s.failed), len(s.skipped))
+}

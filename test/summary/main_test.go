@@ -1,0 +1,32 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSummarize(t *testing.T) {
+	const passes = `{"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:1: noise\n"}
+{"Action":"pass","Package":"p","Test":"TestA"}
+{"Action":"skip","Package":"p","Test":"TestA"}
+{"Action":"output","Package":"p","Test":"TestB","Output":"    b_test.go:7: run make other\n"}
+{"Action":"output","Package":"p","Test":"TestB","Output":"--- SKIP: TestB (0.00s)\n"}
+{"Action":"skip","Package":"p","Test":"TestB"}
+`
+	const hangs = `{"Action":"output","Package":"q","Test":"TestC","Output":"panic: test timed out\n"}
+{"Action":"fail","Package":"q"}
+`
+	for _, c := range []struct {
+		in, want string
+		ok       bool
+	}{
+		{passes, "\nskipped 1 (such as TestB): run make other\n1 passed, 0 failed, 1 skipped\n", true},
+		{passes + hangs, "panic: test timed out\n\nskipped 1 (such as TestB): run make other\nfailed: q\n1 passed, 1 failed, 1 skipped\n", false},
+		{"go: no such package\n", "go: no such package\n\n0 passed, 0 failed, 0 skipped\n", false},
+	} {
+		var out strings.Builder
+		if ok := summarize(strings.NewReader(c.in), &out); ok != c.ok || out.String() != c.want {
+			t.Errorf("got %v and %q, want %v and %q", ok, &out, c.ok, c.want)
+		}
+	}
+}
