@@ -56,6 +56,8 @@ const (
 	NetworksVersion = 16
 	// FunctionsVersion is the first version of the state that may have functions, and views whose plans have a plan.ExprBind.
 	FunctionsVersion = 16
+	// AvroVersion is the first version of the state that may have streams and tables of format avro.
+	AvroVersion = 17
 	// SourcePositionsVersion is the first version of the state in which sources store their positions in a table instead of a consumer group.
 	SourcePositionsVersion = 17
 )

@@ -37,6 +37,7 @@ type batcher struct {
 
 // extractors find the keys of a stream's records, by one of its schemas.
 type extractors struct {
+	avro   int // how many Avro schemas they know
 	schema uint32
 	pool   *sync.Pool // of func([]byte) ([]byte, bool)
 }
@@ -89,6 +90,16 @@ func (b *batcher) add(ctx context.Context, def *millracev1.Stream, records []*mi
 // place says which partition of the stream each record belongs to, and gives it its key.
 func (b *batcher) place(def *millracev1.Stream, records []*millracev1.Record) (map[ids.PartitionID][]*millracev1.Record, error) {
 	partitions := b.n.catalog().PartitionsOf(def)
+	def, err := b.n.avro.Admit(b.n.serving, def, func(yield func([]byte) bool) {
+		for _, r := range records {
+			if !yield(r.Value) {
+				return
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
 	extract, release, err := b.extractor(def)
 	if err != nil {
 		return nil, err
@@ -122,8 +133,8 @@ func (b *batcher) extractor(def *millracev1.Stream) (extract func([]byte) ([]byt
 	id := ids.StreamID(def.Id)
 	b.mu.Lock()
 	x := b.extractors[id]
-	if x.pool == nil || x.schema != def.Schema {
-		x = extractors{def.Schema, &sync.Pool{}}
+	if x.pool == nil || x.schema != def.Schema || x.avro != len(def.Avro.GetSchemas()) {
+		x = extractors{schema: def.Schema, avro: len(def.Avro.GetSchemas()), pool: &sync.Pool{}}
 		b.extractors[id] = x
 	}
 	b.mu.Unlock()

@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/node/commits"
 	"github.com/millrace/millrace/node/kafka"
 	"github.com/millrace/millrace/node/reading"
+	"github.com/millrace/millrace/node/registry"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views"
@@ -54,6 +55,8 @@ func (n *Node) compose() error {
 		return err
 	}
 	n.tracing = newTracing(n)
+	n.registry = registry.New(registryStore{n})
+	n.avro = registry.NewPinner(n.registry, avroCluster{n}, n.log.With("part", "registry"))
 	if n.host, err = n.newHost(); err != nil {
 		return err
 	}
@@ -71,6 +74,7 @@ func (n *Node) compose() error {
 	if n.dead, err = newDeadCounts(n.id, n.host, n.stateStore, n.log); err != nil {
 		return err
 	}
+	n.dead.avro = n.avro.Source
 	n.generator = newGenerator(n)
 	n.changelogs = changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
 	n.router = newRouter(n.id, n.host, n.peers, n.catalog, n.tracing, n.log, &n.metrics.refused)
@@ -172,7 +176,7 @@ func (n *Node) readDeps() reading.Deps {
 			MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout, SubscribeProgress: n.cfg.SubscribeProgress,
 			MaxMessageBytes: n.cfg.MaxMessageBytes, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
 		},
-		Written: n.written.Newest, Awaits: n.coord.AwaitTicks, Serving: n.serving, WhileServing: n.door.whileServing, Guarded: n.door.guarded,
+		AvroSource: n.avro.Source, Written: n.written.Newest, Awaits: n.coord.AwaitTicks, Serving: n.serving, WhileServing: n.door.whileServing, Guarded: n.door.guarded,
 	}
 }
 
@@ -245,7 +249,7 @@ func (n *Node) newRuntime() (*views.Runtime, error) {
 			at, err := n.host.Committed(p)
 			return uint64(at), err
 		},
-		Restart: n.restartView, Readable: n.metrics.readable,
+		Restart: n.restartView, AvroSource: n.avro.Request, Readable: n.metrics.readable,
 		SharesTexts: func() bool { return n.coord.Knows(sharedTexts) }, Chores: &n.chores,
 	})
 }

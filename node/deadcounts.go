@@ -42,6 +42,7 @@ type deadCounts struct {
 	host  *partition.Host
 	store *storage.Store
 	log   *slog.Logger
+	avro  func(context.Context) record.AvroSource
 
 	mu   sync.Mutex
 	logs map[laneID]*keptCount
@@ -187,6 +188,9 @@ func (d *deadCounts) scan(ctx context.Context, c *deadCount, p ids.PartitionID, 
 	if err != nil {
 		return err
 	}
+	if def.Avro != nil {
+		dec.AvroSource = d.avro(ctx)
+	}
 	rows := record.NewDelta(dec.Schema(), 0)
 	var buf reading.RawBuffer
 	var turn yield.Turn
@@ -209,6 +213,9 @@ func (d *deadCounts) scan(ctx context.Context, c *deadCount, p ids.PartitionID, 
 				dead = append(dead, offset)
 			}
 		})
+		if fault.HasReason(err, record.ReasonNewSchema) {
+			return false, nil // the batch is counted next time
+		}
 		if err != nil {
 			return false, err
 		}

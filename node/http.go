@@ -53,10 +53,9 @@ func (n *Node) newHTTP() *http.Server {
 	mux.Handle("GET /metrics/views/{name}", inlet.Guarded(console.Guard)(http.HandlerFunc(n.viewMetrics)))
 	n.inlets = n.newInlets(console.Guard)
 	n.inlets.Register(mux)
-	n.registry = registry.New(registryStore{n})
 	registry.NewServer(n.registry, n.log.With("part", "registry")).Register(mux, inlet.Guarded(console.Guard))
 	mux.Handle("/", n.inlets.Elastic(compressed(console)))
 	return &http.Server{
-		Handler: n.door.encrypted(mux.mux), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler: n.door.encrypted(registry.TrimSlash(mux.mux)), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 	}
 }

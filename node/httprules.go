@@ -57,6 +57,8 @@ var routeRules = map[string]routeRule{
 	"GET /schemas/ids/{id}/schema":                              forRegistry,
 	"GET /schemas/ids/{id}/subjects":                            forRegistry,
 	"GET /schemas/ids/{id}/versions":                            forRegistry,
+	"GET /schemas/guids/{guid}":                                 forRegistry,
+	"GET /schemas/guids/{guid}/ids":                             forRegistry,
 	"GET /schemas":                                              forRegistry,
 	"GET /contexts":                                             forRegistry,
 	"GET /subjects":                                             forRegistry,

@@ -375,7 +375,7 @@ func (s *ingest) checkBatch(def *millracev1.Stream, b *millracev1.Batch) error {
 		}
 		*buf, raw = out, out
 	}
-	inPlace, release, err := s.placement(def, b)
+	inPlace, release, err := s.placement(def, b, raw)
 	if err != nil {
 		return err
 	}

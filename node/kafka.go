@@ -49,7 +49,7 @@ func (n *Node) newKafka() (*kafka.Server, error) {
 	cfg.AnswerBytes = n.cfg.IngestBytes
 	return kafka.New(kafka.Deps{
 		Config: cfg, Self: n.id, Logs: n.host, State: n.state, Changed: n.states.next, Propose: n.proposeFor, Term: n.coord.Term, Peers: n.peers, Ends: n.commits,
-		Intake: kafkaIntake{n.intake}, Pace: n.admitAppend, Ready: n.ready, RowKey: n.ingest.batcher.extractor, ViewTopic: n.viewTopic, AwaitChanges: n.awaitChanges, Address: address,
+		Intake: kafkaIntake{n.intake}, Pace: n.admitAppend, Ready: n.ready, RowKey: n.ingest.batcher.extractor, AdmitAvro: n.avro.Admit, ViewTopic: n.viewTopic, AwaitChanges: n.awaitChanges, Address: address,
 		Certs: n.certs, TLS: n.cfg.TLSMode(), Logins: n.logins, Policy: n.policy, Denied: n.auditor.refused, SQL: n.runFor,
 		Observe: n.metrics.kafkaServed, Refused: &n.metrics.refused, Log: n.log.With("part", "kafka"), Chores: &n.chores,
 	}), nil

@@ -172,6 +172,9 @@ func (r *partitionRead) run(ctx context.Context, req logRequest) error {
 	if err != nil {
 		return err
 	}
+	if split.dead != nil {
+		split.dead.AvroSource = r.s.n.avro.Source(ctx)
+	}
 	started := false
 	take := func(b *internalv1.RecordsResponse) error {
 		if !started {

@@ -66,6 +66,7 @@ type Node struct {
 	shrinker    shrinker
 	inlets      *inlet.Server
 	registry    *registry.Registry
+	avro        *registry.Pinner
 	queries     *reading.Memory
 	spill       *reading.Spill
 	readers     *reading.Readers
@@ -299,6 +300,7 @@ func (n *Node) run(ctx context.Context, ready func(Addresses) error) error {
 	g.Go(func() error { return n.replacer.replaceLoop(gctx) })
 	g.Go(func() error { return n.triage.noteProblems(gctx) })
 	g.Go(func() error { return n.dead.run(gctx, &n.chores, n.catalog, n.id) })
+	g.Go(func() error { return n.avro.Run(gctx) })
 	g.Go(func() error { return n.sampleLoop(gctx) })
 	g.Go(func() error { return n.auditor.auditLoop(gctx) })
 	g.Go(func() error {

@@ -14,9 +14,6 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// registryTable keeps the entries of the schema registry, by their numbers.
-const registryTable = "_registry"
-
 const createRegistry = `CREATE TABLE _registry (number BIGINT PRIMARY KEY, entry JSONB NOT NULL)`
 
 // registryStore implements registry.Store in that table.
@@ -29,7 +26,7 @@ func (s registryStore) Load(ctx context.Context, after int64, fresh bool, entry 
 	if s.n.catalog() == nil {
 		return inletBackend(s).ready()
 	}
-	if there, err := s.n.sessions.HasInternal(ctx, registryTable); err != nil || !there {
+	if there, err := s.n.sessions.HasInternal(ctx, registry.Table); err != nil || !there {
 		return err
 	}
 	parsed, err := syntax.Parse("SELECT number, entry FROM _registry WHERE number > $1 ORDER BY number")
@@ -72,8 +69,8 @@ func (s registryStore) Append(ctx context.Context, number int64, text []byte) er
 // do more than that has privileges on the registry's own table.
 func (n *Node) registryRight(r *http.Request) error {
 	ctx, subject := r.Context(), r.PathValue("subject")
-	topic := n.door.relation(strings.TrimSuffix(strings.TrimSuffix(subject, "-value"), "-key"))
-	all := access.Object{Class: access.Relation, Name: registryTable, Kind: "table"}
+	topic := n.door.relation(registry.TopicOf(subject))
+	all := access.Object{Class: access.Relation, Name: registry.Table, Kind: "table"}
 	who, err := n.door.who(ctx)
 	if err != nil {
 		return err

@@ -21,14 +21,14 @@ func (n *Node) sessionDeps() session.Deps {
 			MaxConnections: n.cfg.MaxPGConnections, MaxStatementBytes: n.cfg.MaxStatementBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 			TransactionBytes: max(n.budget.Total/10, n.cfg.QueryMemoryBytes),
 		},
-		Coord: n.coord, Gateway: n.gateway, Reads: n.reads, Follower: n.follower, Queries: n.queries, Commits: n.commits, Kafka: n.kafka,
+		Coord: n.coord, Gateway: n.gateway, Reads: n.reads, Follower: n.follower, Queries: n.queries, Commits: n.commits, Kafka: n.kafka, Registry: n.registry,
 		Written: &n.written, Serving: n.serving, WhileServing: n.door.whileServing, Tasks: &n.tasks, Active: &n.active,
 		Who: n.door.who, Allow: n.door.allow, Relation: n.door.relation, Refused: n.auditor.refused, Attribute: n.auditor.attribute, Observe: n.metrics.statement,
 		Place: n.ingest.batcher.place, Shrink: func(b *millracev1.Batch, pending int64) { shrink(b, 1, pending) }, Send: n.sendBatch, TooLarge: tooLarge, Charge: n.appendRates.charge, Admit: n.appendRates.admit,
 		AppendAllowed: func(ctx context.Context, req *millracev1.AppendRequest) (*millracev1.AppendResponse, error) {
 			return n.ingest.Append(trusted(ctx), req)
 		},
-		Ready: n.readyOnce, NextState: n.states.next, AllStats: n.allStats, MemberStats: n.memberStats, LetWritersEnd: n.letWritersEnd,
+		Ready: n.readyOnce, NextState: n.states.next, AllStats: n.allStats, MemberStats: n.memberStats, LetWritersEnd: n.letWritersEnd, TruncateStream: n.truncateStream,
 		Problems: n.triage.problems, ReceiverResults: n.receiverResults, RetryConnector: n.retryConnector, Sources: n.sources,
 		Cluster: func(ctx context.Context) (*millracev1.DescribeResponse, error) {
 			return (&clusterService{n: n}).Describe(trusted(ctx), &millracev1.DescribeRequest{})

@@ -231,7 +231,7 @@ func (t *tail) partition(ctx context.Context, p ids.PartitionID, parts int) erro
 			return err
 		}
 		read += len(raw)
-		if err := t.add(p, b, raw, skipped); err != nil || read > tailBytes {
+		if err := t.add(ctx, p, b, raw, skipped); err != nil || read > tailBytes {
 			return cmp.Or(err, errLooked)
 		}
 		return nil
@@ -266,7 +266,7 @@ func (t *tail) since(b *internalv1.RecordsResponse, offset uint64) (raw []byte, 
 }
 
 // add decodes records, and keeps those that fulfil the condition; without one, those too that don't decode.
-func (t *tail) add(p ids.PartitionID, b *internalv1.RecordsResponse, raw []byte, skipped uint64) error {
+func (t *tail) add(ctx context.Context, p ids.PartitionID, b *internalv1.RecordsResponse, raw []byte, skipped uint64) error {
 	if len(raw) == 0 {
 		return nil
 	}
@@ -280,6 +280,7 @@ func (t *tail) add(p ids.PartitionID, b *internalv1.RecordsResponse, raw []byte,
 	if err != nil {
 		return err
 	}
+	dec.AvroSource = t.n.avro.Source(ctx)
 	frag, err := dataflow.New(first.Ops, dataflow.Env{Mode: dataflow.AdHoc, NowTick: ids.Tick(b.Tick), Partition: p, AppendOnly: true})
 	if err != nil {
 		return err

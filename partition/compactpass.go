@@ -204,8 +204,12 @@ func (p *compactionPass) take(b *Batch) error {
 		if err != nil {
 			return err
 		}
+		// The copies are not Kafka batches, so no reader would remove a serializer's envelope from them.
+		envelope := record.NewEnvelope(record.SchemaAt(p.l.def, b.Schema))
 		for it.Next() {
-			p.keep(b, b.BaseOffset+ids.Offset(it.OffsetDelta), it.Key, it.Key != nil, it.Value)
+			if value, err := envelope.Open(it.Value); err == nil { // else it is a dead letter, and not wanted
+				p.keep(b, b.BaseOffset+ids.Offset(it.OffsetDelta), it.Key, it.Key != nil, value)
+			}
 		}
 		return it.Err()
 	}

@@ -453,7 +453,7 @@ func (h *Host) roomOfOthers(hd *hosted) error {
 	if len(short) == 0 || len(hd.r.cfg.InSync)-len(short) >= hd.r.minInSync() {
 		return nil
 	}
-	return fault.New(fault.Exhausted, "partition %d: the disks of replicas that it can't do without are nearly full; make space there, or shorten the retention of streams, and it goes on by itself: "+
+	return fault.New(fault.Exhausted, "partition %d: the disks of replicas that it can't do without are nearly full; free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); appends resume automatically: "+
 		"millrace cluster status names the nodes", hd.r.id).WithReason(storage.ReasonDiskFull).WithRetryAfter(time.Second)
 }
 

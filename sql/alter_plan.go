@@ -319,6 +319,13 @@ func (x *alteration) addChecks() error {
 func (x *alteration) options() error {
 	for _, o := range x.s.Options {
 		switch o.Name {
+		case syntax.OptionSubject:
+			switch {
+			case x.obj.Stream.Format != record.FormatAvro || o.Value == "":
+				return x.s.Src.Fail(o.At, syntax.StateParameter, "", "option subject needs a name, and a stream or table of format avro,")
+			case x.obj.Stream.Log != 0:
+				return x.s.Src.Unsupported(o.At, "drop the stream and create it again", "a change of the subject of a stream that reads a topic is not supported")
+			}
 		case syntax.OptionQuietAfter:
 			us, err := x.s.Src.QuietAfter(o)
 			if err != nil {

@@ -192,3 +192,16 @@ func planRows(s *syntax.Select, ps *parameters, c Catalog, change *changeQuery) 
 	}
 	return planner.Select(&a.Analysis, q)
 }
+
+// TruncatedStream returns the stream that a TRUNCATE names, or nil if the name is not a stream's.
+func TruncatedStream(s *syntax.Truncate, c Catalog) (*Object, error) {
+	obj, ok := findRelation(s.Src, c, s.TableAt, s.Table)
+	switch {
+	case !ok:
+		_, err := lookupTable(s.Src, c, s.Table, s.TableAt)
+		return nil, err
+	case obj.Kind != syntax.ObjectStream:
+		return nil, nil
+	}
+	return obj, nil
+}

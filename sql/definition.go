@@ -119,6 +119,9 @@ func optionsOf(s *millracev1.Stream) []string {
 	if s.Log == 0 && s.Topic != nil {
 		out = append(out, syntax.OptionPartitions+" = "+strconv.Itoa(int(s.Topic.Partitions)))
 	}
+	if subject := s.Avro.GetSubject(); subject != "" {
+		add(syntax.OptionSubject, subject)
+	}
 	if len(s.DescriptorSet) > 0 {
 		add("message", s.Message)
 		add("descriptor", base64.StdEncoding.EncodeToString(s.DescriptorSet))

@@ -39,6 +39,8 @@ func lookupTable(s *syntax.Source, c Catalog, name string, pos int) (*Object, er
 	switch {
 	case !ok:
 		return nil, s.Fail(pos, syntax.StateNoRelation, syntax.Suggest(name, c.Names()), "unknown table %q", name)
+	case obj.Kind == syntax.ObjectStream:
+		return nil, s.Fail(pos, syntax.StateWrongObject, "only tables have rows that change; TRUNCATE and a retention remove a stream's records", "%q is %s", name, obj.Kind.One())
 	case obj.Kind != syntax.ObjectTable:
 		return nil, s.Fail(pos, syntax.StateWrongObject, "only tables have rows that change", "%q is %s", name, obj.Kind.One())
 	case obj.Connector != nil:

@@ -72,6 +72,10 @@ func StreamOf(s *syntax.CreateStream) (*millracev1.Stream, error) {
 	if err := checkProtobuf(s, out, message); err != nil {
 		return nil, err
 	}
+	if out.Format == record.FormatAvro {
+		subject, _ := s.Option(syntax.OptionSubject)
+		out.Avro = &millracev1.Avro{Subject: subject.Value}
+	}
 	if out.Source == nil && out.Format != record.FormatRaw {
 		var err error
 		if out.Reading, err = s.Src.Reading(record.NewestReading(), s.Options); err != nil {
@@ -136,13 +140,10 @@ func setStreamOption(s *syntax.CreateStream, out *millracev1.Stream, o syntax.Op
 		if s.Connector != nil && (out.Format == "parquet" || out.Format == "avro") {
 			out.Format = record.FormatJSON // as which the connector hands over such rows
 		}
-		if formats := []string{"json", "csv", "protobuf", record.FormatRaw}; !slices.Contains(formats, out.Format) {
+		if formats := []string{"json", "csv", record.FormatAvro, "protobuf", record.FormatRaw}; !slices.Contains(formats, out.Format) {
 			hint := syntax.Suggest(out.Format, formats)
 			if hint == "" {
-				hint = "it is json, csv, protobuf or raw"
-			}
-			if out.Format == "avro" {
-				hint = "records in Avro are read from a topic, with connector = 'kafka' and registry = 'http://...'"
+				hint = "it is json, csv, avro, protobuf or raw"
 			}
 			return src.Fail(o.ValueAt, syntax.StateParameter, hint, "unknown format %q", o.Value)
 		}

@@ -37,7 +37,7 @@ var apart = [][2]string{
 var rooms = map[string][]string{
 	"node/catalog": {"node/pgcatalog"},
 	"node/reading": {"node/catalog", "node/pgcatalog"},
-	"node/session": {"node/catalog", "node/channels", "node/commits", "node/health", "node/kafka", "node/pgcatalog", "node/pgwire", "node/reading", "node/sinks", "node/sources"},
+	"node/session": {"node/catalog", "node/channels", "node/commits", "node/health", "node/kafka", "node/pgcatalog", "node/pgwire", "node/reading", "node/registry", "node/sinks", "node/sources"},
 }
 
 func layerOf(path string) (int, bool) {

@@ -215,6 +215,8 @@ type Deps struct {
 	// Restart, if not nil, lets a view begin anew, at a later tick, in the whole cluster, unless created isn't its
 	// created_tick any more: what it reads of another view isn't retained. Without it such a view fails.
 	Restart func(ctx context.Context, view ids.StreamID, created ids.Tick) error
+	// AvroSource supplies the schemas of Avro records, and must not block. It may be nil.
+	AvroSource record.AvroSource
 	// Tracer may be nil.
 	Tracer Tracer
 	// Readable, if not nil, hears how old a tick with new rows of a view was when it could be read in all partitions here. It is called for

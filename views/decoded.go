@@ -17,6 +17,7 @@ import (
 // views read as it comes is decoded once. What only one source reads isn't kept.
 type decodedBatches struct {
 	limit int64 // bytes
+	avro  record.AvroSource
 
 	mu      sync.Mutex
 	logs    map[logKey]*sharedLog
@@ -43,7 +44,11 @@ func (d *decodedBatches) decoder(l *logPlan, columns []string) (*record.Decoder,
 	if streams := d.streams.Load(); streams != nil && (*streams)[l.id] != nil {
 		def = record.SchemaAt((*streams)[l.id], def.Schema)
 	}
-	return dataflow.NewDecoder(def, columns)
+	dec, err := dataflow.NewDecoder(def, columns)
+	if err == nil {
+		dec.AvroSource = d.avro
+	}
+	return dec, err
 }
 
 // logKey names a stream's log in one partition, as it is read by one of the stream's schemas.

@@ -40,9 +40,13 @@ type sourcePlan struct {
 	desks desks // the only part that changes
 }
 
-// truncated tells whether the log's front may be removed.
-func (l *logPlan) truncated() bool {
-	return l.compacted() || l.stream.RetentionUs > 0 || l.stream.RetentionBytes > 0 || l.stream.Log != 0
+// truncated reports whether a log's first records may be removed. ALTER and TRUNCATE can make that true after the view was compiled.
+func (rt *Runtime) truncated(l *logPlan) bool {
+	trimmed := func(s *millracev1.Stream) bool {
+		return s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 || s.GetTruncated()
+	}
+	streams := rt.decoded.streams.Load()
+	return l.compacted() || l.stream.Log != 0 || trimmed(l.stream) || streams != nil && trimmed((*streams)[l.id])
 }
 
 // log returns the id of the stream whose log has the records: another one's, where this one only gives them columns of its own.

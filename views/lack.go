@@ -90,15 +90,15 @@ func (l *lack) err() error {
 
 // losesByRestart tells whether the view may come out with less if it is computed again: it reads logs whose front retention removes,
 // or nothing from before it was made.
-func (v *view) losesByRestart() bool {
+func (rt *Runtime) losesByRestart(v *view) bool {
 	return v.startNow || slices.ContainsFunc(v.sources, func(s *sourcePlan) bool {
-		return s.log != nil && !s.log.marks && !s.log.compacted() && s.log.truncated()
+		return s.log != nil && !s.log.marks && !s.log.compacted() && rt.truncated(s.log)
 	})
 }
 
 // restartLoses tells whether that holds for the view or for one over it, which begins anew with it. Called with mu held.
 func (rt *Runtime) restartLoses(v *view) bool {
-	if v.losesByRestart() {
+	if rt.losesByRestart(v) {
 		return true
 	}
 	for _, o := range rt.views { // views over views are made later: this ends

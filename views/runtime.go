@@ -61,6 +61,7 @@ type Runtime struct {
 	toIndex   chan struct{} // an index is to be built
 	toRecover chan struct{} // a target lacks state
 	toRelease chan struct{} // another replica has made state durable
+	toDurable chan struct{} // see ReleaseLogs
 	ailing    atomic.Bool   // reap has something to do
 	waiting   atomic.Bool   // a source may wait for a stage to reach a tick, which that does without a word
 	reopen    atomic.Bool   // feeds are to be opened anew
@@ -157,7 +158,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	rt := &Runtime{
 		room: buffer.NewPool(least, shared), cfg: cfg, store: d.Store, logs: d.Logs, peers: d.Peers, committed: d.Committed, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
 		sched: newScheduler(), board: newBoard(), look: make(chan struct{}, 1), out: make(chan struct{}, 1), toIndex: make(chan struct{}, 1), begin: d.Restart, readable: d.Readable, shares: d.SharesTexts, chores: d.Chores,
-		toRecover: make(chan struct{}, 1), toRelease: make(chan struct{}, 1), lacking: map[targetKey]*lack{}, redoing: map[targetKey]bool{},
+		toRecover: make(chan struct{}, 1), toRelease: make(chan struct{}, 1), toDurable: make(chan struct{}, 1), lacking: map[targetKey]*lack{}, redoing: map[targetKey]bool{},
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source{}, targets: map[targetKey]*target{},
 		inlets: map[ids.NodeID]*inlet{}, held: map[ids.PartitionID]bool{},
 	}
@@ -166,6 +167,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
 	rt.ship = newShipper(rt)
 	rt.decoded = newDecodedBatches(cfg.DecodedBytes)
+	rt.decoded.avro = d.AvroSource
 	rt.all.Store(&inventory{})
 	rt.outlets.Store(&[]*outlet{})
 	rt.pulling.Store(&[]*inlet{})
@@ -293,6 +295,8 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			}
 			turn++
 		case <-durable.C:
+			rt.makeDurable()
+		case <-rt.toDurable:
 			rt.makeDurable()
 		case <-rt.toRelease:
 			rt.release(rt.all.Load().groups)
@@ -466,6 +470,14 @@ func (rt *Runtime) sourceFor(v ids.StreamID, index int, p ids.PartitionID, epoch
 	return s, nil
 }
 
+// ReleaseLogs makes the views' state durable now instead of at the next interval, for a caller that waits to remove records. It does not block.
+func (rt *Runtime) ReleaseLogs() {
+	select {
+	case rt.toDurable <- struct{}{}:
+	default:
+	}
+}
+
 // makeDurable lets logs be truncated: what is stored now survives a crash afterwards, and once the other replicas have it
 // too, nobody will ask for what lies below the stored positions.
 func (rt *Runtime) makeDurable() {
@@ -515,7 +527,7 @@ func (rt *Runtime) release(groups []*group) {
 func (g *group) heldBack() bool {
 	for i, f := range g.sources {
 		l := g.plan.inputs[f.input].source.log
-		if l != nil && !l.truncated() {
+		if l != nil && !g.rt.truncated(l) {
 			continue
 		}
 		g.mu.Lock()

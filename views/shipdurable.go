@@ -88,9 +88,9 @@ func (rt *Runtime) followed(p ids.PartitionID) bool { return len(rt.state.Partit
 
 // retains tells whether something is kept of what a view reads until the view's state is durable: a log that is truncated,
 // or the output of a stage.
-func (v *view) retains() bool {
+func (rt *Runtime) retains(v *view) bool {
 	for _, s := range v.sources {
-		if s.log == nil || s.log.truncated() {
+		if s.log == nil || rt.truncated(s.log) {
 			return true
 		}
 	}
@@ -104,7 +104,7 @@ func (in *intake) heldBack(views map[ids.StreamID]*view) bool {
 	for _, part := range in.parts {
 		part.mu.Lock()
 		for k, l := range part.lanes {
-			if v := views[k.view]; v != nil && !l.mark.copying && l.mark.tick > l.durable && v.retains() {
+			if v := views[k.view]; v != nil && !l.mark.copying && l.mark.tick > l.durable && in.rt.retains(v) {
 				part.mu.Unlock()
 				return true
 			}

@@ -128,7 +128,7 @@ type recordPrinter struct {
 	asJSON bool
 	dead   bool
 	format string
-	toJSON *transcoder                       // of protobuf
+	toJSON *transcoder                       // of protobuf and Avro
 	key    func(value []byte) ([]byte, bool) // of a stream with a key column; else nil
 	buf    bytes.Buffer
 }
@@ -140,7 +140,7 @@ func (p *recordPrinter) prepare(def *millracev1.Stream) (err error) {
 			return err
 		}
 	}
-	if def.Format == "protobuf" {
+	if def.Format == record.FormatProtobuf || def.Format == record.FormatAvro {
 		twin := proto.Clone(def).(*millracev1.Stream)
 		twin.Format, twin.DescriptorSet, twin.Message = "json", nil, ""
 		p.toJSON, err = transcoderBetween(def, twin)

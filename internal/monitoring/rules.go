@@ -73,12 +73,12 @@ var Rules = []Rule{
 	{
 		Name: "MillraceDiskLow", Expr: `millrace_disk_free_bytes < 2 * millrace_disk_reserve_bytes`, For: "1m", Severity: "critical",
 		Summary: "The disk of {{ $labels.instance }} is nearly full: {{ $value | humanize1024 }}B are left, and it soon takes no appends",
-		Advice:  "Make room there, or shorten the retention of streams",
+		Advice:  "Free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day')",
 	},
 	{
 		Name: "MillraceDiskFills", Expr: `predict_linear(millrace_disk_free_bytes[6h], 86400) < millrace_disk_reserve_bytes and millrace_disk_free_bytes offset 1h`, For: "30m", Severity: "warning",
 		Summary: "The disk of {{ $labels.instance }} is full within a day if it goes on like this",
-		Advice:  "Make room there, or shorten the retention of streams",
+		Advice:  "Free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day')",
 	},
 	{
 		Name: "MillraceCertificateExpires", Expr: `millrace_tls_expiry_timestamp_seconds - time() < 14 * 86400`, For: "1h", Severity: "warning",

@@ -135,7 +135,7 @@ func partitions(f Facts) []Problem {
 	if n := len(refusing); n > 0 && full == n {
 		out = append(out, Problem{Name: AppendsRefused, Severity: Critical,
 			Text:   fmt.Sprintf("%d of %d partitions take no appends: the disks of too many of their replicas are nearly full", n, len(f.Partitions)),
-			Advice: "make room there, or shorten the retention of streams; appends go on by themselves"})
+			Advice: "free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); appends resume automatically"})
 	} else if n > 0 {
 		out = append(out, Problem{Name: AppendsRefused, Severity: Critical,
 			Text:   fmt.Sprintf("%d of %d partitions take no appends: too few of their replicas answer", n, len(f.Partitions)),
@@ -168,11 +168,11 @@ func node(n Node) []Problem {
 	case n.DiskShort:
 		out = append(out, Problem{Name: DiskLow, Object: n.Name, Severity: Critical,
 			Text:   fmt.Sprintf("the disk of node %s is full: the node takes no appends", n.Name),
-			Advice: "make room there, or shorten the retention of streams; appends go on by themselves"})
+			Advice: "free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); appends resume automatically"})
 	case n.DiskFree > 0 && n.DiskFree < DiskReserve*n.DiskReserve:
 		out = append(out, Problem{Name: DiskLow, Object: n.Name, Severity: Warning,
 			Text:   fmt.Sprintf("the disk of node %s is nearly full: below %s free it takes no appends", n.Name, size(n.DiskReserve)),
-			Advice: "make room there, or shorten the retention of streams"})
+			Advice: "free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day')"})
 	}
 	if n.Slow {
 		out = append(out, Problem{Name: NodeSlow, Object: n.Name, Severity: Warning,

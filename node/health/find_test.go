@@ -65,7 +65,7 @@ func TestFind(t *testing.T) {
 				f.Partitions[i].Short = 2
 			}
 		}, []string{
-			"critical appends_refused : 8 of 8 partitions take no appends: the disks|make room there",
+			"critical appends_refused : 8 of 8 partitions take no appends: the disks|free disk space there",
 			"critical disk_low n1: takes no appends|make room", "critical disk_low n2: takes no appends|make room",
 		}},
 		{"one disk of three is full", func(f *Facts) {

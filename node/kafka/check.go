@@ -49,7 +49,17 @@ func (s *Server) checkPlaces(t *topic, i int, body []byte) error {
 	if err != nil {
 		return err
 	}
-	keyOf, release, err := s.RowKey(t.def.Stream)
+	def := t.def.Stream
+	if def.Avro != nil {
+		def, err = s.AdmitAvro(s.ctx, def, func(yield func([]byte) bool) {
+			for values, err := recordbatch.Open(body, nil); err == nil && values.Next() && yield(values.Value); {
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	keyOf, release, err := s.RowKey(def)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"iter"
 	"log/slog"
 	"net"
 	"runtime"
@@ -78,6 +79,8 @@ type Deps struct {
 	Denied func(who access.Identity, request, about string, err error)
 	// RowKey returns what takes the key, as text, out of the records of a table; release gives it back. Not ok: the record is no row.
 	RowKey func(*millracev1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
+	// AdmitAvro returns a table's definition with the Avro schemas of records that are about to be appended; see registry.Pinner.
+	AdmitAvro func(context.Context, *millracev1.Stream, iter.Seq[[]byte]) (*millracev1.Stream, error)
 	// ViewTopic returns the id of the view of a name, whose changes can be a topic; 0: there is no such view.
 	ViewTopic func(name string) (uint64, error)
 	// AwaitChanges returns when the log of a view's changes, which was just made, has the view's rows, or after a moment.

@@ -407,6 +407,9 @@ func (pr Partitions) scanStream(ctx context.Context, s *PartitionScan, scan *pla
 	if err != nil {
 		return err
 	}
+	if def.Stream.Avro != nil {
+		r.dec.AvroSource = pr.n.avro(ctx)
+	}
 	err = pr.n.host.ReadRecords(p, catalog.RecordsOf(def.Stream), s.asOf, func(b *partition.Batch) (bool, error) {
 		if err := ctx.Err(); err != nil {
 			return false, err

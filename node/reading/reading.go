@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views"
 )
 
@@ -37,6 +38,8 @@ type Deps struct {
 	Written func() ids.Tick // the newest tick of what any session here was acknowledged
 	Awaits  func() ids.Tick // tells that somebody waits for ticks; see coordinator.AwaitTicks
 
+	AvroSource func(context.Context) record.AvroSource
+
 	Serving      context.Context // ends when the node stops taking calls
 	WhileServing func(context.Context) (context.Context, context.CancelFunc)
 	Guarded      func(func() error) func() error // keeps a panic from ending the node
@@ -61,6 +64,7 @@ type reading struct {
 	log     *slog.Logger
 	written func() ids.Tick
 	awaits  func() ids.Tick
+	avro    func(context.Context) record.AvroSource
 
 	serving      context.Context
 	whileServing func(context.Context) (context.Context, context.CancelFunc)
@@ -76,7 +80,7 @@ type reading struct {
 func New(d Deps) (Gateway, Partitions, Follower) {
 	n := &reading{
 		Applied: d.Applied, id: d.Self, runtime: d.Views, host: d.Logs, peers: d.Peers, cfg: d.Limits, queries: d.Memory, spill: d.Spill, readers: d.Readers,
-		log: d.Log, written: d.Written, awaits: d.Awaits, serving: d.Serving, whileServing: d.WhileServing, guarded: d.Guarded,
+		log: d.Log, written: d.Written, awaits: d.Awaits, avro: d.AvroSource, serving: d.Serving, whileServing: d.WhileServing, guarded: d.Guarded,
 	}
 	n.gateway, n.reads, n.follower = Gateway{n}, Partitions{n}, Follower{n}
 	return n.gateway, n.reads, n.follower

@@ -68,6 +68,9 @@ func (fo Follower) logChanges(ctx context.Context, stream ids.StreamID, columns 
 		if err != nil {
 			return err
 		}
+		if def.Avro != nil {
+			decoder.AvroSource = fo.n.avro(ctx)
+		}
 		found = true
 		f := &logFollower{n: fo.n, p: p, log: log, number: int64(i), decoder: decoder}
 		input(func(put func(change) error) error { return f.follow(ctx, after, put) })

@@ -6,18 +6,20 @@ import (
 	"strings"
 
 	"github.com/twmb/avro"
+
+	lenient "github.com/millrace/millrace/record/avro"
 )
 
 type avroLanguage struct{}
 
-func parseAvro(s *Schema, uses []named) (*avro.Schema, error) {
+func parseAvro(s *Schema, uses []named, options ...avro.SchemaOpt) (*avro.Schema, error) {
 	var cache avro.SchemaCache
 	for _, u := range uses {
-		if _, err := cache.Parse(u.Text); err != nil {
+		if _, err := cache.Parse(withValidDefaults(u.Schema), avro.WithLaxNames(nil)); err != nil {
 			return nil, errorf(badSchema, "the schema %q that it uses: %s", u.name, err)
 		}
 	}
-	out, err := cache.Parse(s.Text)
+	out, err := cache.Parse(s.Text, options...)
 	if err != nil {
 		return nil, errorf(badSchema, "no schema of Avro: %s", strings.TrimPrefix(err.Error(), "avro: "))
 	}
@@ -29,12 +31,68 @@ func (avroLanguage) check(s *Schema, uses []named) error {
 	return err
 }
 
+func (avroLanguage) parse(s *Schema, uses []named) error {
+	if _, err := lenient.Parse(s.Text, textsOf(uses)); err != nil {
+		return errorf(badSchema, "no schema of Avro: %s", err)
+	}
+	return nil
+}
+
+// parseStored parses a schema that may have been imported, and so may have invalid names and defaults.
+func parseStored(s *Schema, uses []named) (*avro.Schema, error) {
+	return parseAvro(&Schema{Text: withValidDefaults(&Schema{Text: s.Text, uses: uses})}, uses, avro.WithLaxNames(nil))
+}
+
+// withValidDefaults returns a schema's text without the defaults that do not fit their fields.
+func withValidDefaults(s *Schema) string {
+	t, err := lenient.Parse(s.Text, textsOf(s.uses))
+	v, _ := parseJSON(s.Text)
+	if err != nil || !dropInvalidDefaults(v, t) {
+		return s.Text
+	}
+	text, _ := json.Marshal(v) // it was parsed from JSON
+	return string(text)
+}
+
+// dropInvalidDefaults walks a schema's JSON together with its parsed form, and reports whether it has changed the JSON.
+func dropInvalidDefaults(v any, t *lenient.Type) (dropped bool) {
+	for i, branch := range listOf(v) {
+		dropped = dropInvalidDefaults(branch, t.Branches[i]) || dropped
+	}
+	object, _ := v.(map[string]any)
+	switch kind, named := object["type"].(string); {
+	case object == nil:
+	case !named:
+		return dropInvalidDefaults(object["type"], t)
+	case kind == "array":
+		return dropInvalidDefaults(object["items"], t.Elem)
+	case kind == "map":
+		return dropInvalidDefaults(object["values"], t.Elem)
+	case kind == "record" || kind == "error":
+		for i, f := range listOf(object["fields"]) {
+			field, alone := f.(map[string]any), &lenient.Type{Kind: lenient.Record, Fields: t.Fields[i : i+1]}
+			if _, err := lenient.Append(nil, alone, map[string]any{}); err != nil && t.Fields[i].HasDefault || isNumberForBytes(&t.Fields[i]) {
+				delete(field, "default")
+				dropped = true
+			}
+			dropped = dropInvalidDefaults(field["type"], t.Fields[i].Type) || dropped
+		}
+	}
+	return dropped
+}
+
+// isNumberForBytes reports whether a decimal has a number as its default. Decoding accepts that, but the specification requires a string.
+func isNumberForBytes(f *lenient.Field) bool {
+	_, number := f.Default.(json.Number)
+	return number && f.Type.Optional().Logical == "decimal"
+}
+
 func (avroLanguage) reads(reader *Schema, readerUses []named, writer *Schema, writerUses []named) error {
-	r, err := parseAvro(reader, readerUses)
+	r, err := parseStored(reader, readerUses)
 	if err != nil {
 		return err
 	}
-	w, err := parseAvro(writer, writerUses)
+	w, err := parseStored(writer, writerUses)
 	if err != nil {
 		return err
 	}

@@ -47,10 +47,7 @@ func (c *content) compatible(next *Schema, level string, before []version) ([]st
 		if old.Type != next.Type {
 			return []string{fmt.Sprintf("version %d is of type %s, and the schema of type %s", v.number, old.Type, next.Type)}, nil
 		}
-		uses, err := c.used(old)
-		if err != nil {
-			return nil, err
-		}
+		uses := old.uses
 		if level[0] != 'F' || level[:4] == "FULL" {
 			found, err = because(found, language.reads(next, nextUses, old, uses), "it can't read what version %d wrote: %s", v.number)
 		}

@@ -8,21 +8,23 @@ import (
 
 // Entry is one change of the registry, as it is kept.
 type Entry struct {
-	Kind    string  `json:"kind"`              // one of the kinds below
-	Subject string  `json:"subject,omitempty"` // empty, of a config or a mode: those of all subjects without their own
-	Version int     `json:"version,omitempty"` // of a deletion 0: all
-	ID      int     `json:"id,omitempty"`
-	Schema  *Schema `json:"schema,omitempty"` // absent where an earlier entry has the schema with this id
-	Value   string  `json:"value,omitempty"`  // of a config or a mode; empty: the subject has none of its own
+	Kind      string  `json:"kind"`              // one of the kinds below
+	Subject   string  `json:"subject,omitempty"` // empty, of a config or a mode: those of all subjects without their own
+	Version   int     `json:"version,omitempty"` // of a deletion 0: all
+	ID        int     `json:"id,omitempty"`
+	Schema    *Schema `json:"schema,omitempty"`    // absent where an earlier entry has the schema with this id
+	Value     string  `json:"value,omitempty"`     // of a config or a mode; empty: the subject has none of its own
+	Normalize *bool   `json:"normalize,omitempty"` // of a config; nil: not set
 }
 
 // The kinds of entries.
 const (
-	kindSchema = "schema"
-	kindHide   = "hide"   // a deletion that can be looked into
-	kindRemove = "remove" // one that can't
-	kindConfig = "config"
-	kindMode   = "mode"
+	kindSchema   = "schema"
+	kindHide     = "hide"   // a deletion that can be looked into
+	kindRemove   = "remove" // one that can't
+	kindConfig   = "config"
+	kindMode     = "mode"
+	kindUnlisted = "unlisted" // a schema without a subject
 )
 
 // Reference names a version of a subject that a schema uses; Name is what it is called in the schema.
@@ -37,6 +39,9 @@ type Schema struct {
 	Type       string      `json:"type"` // Avro, JSON or Protobuf
 	Text       string      `json:"text"`
 	References []Reference `json:"references,omitempty"`
+
+	// uses is what the references meant when the schema was registered. The referenced subjects may be deleted later.
+	uses []named
 }
 
 const (
@@ -50,14 +55,17 @@ const (
 
 // content is what the entries up to one come to.
 type content struct {
-	last     int64 // number of that entry
-	schemas  map[int]*Schema
-	ids      map[string]int // by identity
-	newestID int
-	bytes    int
-	subjects map[string][]version // in ascending order
-	configs  map[string]string
-	modes    map[string]string
+	last      int64 // number of that entry
+	schemas   map[int]*Schema
+	ids       map[string]int // by identity
+	unlisted  map[string]int // likewise, of the schemas without a subject
+	guids     map[string]int
+	newestID  int
+	bytes     int
+	subjects  map[string][]version // in ascending order
+	configs   map[string]string
+	modes     map[string]string
+	normalize map[string]*bool
 }
 
 type version struct {
@@ -66,7 +74,31 @@ type version struct {
 }
 
 func newContent() *content {
-	return &content{schemas: map[int]*Schema{}, ids: map[string]int{}, subjects: map[string][]version{}, configs: map[string]string{}, modes: map[string]string{}}
+	return &content{
+		schemas: map[int]*Schema{}, ids: map[string]int{}, unlisted: map[string]int{}, guids: map[string]int{}, subjects: map[string][]version{},
+		configs: map[string]string{}, modes: map[string]string{}, normalize: map[string]*bool{},
+	}
+}
+
+// store keeps a schema under a new ID, and lists it in byIdentity unless an equal one is there.
+func (c *content) store(id int, s *Schema, byIdentity map[string]int) {
+	if s == nil || c.schemas[id] != nil {
+		return
+	}
+	s.uses, _ = c.used(s) // they were checked before the entry was written
+	c.schemas[id] = s
+	c.bytes += len(s.Text)
+	if key := s.identity(); byIdentity[key] == 0 {
+		byIdentity[key] = id
+	}
+	if key := s.guid(); c.guids[key] == 0 {
+		c.guids[key] = id
+	}
+}
+
+// isUnlisted reports whether an ID was assigned to a schema without a subject.
+func (c *content) isUnlisted(id int) bool {
+	return len(c.unlisted) > 0 && c.schemas[id] != nil && c.unlisted[c.schemas[id].identity()] == id
 }
 
 // apply takes the entry after the last one over.
@@ -76,15 +108,13 @@ func (c *content) apply(number int64, e *Entry) error {
 	}
 	c.last = number
 	switch e.Kind {
+	case kindUnlisted:
+		c.store(e.ID, e.Schema, c.unlisted)
 	case kindSchema:
-		if e.Schema != nil && c.schemas[e.ID] == nil {
-			c.schemas[e.ID] = e.Schema
-			c.bytes += len(e.Schema.Text)
-			if key := e.Schema.identity(); c.ids[key] == 0 {
-				c.ids[key] = e.ID
-			}
+		c.store(e.ID, e.Schema, c.ids)
+		if !c.isUnlisted(e.ID) {
+			c.newestID = max(c.newestID, e.ID)
 		}
-		c.newestID = max(c.newestID, e.ID)
 		c.subjects[e.Subject] = append(c.subjects[e.Subject], version{number: e.Version, id: e.ID})
 		slices.SortFunc(c.subjects[e.Subject], func(a, b version) int { return a.number - b.number }) // import may fill gaps
 	case kindHide:
@@ -100,6 +130,9 @@ func (c *content) apply(number int64, e *Entry) error {
 		}
 	case kindConfig:
 		set(c.configs, e)
+		if c.normalize[e.Subject] = e.Normalize; e.Normalize == nil {
+			delete(c.normalize, e.Subject)
+		}
 	case kindMode:
 		set(c.modes, e)
 	default:

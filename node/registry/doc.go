@@ -3,4 +3,7 @@
 //
 // What it holds is a log of entries that a Store keeps in the cluster. Each node reads them in order and comes to the same content; a change is the
 // entry after the last one that was read, and of two nodes that write the same one a single one succeeds. The package does no I/O but through its Store.
+//
+// Streams and tables take their columns from a Subject. A Pinner copies Avro schemas into their definitions, through a Cluster, so that decoding
+// never depends on the registry.
 package registry

@@ -20,6 +20,13 @@ func (jsonLanguage) check(s *Schema, _ []named) error {
 	return checkJSONSchema("#", v)
 }
 
+func (jsonLanguage) parse(s *Schema, _ []named) error {
+	if _, err := parseJSON(s.Text); err != nil {
+		return errorf(badSchema, "no JSON Schema: %s", err)
+	}
+	return nil
+}
+
 // schemaIn are the keywords whose value is a schema, a list of schemas, or an object of schemas.
 var schemaIn = map[string]string{
 	"items": "schema or list", "additionalProperties": "schema", "additionalItems": "schema", "not": "schema", "contains": "schema", "propertyNames": "schema", "if": "schema",

@@ -118,26 +118,3 @@ func (r *Registry) change(ctx context.Context, decide func(*content) (*Entry, er
 	}
 	return errorf(storeFailed, "others change the registry all the time; retry")
 }
-
-// ByID returns the schema with an id and the ones that it uses, each after those that it needs itself; nil: there is none.
-func (r *Registry) ByID(ctx context.Context, id int) (*Schema, []*Schema, error) {
-	var found *Schema
-	var uses []*Schema
-	get := func(c *content) error {
-		if found = c.schemas[id]; found == nil {
-			return nil
-		}
-		all, err := c.used(found)
-		for _, n := range all {
-			uses = append(uses, n.Schema)
-		}
-		return err
-	}
-	r.mu.RLock()
-	err := get(r.content)
-	r.mu.RUnlock()
-	if err == nil && found == nil {
-		err = r.read(ctx, true, get)
-	}
-	return found, uses, err
-}

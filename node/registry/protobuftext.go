@@ -22,10 +22,7 @@ func (c *content) readable(s *Schema) string {
 	if file == nil {
 		return s.Text
 	}
-	uses, err := c.used(s)
-	if err != nil {
-		return s.Text
-	}
+	uses := s.uses
 	text := &Schema{Type: s.Type, Text: protobufText(file), References: s.References}
 	was, err := protobufLanguage{}.normal(s, uses)
 	if err != nil {

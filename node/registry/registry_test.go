@@ -79,6 +79,9 @@ func TestAPI(t *testing.T) {
 			}
 			turn++
 			code, out := ask(all[turn%2], d.Cmd, "/"+d.CmdArgs[0].Key+valueOf(d.CmdArgs[0]), body)
+			if !json.Valid([]byte(out)) { // the text of a protobuf schema
+				return fmt.Sprintf("%d %s\n", code, strings.TrimSpace(out))
+			}
 			var pretty bytes.Buffer
 			enc := json.NewEncoder(&pretty)
 			enc.SetEscapeHTML(false)

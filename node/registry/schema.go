@@ -2,8 +2,12 @@ package registry
 
 import (
 	"bytes"
+	"crypto/md5"
+	"encoding/binary"
 	"encoding/json"
 	"strings"
+
+	"github.com/google/uuid"
 
 	"github.com/millrace/millrace/internal/fault"
 )
@@ -19,6 +23,8 @@ const (
 type language interface {
 	// check returns why a text is no schema.
 	check(s *Schema, uses []named) error
+	// parse is check for a schema that another registry has accepted: it only has to be readable.
+	parse(s *Schema, uses []named) error
 	// normal returns a form that all texts share that mean the same.
 	normal(s *Schema, uses []named) (string, error)
 	// reads returns why what is written with one schema can't always be read with another.
@@ -33,8 +39,18 @@ func (s *Schema) identity() string {
 	if s.Type != typeProtobuf {
 		text = sortedJSON(text)
 	}
-	refs, _ := json.Marshal(s.References) // texts and numbers
+	refs, _ := json.Marshal(append([]Reference{}, s.References...)) // absent and empty are the same
 	return s.Type + "\n" + string(refs) + "\n" + text
+}
+
+// guid names a schema by its content, for serializers that put the name into a record header. It is the MD5 hash of the text and the
+// references, as in Confluent's registry.
+func (s *Schema) guid() string {
+	content := []byte(s.Text)
+	for _, r := range s.References {
+		content = binary.BigEndian.AppendUint32(append(content, r.Name+r.Subject...), uint32(r.Version))
+	}
+	return uuid.UUID(md5.Sum(content)).String()
 }
 
 // sortedJSON returns a document without white space and with sorted names, or the text itself where it isn't one.

@@ -1,8 +1,11 @@
 package registry
 
 import (
+	"cmp"
 	"encoding/base64"
 	"net/http"
+	"strconv"
+	"strings"
 )
 
 func (s *Server) types(*http.Request) (any, error) {
@@ -12,6 +15,7 @@ func (s *Server) types(*http.Request) (any, error) {
 // schemaAnswer is a schema as clients get it by its id.
 type schemaAnswer struct {
 	Type       string      `json:"schemaType,omitempty"`
+	GUID       string      `json:"guid"`
 	Schema     string      `json:"schema"`
 	References []Reference `json:"references,omitempty"`
 	MaxID      int         `json:"maxId,omitempty"`
@@ -19,13 +23,17 @@ type schemaAnswer struct {
 
 // byID calls f with a schema that is registered somewhere. An id never means another schema, so that what the node knows is enough where it knows it.
 func (s *Server) byID(r *http.Request, fresh bool, f func(*content, int, *Schema) error) error {
+	guid := strings.ToLower(r.PathValue("guid"))
 	id, err := idOf(r)
-	if err != nil {
+	if err != nil && guid == "" {
 		return err
 	}
 	get := func(c *content) error {
-		if c.schemas[id] == nil || len(c.places(id, true)) == 0 {
-			return errorf(noSchema, "there is no schema with id %d", id)
+		if guid != "" {
+			id = c.guids[guid]
+		}
+		if c.schemas[id] == nil || len(c.places(id, true)) == 0 && !c.isUnlisted(id) {
+			return errorf(noSchema, "there is no schema with id %.100s", cmp.Or(guid, strconv.Itoa(id)))
 		}
 		return f(c, id, c.schemas[id])
 	}
@@ -43,7 +51,7 @@ func (s *Server) byID(r *http.Request, fresh bool, f func(*content, int, *Schema
 func (s *Server) schema(r *http.Request) (any, error) {
 	var out schemaAnswer
 	err := s.byID(r, flag(r, "fetchMaxId"), func(c *content, _ int, schema *Schema) (err error) {
-		out = schemaAnswer{Type: shownType(schema.Type), References: schema.References}
+		out = schemaAnswer{Type: shownType(schema.Type), GUID: schema.guid(), References: schema.References}
 		if flag(r, "fetchMaxId") {
 			out.MaxID = c.newestID
 		}
@@ -58,11 +66,7 @@ func (c *content) formatted(s *Schema, r *http.Request) (string, error) {
 	if s.Type != typeProtobuf || r.URL.Query().Get("format") != "serialized" {
 		return c.readable(s), nil
 	}
-	uses, err := c.used(s)
-	if err != nil {
-		return "", err
-	}
-	raw, err := descriptor(s, uses)
+	raw, err := descriptor(s, s.uses)
 	return base64.StdEncoding.EncodeToString(raw), err
 }
 
@@ -71,29 +75,38 @@ func (s *Server) schemaText(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := out.(schemaAnswer)
-	return plainText(a.Type, a.Schema), nil
+	return text(out.(schemaAnswer).Schema), nil
 }
 
-func (s *Server) schemaVersions(r *http.Request) (any, error) {
-	out := []place{}
-	err := s.byID(r, true, func(c *content, id int, _ *Schema) error {
+func (s *Server) schemaIDs(r *http.Request) (any, error) {
+	var out []map[string]any
+	err := s.byID(r, false, func(_ *content, id int, _ *Schema) error {
+		out = append(out, map[string]any{"context": ".", "id": id})
+		return nil
+	})
+	return out, err
+}
+
+func (s *Server) schemaPlaces(r *http.Request) (out []place, err error) {
+	err = s.byID(r, true, func(c *content, id int, _ *Schema) error {
 		out = c.places(id, flag(r, "deleted"))
 		return nil
 	})
 	return out, err
 }
 
+func (s *Server) schemaVersions(r *http.Request) (any, error) {
+	out, err := s.schemaPlaces(r)
+	return page(r, out), err
+}
+
 func (s *Server) schemaSubjects(r *http.Request) (any, error) {
-	at, err := s.schemaVersions(r)
-	if err != nil {
-		return nil, err
-	}
+	at, err := s.schemaPlaces(r)
 	out := []string{}
-	for _, p := range at.([]place) {
+	for _, p := range at {
 		if len(out) == 0 || out[len(out)-1] != p.Subject {
 			out = append(out, p.Subject)
 		}
 	}
-	return out, nil
+	return page(r, out), err
 }

@@ -44,6 +44,8 @@ func (s *Server) Register(mux interface{ Handle(string, http.Handler) }, guard f
 		"GET /schemas/ids/{id}/schema":                              s.schemaText,
 		"GET /schemas/ids/{id}/subjects":                            s.schemaSubjects,
 		"GET /schemas/ids/{id}/versions":                            s.schemaVersions,
+		"GET /schemas/guids/{guid}":                                 s.schema,
+		"GET /schemas/guids/{guid}/ids":                             s.schemaIDs,
 		"GET /schemas":                                              s.allSchemas,
 		"GET /contexts":                                             func(*http.Request) (any, error) { return []string{"."}, nil },
 		"GET /subjects":                                             s.subjects,
@@ -62,7 +64,7 @@ func (s *Server) Register(mux interface{ Handle(string, http.Handler) }, guard f
 	}
 	// Clients ask which subjects are tied to a topic, and go by the topic's name where there is none.
 	mux.Handle("GET /associations/resources/{namespace}/{name}", guard(s.serve(func(*http.Request) (any, error) { return []string{}, nil })))
-	for _, path := range []string{"/subjects/", "/schemas/", "/compatibility/", "/associations/", "/config/", "/mode/"} {
+	for _, path := range prefixes {
 		mux.Handle(path, guard(s.serve(func(r *http.Request) (any, error) {
 			return nil, errorf(http.StatusNotFound, "the schema registry has no %s %.200s", r.Method, r.URL.Path)
 		})))
@@ -76,7 +78,31 @@ func (s *Server) Register(mux interface{ Handle(string, http.Handler) }, guard f
 	}
 }
 
-// text is an answer that is JSON already.
+// prefixes begin the paths of the API.
+var prefixes = []string{"/subjects/", "/schemas/", "/compatibility/", "/associations/", "/config/", "/mode/"}
+
+// TrimSlash removes a trailing slash from the API's paths, which Confluent's registry ignores. It must precede the check of privileges, which goes by the route.
+func TrimSlash(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path := r.URL.EscapedPath(); strings.HasSuffix(path, "/") && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(path, p) }) {
+			r = r.Clone(r.Context())
+			r.URL.Path, r.URL.RawPath = strings.TrimSuffix(r.URL.Path, "/"), strings.TrimSuffix(r.URL.RawPath, "/")
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// page applies a request's offset and limit to a list. A limit that is not positive means no limit.
+func page[T any](r *http.Request, all []T) []T {
+	offset, _ := strconv.Atoi(r.URL.Query().Get("offset"))
+	all = all[min(max(offset, 0), len(all)):]
+	if limit, _ := strconv.Atoi(r.URL.Query().Get("limit")); limit > 0 {
+		all = all[:min(limit, len(all))]
+	}
+	return all
+}
+
+// text is a response body that is sent as it is.
 type text string
 
 func (s *Server) serve(h handler) http.Handler {
@@ -96,18 +122,15 @@ func (s *Server) serve(h handler) http.Handler {
 		http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTime)) //nolint:errcheck // the server's own supports it
 		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
 		out, err := h(r)
-		switch out := out.(type) {
-		case text:
-			if err == nil {
-				answer(w, http.StatusOK, json.RawMessage(out))
-				return
-			}
-		}
 		if err != nil {
 			fail(w, err)
-			return
+		} else if body, ok := out.(text); ok {
+			w.Header().Set("Content-Type", contentType)
+			w.Header().Set("X-Content-Type-Options", "nosniff")
+			io.WriteString(w, string(body)) //nolint:errcheck // the client is gone
+		} else {
+			answer(w, http.StatusOK, out)
 		}
-		answer(w, http.StatusOK, out)
 	})
 }
 
@@ -189,10 +212,11 @@ func sentSchema(r *http.Request) (*sent, *Schema, error) {
 
 func given(v json.RawMessage) bool { return len(v) > 0 && string(v) != "null" && string(v) != "{}" }
 
-// settle makes "latest" in references the version that it is, and checks the schema.
-func (c *content) settle(s *Schema) ([]named, error) {
+// resolve replaces "latest" in a schema's references with version numbers, and validates the schema. A schema that is imported, or that the
+// registry already has, is exempt from the checks for new schemas.
+func (c *content) resolve(s *Schema, imported bool) ([]named, error) {
 	for i, r := range s.References {
-		v, err := c.find(r.Subject, r.Version, false)
+		v, err := c.find(r.Subject, r.Version, imported && r.Version != latest)
 		if err != nil {
 			return nil, errorf(badSchema, "the reference %q: %s", r.Name, err)
 		}
@@ -201,6 +225,9 @@ func (c *content) settle(s *Schema) ([]named, error) {
 	uses, err := c.used(s)
 	if err != nil {
 		return nil, err
+	}
+	if imported || c.ids[s.identity()] != 0 {
+		return uses, languages[s.Type].parse(s, uses)
 	}
 	return uses, languages[s.Type].check(s, uses)
 }
@@ -223,11 +250,7 @@ func (c *content) same(s *Schema, uses []named, among []version) (version, bool)
 		if old.Type != s.Type {
 			continue
 		}
-		oldUses, err := c.used(old)
-		if err != nil {
-			continue
-		}
-		if text, err := languages[s.Type].normal(old, oldUses); err == nil && text == normal {
+		if text, err := languages[s.Type].normal(old, old.uses); err == nil && text == normal {
 			return v, true
 		}
 	}

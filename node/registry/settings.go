@@ -1,7 +1,9 @@
 package registry
 
 import (
+	"cmp"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -25,14 +27,19 @@ const (
 	modeWrite  = "READWRITE"
 	modeRead   = "READONLY"
 	modeImport = "IMPORT"
+	// modeOverride, set for all subjects, is READONLY that their own modes cannot lift.
+	modeOverride = "READONLY_OVERRIDE"
 )
 
 var modeSetting = setting{
-	path: "/mode", kind: kindMode, key: "mode", given: "mode", values: []string{modeWrite, modeRead, modeImport}, bad: badMode, none: noSubjectMode, otherwise: modeWrite,
+	path: "/mode", kind: kindMode, key: "mode", given: "mode", values: []string{modeWrite, modeRead, modeOverride, modeImport}, bad: badMode, none: noSubjectMode, otherwise: modeWrite,
 	of: func(c *content) map[string]string { return c.modes },
 }
 
 func (c *content) mode(subject string) string {
+	if c.modes[""] == modeOverride {
+		return modeOverride
+	}
 	for _, of := range []string{subject, ""} {
 		if m := c.modes[of]; m != "" {
 			return m
@@ -42,67 +49,106 @@ func (c *content) mode(subject string) string {
 }
 
 func (c *content) mayWrite(subject string) error {
-	if c.mode(subject) == modeRead {
+	if m := c.mode(subject); m == modeRead || m == modeOverride {
 		return errorf(notPermitted, "subject %q is in mode READONLY", subject)
 	}
 	return nil
 }
 
+// own returns the entry that gives a subject the setting that it has now. Normalize is only stored: schemas are always compared by their meaning.
+func (set setting) own(c *content, subject string) *Entry {
+	e := &Entry{Kind: set.kind, Subject: subject, Value: set.of(c)[subject]}
+	if set.kind == kindConfig {
+		e.Normalize = c.normalize[subject]
+	}
+	return e
+}
+
+func (e *Entry) isSet() bool { return e.Value != "" || e.Normalize != nil }
+
+// shown is a setting as a response has it.
+func (e *Entry) shown(key string) map[string]any {
+	out := map[string]any{}
+	if e.Value != "" {
+		out[key] = e.Value
+	}
+	if e.Normalize != nil {
+		out["normalize"] = *e.Normalize
+	}
+	return out
+}
+
 func (s *Server) getSetting(set setting) handler {
-	return func(r *http.Request) (any, error) {
-		subject, value := r.PathValue("subject"), ""
-		err := s.read(r.Context(), true, func(c *content) error {
-			value = set.of(c)[subject]
-			if value == "" && subject != "" && !flag(r, "defaultToGlobal") {
+	return func(r *http.Request) (out any, err error) {
+		subject := r.PathValue("subject")
+		err = s.read(r.Context(), true, func(c *content) error {
+			e, global := set.own(c, subject), set.own(c, "")
+			if !e.isSet() && subject != "" && !flag(r, "defaultToGlobal") {
 				return errorf(set.none, "subject %q has no %s of its own; ?defaultToGlobal=true gets the one that holds", subject, set.given)
 			}
-			if value == "" {
-				value = set.of(c)[""]
+			if !e.isSet() {
+				e = global
 			}
+			e.Value = cmp.Or(e.Value, global.Value, set.otherwise)
+			out = e.shown(set.key)
 			return nil
 		})
-		if value == "" {
-			value = set.otherwise
-		}
-		return map[string]string{set.key: value}, err
+		return out, err
 	}
+}
+
+// sentSetting reads the parts of a setting that a request changes.
+func (set setting) sentSetting(r *http.Request) (*Entry, error) {
+	in := map[string]any{}
+	if err := body(r, &in); err != nil {
+		return nil, err
+	}
+	e := &Entry{}
+	if on, ok := in["normalize"].(bool); ok && set.kind == kindConfig {
+		e.Normalize = &on
+	}
+	value, _ := in[set.given].(string)
+	if e.Value = strings.ToUpper(value); !slices.Contains(set.values, e.Value) && (in[set.given] != nil || e.Normalize == nil) {
+		return nil, errorf(set.bad, "%s must be one of %s", set.given, strings.Join(set.values, ", "))
+	}
+	for name, v := range in {
+		if name != set.given && v != nil && v != false && name != "normalize" {
+			return nil, errorf(badRequest, "%q isn't supported; send %s alone", name, set.given)
+		}
+	}
+	return e, nil
 }
 
 func (s *Server) putSetting(set setting) handler {
 	return func(r *http.Request) (any, error) {
-		in := map[string]any{}
-		if err := body(r, &in); err != nil {
+		sent, err := set.sentSetting(r)
+		if err != nil {
 			return nil, err
 		}
-		value, _ := in[set.given].(string)
-		value = strings.ToUpper(value)
-		if !slices.Contains(set.values, value) {
-			return nil, errorf(set.bad, "%s must be one of %s", set.given, strings.Join(set.values, ", "))
-		}
-		for name, v := range in {
-			if name != set.given && v != nil && v != false && name != "normalize" { // schemas are always compared by what they mean
-				return nil, errorf(badRequest, "%q isn't supported; send %s alone", name, set.given)
-			}
-		}
 		subject := r.PathValue("subject")
-		err := s.change(r.Context(), func(c *content) (*Entry, error) {
-			if set.of(c)[subject] == value {
+		err = s.change(r.Context(), func(c *content) (*Entry, error) {
+			old := set.own(c, subject)
+			e := &Entry{Kind: set.kind, Subject: subject, Value: cmp.Or(sent.Value, old.Value), Normalize: cmp.Or(sent.Normalize, old.Normalize)}
+			if reflect.DeepEqual(e, old) {
 				return nil, nil
 			}
-			if value == modeImport && !flag(r, "force") && (subject == "" && len(c.subjects) > 0 || len(c.subjects[subject]) > 0) {
+			if e.Value == modeImport && !flag(r, "force") && (subject == "" && len(c.subjects) > 0 || len(c.subjects[subject]) > 0) {
 				return nil, errorf(notPermitted, "mode IMPORT is for what has no schemas yet; ?force=true sets it all the same")
 			}
-			return &Entry{Kind: set.kind, Subject: subject, Value: value}, nil
+			return e, nil
 		})
-		return map[string]string{set.given: value}, err
+		return sent.shown(set.given), err
 	}
 }
 
 func (s *Server) deleteSetting(set setting) handler {
-	return func(r *http.Request) (any, error) {
-		subject, value := r.PathValue("subject"), ""
-		err := s.change(r.Context(), func(c *content) (*Entry, error) {
-			if value = set.of(c)[subject]; value != "" {
+	return func(r *http.Request) (out any, err error) {
+		subject := r.PathValue("subject")
+		err = s.change(r.Context(), func(c *content) (*Entry, error) {
+			old := set.own(c, subject)
+			was := old.isSet()
+			old.Value = cmp.Or(old.Value, set.otherwise)
+			if out = old.shown(set.key); was {
 				return &Entry{Kind: set.kind, Subject: subject}, nil
 			}
 			if subject != "" {
@@ -110,10 +156,7 @@ func (s *Server) deleteSetting(set setting) handler {
 			}
 			return nil, nil
 		})
-		if value == "" {
-			value = set.otherwise
-		}
-		return map[string]string{set.key: value}, err
+		return out, err
 	}
 }
 
@@ -131,14 +174,17 @@ func (s *Server) compatibility(r *http.Request) (any, error) {
 	var found []string
 	err = s.read(r.Context(), true, func(c *content) error {
 		before := c.versions(subject, false)
-		if one {
+		if one && (number != latest || len(before) > 0) { // any schema can be the first version
 			v, err := c.find(subject, number, false)
 			if err != nil {
-				return err
+				return errorf(noVersion, "subject %q has no version %d", subject, number)
 			}
 			before = []version{v}
 		}
-		if _, err := c.settle(schema); err != nil {
+		if _, err := c.resolve(schema, false); isSaid(err, badSchema) && flag(r, "verbose") {
+			found = []string{err.Error()}
+			return nil
+		} else if err != nil {
 			return err
 		}
 		found, err = c.compatible(schema, c.level(subject), before)

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"slices"
@@ -28,14 +29,16 @@ func (s *Server) subjects(r *http.Request) (any, error) {
 		}
 		return nil
 	})
-	return out, err
+	return page(r, out), err
 }
 
 func (s *Server) versions(r *http.Request) (any, error) {
 	subject, out := r.PathValue("subject"), []int{}
 	err := s.read(r.Context(), true, func(c *content) error {
 		for _, v := range c.subjects[subject] {
-			if v.hidden && (flag(r, "deleted") || flag(r, "deletedOnly")) || !v.hidden && !flag(r, "deletedOnly") {
+			if v.hidden && flag(r, "deletedAsNegative") {
+				out = append(out, -v.number)
+			} else if v.hidden && (flag(r, "deleted") || flag(r, "deletedOnly")) || !v.hidden && !flag(r, "deletedOnly") {
 				out = append(out, v.number)
 			}
 		}
@@ -44,7 +47,7 @@ func (s *Server) versions(r *http.Request) (any, error) {
 		}
 		return nil
 	})
-	return out, err
+	return page(r, out), err
 }
 
 // registered is a version of a subject as clients get it.
@@ -52,6 +55,7 @@ type registered struct {
 	Subject    string      `json:"subject"`
 	Version    int         `json:"version"`
 	ID         int         `json:"id"`
+	GUID       string      `json:"guid"`
 	Type       string      `json:"schemaType,omitempty"`
 	References []Reference `json:"references,omitempty"`
 	Schema     string      `json:"schema"`
@@ -59,7 +63,7 @@ type registered struct {
 
 func (c *content) registered(subject string, v version) registered {
 	s := c.schemas[v.id]
-	return registered{Subject: subject, Version: v.number, ID: v.id, Type: shownType(s.Type), References: s.References, Schema: c.readable(s)}
+	return registered{Subject: subject, Version: v.number, ID: v.id, GUID: s.guid(), Type: shownType(s.Type), References: s.References, Schema: c.readable(s)}
 }
 
 // shownType leaves Avro unsaid, as clients from before there were others expect.
@@ -93,16 +97,7 @@ func (s *Server) versionText(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := out.(registered)
-	return plainText(v.Type, v.Schema), nil
-}
-
-// plainText is a schema alone as the answer: itself where it is JSON, else its text.
-func plainText(kind, schema string) any {
-	if kind == typeProtobuf {
-		return schema
-	}
-	return text(schema)
+	return text(out.(registered).Schema), nil
 }
 
 func (s *Server) referencedBy(r *http.Request) (any, error) {
@@ -118,7 +113,7 @@ func (s *Server) referencedBy(r *http.Request) (any, error) {
 		}
 		return err
 	})
-	return out, err
+	return page(r, out), err
 }
 
 func (s *Server) allSchemas(r *http.Request) (any, error) {
@@ -139,7 +134,7 @@ func (s *Server) allSchemas(r *http.Request) (any, error) {
 		}
 		return nil
 	})
-	return out, err
+	return page(r, out), err
 }
 
 // lookup finds the version of a subject that has a schema.
@@ -155,7 +150,7 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 		if len(among) == 0 {
 			return errorf(noSubject, "there is no subject %q", subject)
 		}
-		uses, err := c.settle(schema)
+		uses, err := c.resolve(schema, true) // a lookup adds nothing, and must find imported schemas
 		if err != nil {
 			return err
 		}
@@ -164,7 +159,8 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 			return errorf(noSchema, "subject %q doesn't have this schema", subject)
 		}
 		out = c.registered(subject, v)
-		return nil
+		out.Schema, err = c.formatted(c.schemas[v.id], r)
+		return err
 	})
 	return out, err
 }
@@ -175,31 +171,43 @@ func (s *Server) register(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	subject, id := r.PathValue("subject"), 0
+	subject := r.PathValue("subject")
+	var out struct {
+		ID      int    `json:"id"`
+		Version int    `json:"version"`
+		GUID    string `json:"guid"`
+	}
 	if strings.TrimSpace(subject) == "" || len(subject) > maxSubject || strings.ContainsFunc(subject, func(c rune) bool { return c < ' ' || c == '\ufffd' }) {
 		return nil, errorf(badSubject, "the subject's name must have 1 to %d bytes, and none that can't be printed", maxSubject)
 	}
 	err = s.change(r.Context(), func(c *content) (*Entry, error) {
-		uses, err := c.settle(schema)
+		importing := c.mode(subject) == modeImport && in.ID > 0
+		uses, err := c.resolve(schema, true)
 		if err != nil {
 			return nil, err
 		}
-		if v, ok := c.same(schema, uses, c.versions(subject, false)); ok && (in.ID == 0 || in.ID == v.id) {
-			id = v.id
+		among := slices.DeleteFunc(c.versions(subject, false), func(v version) bool {
+			return in.ID > 0 && v.id != in.ID || importing && in.Version > 0 && v.number != in.Version
+		})
+		if v, ok := c.same(schema, uses, among); ok {
+			out.ID, out.Version, out.GUID = v.id, v.number, c.schemas[v.id].guid()
 			return nil, nil
 		}
-		e, err := c.next(subject, schema, in)
+		if uses, err = c.resolve(schema, importing); err != nil {
+			return nil, err
+		}
+		e, err := c.next(subject, schema, uses, in)
 		if err != nil {
 			return nil, err
 		}
-		id = e.ID
+		out.ID, out.Version, out.GUID = e.ID, e.Version, cmp.Or(c.schemas[e.ID], schema).guid()
 		return e, nil
 	})
-	return map[string]int{"id": id}, err
+	return out, err
 }
 
 // next returns the entry by which a schema becomes a subject's next version.
-func (c *content) next(subject string, schema *Schema, in *sent) (*Entry, error) {
+func (c *content) next(subject string, schema *Schema, uses []named, in *sent) (*Entry, error) {
 	all := c.subjects[subject]
 	e := &Entry{Kind: kindSchema, Subject: subject, Version: 1}
 	if len(all) > 0 {
@@ -210,7 +218,7 @@ func (c *content) next(subject string, schema *Schema, in *sent) (*Entry, error)
 	}
 	e.ID = c.ids[schema.identity()]
 	if c.mode(subject) == modeImport {
-		return e, c.imported(e, schema, in)
+		return e, c.imported(e, schema, uses, in)
 	}
 	if in.ID > 0 && in.ID != e.ID {
 		return nil, errorf(notPermitted, "a schema can be given an id only in mode IMPORT, which subject %q isn't in", subject)
@@ -226,7 +234,11 @@ func (c *content) next(subject string, schema *Schema, in *sent) (*Entry, error)
 		if c.newestID == maxID {
 			return nil, errorf(storeFailed, "there are no more ids: one was imported that is the highest of all")
 		}
-		e.ID, e.Schema = c.newestID+1, schema
+		for e.ID, e.Schema = c.newestID+1, schema; c.schemas[e.ID] != nil; e.ID++ {
+			if e.ID == maxID {
+				return nil, errorf(storeFailed, "there are no more ids")
+			}
+		}
 	}
 	return e, c.room(schema)
 }
@@ -243,12 +255,14 @@ func (c *content) room(schema *Schema) error {
 const maxID = 1<<31 - 1
 
 // imported takes the id and the version that another registry has given.
-func (c *content) imported(e *Entry, schema *Schema, in *sent) error {
+func (c *content) imported(e *Entry, schema *Schema, uses []named, in *sent) error {
 	if in.ID < 1 || in.ID > maxID {
 		return errorf(notPermitted, "subject %q is in mode IMPORT, in which a schema needs its id", e.Subject)
 	}
-	if old := c.schemas[in.ID]; old != nil && old.identity() != schema.identity() {
-		return errorf(notPermitted, "id %d is that of another schema", in.ID)
+	if c.schemas[in.ID] != nil {
+		if _, same := c.same(schema, uses, []version{{id: in.ID}}); !same {
+			return errorf(notPermitted, "id %d is that of another schema", in.ID)
+		}
 	}
 	if e.ID = in.ID; c.schemas[in.ID] == nil {
 		e.Schema = schema

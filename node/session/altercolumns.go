@@ -85,6 +85,11 @@ func (s *Session) changeColumns(ctx context.Context, st *syntax.AlterColumns, cm
 	if err != nil && (def != nil || !st.IfExists || fault.KindOf(err) != fault.NotFound) {
 		return err
 	}
+	if at := slices.IndexFunc(st.Options, func(o syntax.Option) bool { return o.Name == syntax.OptionSubject }); at >= 0 && def != nil {
+		if err := s.refreshAvro(ctx, cmd, st.Options[at].Value); err != nil {
+			return err
+		}
+	}
 	if err := s.nameDefaults(ctx, changes); err != nil {
 		return err
 	}
@@ -365,6 +370,9 @@ func (s *Session) columnChange(ctx context.Context, def *millracev1.Stream, ch s
 func (s *Session) alter(ctx context.Context, cmd *internalv1.AlterColumns) (notices []string, err error) {
 	ctx, cancel := retry.WithinDeadline(ctx, s.n.Limits.StatementTimeout)
 	defer cancel()
+	if err := s.refreshAvro(ctx, cmd, ""); err != nil {
+		return nil, err
+	}
 	var res *internalv1.CommandResult
 	for {
 		if s.n.Coord.Knows(coordinator.ComputedVersion) { // else any view that reads the relation stands in the way

@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/millrace/millrace/datagen"
@@ -18,7 +19,14 @@ func (s *Session) createStream(ctx context.Context, st *syntax.CreateStream, out
 	if err := s.creates("CREATE STREAM"); err != nil {
 		return "", err
 	}
+	if st.IfNotExists && !st.Declared() && st.Connector == nil && s.n.known(st.Name) { // its subject may be gone
+		return "CREATE STREAM", out.notice("42P07", fmt.Sprintf("relation %q already exists, skipping", st.Name))
+	}
 	st, connector, err := s.connectStream(ctx, st, out)
+	if err != nil {
+		return "", err
+	}
+	st, subject, err := s.fromSubject(ctx, st, out)
 	if err != nil {
 		return "", err
 	}
@@ -46,6 +54,9 @@ func (s *Session) createStream(ctx context.Context, st *syntax.CreateStream, out
 		if _, err := plannedFor(ctx, s, func(c sql.Catalog) (*millracev1.Stream, error) { return def, sql.ReadTopic(st, def, c) }); err != nil {
 			return "", err
 		}
+	}
+	if err := s.pinSubject(ctx, def, subject); err != nil {
+		return "", err
 	}
 	if err := s.settleFor(ctx, def.Name, false); err != nil {
 		return "", err
@@ -77,6 +88,10 @@ func (s *Session) createTable(ctx context.Context, st *syntax.CreateTable, out o
 	if err != nil {
 		return "", err
 	}
+	st, subject, err := s.tableFromSubject(ctx, st, out)
+	if err != nil {
+		return "", err
+	}
 	if err := s.useTypes(ctx, st.Src, st.Columns); err != nil {
 		return "", err
 	}
@@ -103,6 +118,9 @@ func (s *Session) createTable(ctx context.Context, st *syntax.CreateTable, out o
 	uniques, references := catalog.KeyDefs(keys, def.Columns)
 	if connector != nil && len(uniques)+len(references) > 0 {
 		return "", fault.SQL(fault.Unsupported, "0A000", "UNIQUE and foreign keys of a table that another system fills are not supported: that one has them checked")
+	}
+	if err := s.pinSubject(ctx, def, subject); err != nil {
+		return "", err
 	}
 	if err := s.settleFor(ctx, def.Name, false); err != nil {
 		return "", err

@@ -37,7 +37,7 @@ const (
 func (s *Session) joins(ctx context.Context, st syntax.Statement) error {
 	followed := s.followed
 	s.followed = false
-	if t, ok := st.(*syntax.Truncate); ok && t.Restart { // no transaction could take that back
+	if t, ok := st.(*syntax.Truncate); ok && (t.Restart || s.namesStream(t)) { // no transaction could take that back
 		return s.endImplicit(ctx)
 	}
 	switch st.(type) {

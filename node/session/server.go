@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/node/pgcatalog"
 	"github.com/millrace/millrace/node/pgwire"
 	"github.com/millrace/millrace/node/reading"
+	"github.com/millrace/millrace/node/registry"
 	"github.com/millrace/millrace/node/sources"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -60,6 +61,7 @@ type Deps struct {
 	Queries  *reading.Memory
 	Commits  *commits.Server
 	Kafka    *kafka.Server
+	Registry *registry.Registry
 	Written  *Written
 	Serving  context.Context // ends when the node stops taking calls
 	Tasks    *sync.WaitGroup // goroutines that the node waits for when it stops
@@ -90,6 +92,7 @@ type Deps struct {
 	NextState       func() <-chan struct{}
 	AllStats        func(context.Context, *internalv1.StatsRequest, time.Duration) (stats []*internalv1.StatsResponse, silent []string)
 	MemberStats     func(context.Context, *catalog.Snapshot) []*internalv1.StatsResponse // in the members' order; nil where none came
+	TruncateStream  func(ctx context.Context, stream uint64) error
 	LetWritersEnd   func(ctx context.Context, index uint64)
 	Problems        func(context.Context) ([]health.Problem, error)
 	ReceiverResults func(context.Context) (map[string]ReceiverResult, error)

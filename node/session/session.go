@@ -168,7 +168,7 @@ func (s *Session) run(ctx context.Context, st syntax.Statement, out output) (str
 	case *syntax.Insert:
 		return s.insert(ctx, st, out)
 	case *syntax.Truncate:
-		return s.truncate(ctx, st)
+		return s.truncate(ctx, st, out)
 	case *syntax.LockTable:
 		return s.lockTables(ctx, st, out)
 	case *syntax.Merge:
@@ -230,7 +230,7 @@ func (s *Session) run(ctx context.Context, st syntax.Statement, out output) (str
 	case *syntax.RenameConstraint:
 		return s.renameConstraint(ctx, st, out)
 	case *syntax.AlterColumns:
-		return s.alterColumns(ctx, st, out)
+		return s.alterStream(ctx, st, out)
 	case *syntax.CreateSchema:
 		return s.createSchema(ctx, st, out)
 	case *syntax.DropSchema:

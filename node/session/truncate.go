@@ -12,11 +12,17 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// truncate empties tables, one after the other, once it is known that all of them are there, and that no other one refers to them.
-func (s *Session) truncate(ctx context.Context, st *syntax.Truncate) (tag string, err error) {
-	var tables []*sql.Object
+// truncate empties tables and then streams, one at a time, after it has checked all of them.
+func (s *Session) truncate(ctx context.Context, st *syntax.Truncate, out output) (tag string, err error) {
+	var tables, streams []*sql.Object
 	named := map[uint64]*syntax.Truncate{}
 	for t := st; t != nil; t = t.Next {
+		if stream, err := s.streamToTruncate(ctx, t); err != nil {
+			return "", err
+		} else if stream != nil {
+			streams = append(streams, stream)
+			continue
+		}
 		ch, err := plannedFor(ctx, s, func(c sql.Catalog) (*sql.Change, error) { return sql.PlanChange(t, c) })
 		if err != nil {
 			return "", err
@@ -48,6 +54,12 @@ func (s *Session) truncate(ctx context.Context, st *syntax.Truncate) (tag string
 		if err != nil {
 			return "", err
 		}
+	}
+	for _, o := range streams {
+		if err := s.truncateStream(ctx, o, out); err != nil {
+			return "", err
+		}
+		tag = "TRUNCATE TABLE"
 	}
 	return tag, nil
 }

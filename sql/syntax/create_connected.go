@@ -11,7 +11,7 @@ import (
 // beside the connector's.
 
 // notConnected are options of streams that one with a connector doesn't have: these names are the connector's.
-var notConnected = append([]string{"source", OptionTopic}, sourceOptions...)
+var notConnected = append([]string{"source", OptionTopic, OptionSubject}, sourceOptions...)
 
 // streamWith takes WITH (...) of a stream or table, whose own options are given.
 func (c *cursor) streamWith(s *CreateStream, own []string) (err error) {
@@ -180,9 +180,12 @@ func (s *CreateStream) Format() string {
 }
 
 // WithFormat returns the statement with the format that the other system's records are in.
-func (s *CreateStream) WithFormat(format string) *CreateStream {
+func (s *CreateStream) WithFormat(format string) *CreateStream { return s.WithOption("format", format) }
+
+// WithOption returns the statement as if it had set an option.
+func (s *CreateStream) WithOption(name, value string) *CreateStream {
 	set := *s
-	set.Options = slices.DeleteFunc(slices.Clone(s.Options), func(o Option) bool { return o.Name == "format" })
-	set.Options = append(set.Options, Option{Name: "format", Value: format, At: s.NameAt, ValueAt: s.NameAt, valueEnd: s.NameAt})
+	set.Options = slices.DeleteFunc(slices.Clone(s.Options), func(o Option) bool { return o.Name == name })
+	set.Options = append(set.Options, Option{Name: name, Value: value, At: s.NameAt, ValueAt: s.NameAt, valueEnd: s.NameAt})
 	return &set
 }

@@ -15,7 +15,7 @@ var readingOptions = []string{"reading", "time_unit", "date_order"}
 // Reading returns how records are read that were read as old says, once the options are set; other options are passed over. Version 1 is nil, so that
 // older nodes know such a stream.
 func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1.Reading, error) {
-	r := &millracev1.Reading{TimeUnit: old.GetTimeUnit(), DateOrder: old.GetDateOrder()}
+	r := &millracev1.Reading{TimeUnit: old.GetTimeUnit(), DateOrder: old.GetDateOrder(), AvroReader: old.GetAvroReader(), AvroWriter: old.GetAvroWriter()}
 	version, at := record.ReadingVersion(old), -1
 	for _, o := range options {
 		switch o.Name {
@@ -72,7 +72,7 @@ func (c *cursor) setOptions(r *Rename) (Statement, error) {
 		return nil, err
 	}
 	for _, o := range st.Options {
-		if changeable := append(slices.Clone(readingOptions), OptionMaxAhead, OptionQuietAfter); !slices.Contains(changeable, o.Name) {
+		if changeable := append(slices.Clone(readingOptions), OptionMaxAhead, OptionQuietAfter, OptionRetention, OptionRetentionBytes, OptionSubject); !slices.Contains(changeable, o.Name) {
 			return nil, c.src.Unsupported(o.At, "what can be changed is "+strings.Join(changeable, ", "), "a change of the option %q is not supported", o.Name)
 		}
 	}

@@ -10,8 +10,11 @@ import (
 // by columns of its own.
 
 const (
-	OptionTopic      = "topic"
-	OptionPartitions = "partitions"
+	OptionTopic          = "topic"
+	OptionPartitions     = "partitions"
+	OptionRetention      = "retention"
+	OptionRetentionBytes = "retention_bytes"
+	OptionSubject        = "subject" // of the schema registry
 )
 
 // MaxPartitions bounds the partitions of a stream.

@@ -1,0 +1,322 @@
+package registry
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/avro"
+)
+
+// Numbers get the widest type of their kind, so that a later version of the schema may promote them. What no other type can hold becomes JSONB.
+
+const (
+	maxStructDepth  = 8    // of STRUCT columns; deeper records become JSONB
+	maxStructFields = 2000 // in all STRUCT columns of a schema, whose named types may be used many times
+)
+
+// Columns returns the columns for the subject's latest schema. message selects a protobuf message; empty means the first.
+func (s *Subject) Columns(message string) (columns record.Schema, err error) {
+	switch s.latest.Type {
+	case typeAvro:
+		columns, err = avroColumns(s.latest)
+	case typeJSON:
+		columns, err = jsonColumns(s.latest)
+	default:
+		var m protoreflect.MessageDescriptor
+		if m, err = s.message(message); err == nil {
+			columns = protobufColumns(m)
+		}
+	}
+	if err == nil && len(columns) == 0 {
+		err = fault.New(fault.Invalid, "the schema has no fields")
+	}
+	return columns, err
+}
+
+// structs limits the STRUCT types of one schema.
+type structs struct{ fields int }
+
+func (b *structs) allow(fields, depth int) bool {
+	b.fields += fields
+	return fields > 0 && fields <= record.MaxRowFields && depth < min(maxStructDepth, record.MaxRowDepth) && b.fields <= maxStructFields
+}
+
+func structOf(fields record.Schema) record.Field {
+	return record.Field{Type: record.Row, Declared: record.Declared{Kind: record.DeclaredRow, Fields: fields}}
+}
+
+func arrayOf(elem record.Field) record.Field {
+	if elem.Type.IsArray() || elem.Type == record.JSONB {
+		return record.Field{Type: record.JSONB}
+	}
+	elem.Type = record.ArrayOf(elem.Type)
+	return elem
+}
+
+func avroColumns(s *Schema) (out record.Schema, err error) {
+	t, err := avro.Parse(s.Text, textsOf(s.uses))
+	if err != nil {
+		return nil, err
+	}
+	b := &structs{}
+	if !record.HasAvroFields(t) {
+		value := b.avro(t, nil)
+		value.Name = record.AvroValueColumn
+		return record.Schema{value}, nil
+	}
+	// A union of records, as a topic with several kinds of events has, gets the fields of all.
+	for _, r := range append([]*avro.Type{t}, t.Branches...) {
+		for _, f := range b.avroFields(r, nil) {
+			if at := out.Index(f.Name); at < 0 {
+				out = append(out, f)
+			} else if out[at].TypeName() != f.TypeName() {
+				out[at] = record.Field{Name: f.Name, Type: record.JSONB}
+			}
+		}
+	}
+	return out, nil
+}
+
+func (b *structs) avroFields(t *avro.Type, path []*avro.Type) (out record.Schema) {
+	for _, f := range t.Fields {
+		field := b.avro(f.Type, append(slices.Clip(path), t))
+		field.Name = f.Name
+		out = append(out, field)
+	}
+	return out
+}
+
+var (
+	avroTimes   = map[avro.Temporal]record.Type{avro.Date: record.Date, avro.TimeOfDay: record.Time, avro.Timestamp: record.TimestampTZ, avro.LocalTimestamp: record.Timestamp}
+	avroLogical = map[string]record.Type{"decimal": record.Numeric, "uuid": record.UUID, "duration": record.IntervalT, avro.LogicalJSON: record.JSONB}
+	avroKinds   = map[avro.Kind]record.Type{
+		avro.Boolean: record.Boolean, avro.Int: record.BigInt, avro.Long: record.BigInt, avro.Float: record.Double, avro.Double: record.Double,
+		avro.String: record.Text, avro.Enum: record.Text, avro.Bytes: record.Bytea, avro.Fixed: record.Bytea,
+	}
+)
+
+// avro returns the column type for t. path holds the records that contain it.
+func (b *structs) avro(t *avro.Type, path []*avro.Type) record.Field {
+	t = t.Optional()
+	for _, typ := range []record.Type{avroTimes[t.Temporal()], avroLogical[t.Logical], avroKinds[t.Kind]} {
+		if typ != record.Unknown {
+			return record.Field{Type: typ}
+		}
+	}
+	switch {
+	case t.Kind == avro.Array:
+		return arrayOf(b.avro(t.Elem, path))
+	case t.Kind == avro.Record && !slices.Contains(path, t) && b.allow(len(t.Fields), len(path)):
+		return structOf(b.avroFields(t, path))
+	}
+	return record.Field{Type: record.JSONB}
+}
+
+func jsonColumns(s *Schema) (record.Schema, error) {
+	docs := &jsonDocs{docs: map[string]any{}}
+	for _, u := range append(slices.Clip(s.uses), named{Schema: s}) {
+		v, err := parseOrdered(json.NewDecoder(strings.NewReader(u.Text)))
+		if err != nil {
+			return nil, err
+		}
+		docs.root, docs.docs[u.name] = v, v
+	}
+	return (&structs{}).jsonFields(jsonOptional(jsonAt{docs, docs.root}), 0), nil
+}
+
+// memberOrder is the key under which parseOrdered lists an object's names. It is not valid UTF-8, so no document has it.
+const memberOrder = "\xff"
+
+// parseOrdered reads a document that parseJSON has accepted.
+func parseOrdered(dec *json.Decoder) (any, error) {
+	token, err := dec.Token()
+	if _, ok := token.(json.Delim); err != nil || !ok {
+		return token, err
+	}
+	var items []any
+	for dec.More() {
+		item, err := parseOrdered(dec)
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+	if _, err := dec.Token(); err != nil || token == json.Delim('[') {
+		return items, err
+	}
+	object, names := map[string]any{}, []string{}
+	for pair := range slices.Chunk(items, 2) {
+		name := pair[0].(string)
+		if _, twice := object[name]; !twice {
+			names = append(names, name)
+		}
+		object[name] = pair[1]
+	}
+	object[memberOrder] = names
+	return object, nil
+}
+
+// jsonOptional follows references, and reduces a choice between null and one schema to that schema.
+func jsonOptional(a jsonAt) jsonAt {
+	for range maxStructDepth {
+		var err error
+		if a, err = a.follow(); err != nil {
+			return a.in(true)
+		}
+		s, _ := a.v.(map[string]any)
+		choices := slices.DeleteFunc(slices.Concat(listOf(s["oneOf"]), listOf(s["anyOf"])), func(v any) bool {
+			choice, _ := v.(map[string]any)
+			return choice["type"] == "null"
+		})
+		if len(choices) != 1 || s["type"] != nil || s["properties"] != nil {
+			break
+		}
+		a = a.in(choices[0])
+	}
+	return a
+}
+
+func jsonProperties(a jsonAt) (map[string]any, []string) {
+	s, _ := a.v.(map[string]any)
+	properties, _ := s["properties"].(map[string]any)
+	names, _ := properties[memberOrder].([]string)
+	return properties, names
+}
+
+func (b *structs) jsonFields(a jsonAt, depth int) (out record.Schema) {
+	properties, names := jsonProperties(a)
+	for _, name := range names {
+		field := b.json(a.in(properties[name]), depth+1)
+		field.Name = name
+		out = append(out, field)
+	}
+	// The parts of allOf each contribute properties.
+	s, _ := a.v.(map[string]any)
+	for _, part := range listOf(s["allOf"]) {
+		if !b.allow(1, depth) {
+			break
+		}
+		for _, f := range b.jsonFields(jsonOptional(a.in(part)), depth+1) {
+			if out.Index(f.Name) < 0 {
+				out = append(out, f)
+			}
+		}
+	}
+	return out
+}
+
+var (
+	jsonScalars = map[string]record.Type{"boolean": record.Boolean, "integer": record.BigInt, "number": record.Double, "string": record.Text}
+	jsonFormats = map[string]record.Type{"date-time": record.TimestampTZ, "date": record.Date, "uuid": record.UUID}
+)
+
+func (b *structs) json(a jsonAt, depth int) record.Field {
+	a = jsonOptional(a)
+	s, _ := a.v.(map[string]any)
+	format, _ := s["format"].(string)
+	types := slices.DeleteFunc(slices.Clone(typesOf(s["type"])), func(t string) bool { return t == "null" })
+	switch _, names := jsonProperties(a); {
+	case s["type"] == nil || len(types) != 1:
+	case types[0] == "string" && jsonFormats[format] != record.Unknown:
+		return record.Field{Type: jsonFormats[format]}
+	case jsonScalars[types[0]] != record.Unknown:
+		return record.Field{Type: jsonScalars[types[0]]}
+	case types[0] == "array" && s["prefixItems"] == nil && b.allow(1, depth):
+		return arrayOf(b.json(a.in(s["items"]), depth+1))
+	case types[0] == "object" && b.allow(len(names), depth):
+		return structOf(b.jsonFields(a, depth))
+	}
+	return record.Field{Type: record.JSONB}
+}
+
+// message finds a message by its full name, or by its name within the package.
+func (s *Subject) message(name string) (protoreflect.MessageDescriptor, error) {
+	file, err := compileProtobuf(s.latest, s.latest.uses)
+	if err != nil {
+		return nil, err
+	}
+	var find func(protoreflect.MessageDescriptors) protoreflect.MessageDescriptor
+	find = func(all protoreflect.MessageDescriptors) protoreflect.MessageDescriptor {
+		for i := range all.Len() {
+			m := all.Get(i)
+			if name == "" || name == string(m.FullName()) || name == localName(m) {
+				return m
+			}
+			if m := find(m.Messages()); m != nil {
+				return m
+			}
+		}
+		return nil
+	}
+	if m := find(file.Messages()); m != nil {
+		return m, nil
+	}
+	return nil, fault.New(fault.Invalid, "the schema has no message %q", name)
+}
+
+// Descriptor returns the serialized FileDescriptorSet of a protobuf subject, and the full name of the message that Columns selects.
+func (s *Subject) Descriptor(message string) (set []byte, fullName string, err error) {
+	m, err := s.message(message)
+	if err != nil {
+		return nil, "", err
+	}
+	all, done := &descriptorpb.FileDescriptorSet{}, map[string]bool{}
+	var add func(protoreflect.FileDescriptor)
+	add = func(f protoreflect.FileDescriptor) {
+		if done[f.Path()] {
+			return
+		}
+		done[f.Path()] = true
+		for i := range f.Imports().Len() {
+			add(f.Imports().Get(i).FileDescriptor)
+		}
+		file := protodesc.ToFileDescriptorProto(f)
+		file.SourceCodeInfo = nil
+		all.File = append(all.File, file)
+	}
+	add(m.ParentFile())
+	set, err = proto.MarshalOptions{Deterministic: true}.Marshal(all)
+	return set, string(m.FullName()), err
+}
+
+func protobufColumns(m protoreflect.MessageDescriptor) (out record.Schema) {
+	for i := range m.Fields().Len() {
+		f := m.Fields().Get(i)
+		out = append(out, record.Field{Name: string(f.Name()), Type: protobufType(f)})
+	}
+	return out
+}
+
+func protobufType(f protoreflect.FieldDescriptor) record.Type {
+	switch m := f.Message(); {
+	case f.IsList() || f.IsMap():
+		return record.JSONB
+	case m != nil && m.FullName() == "google.protobuf.Timestamp":
+		return record.TimestampTZ
+	case m != nil && m.FullName() == "google.protobuf.Duration":
+		return record.IntervalT
+	case m != nil:
+		return record.JSONB
+	}
+	switch f.Kind() {
+	case protoreflect.BoolKind:
+		return record.Boolean
+	case protoreflect.FloatKind, protoreflect.DoubleKind:
+		return record.Double
+	case protoreflect.StringKind, protoreflect.EnumKind:
+		return record.Text
+	case protoreflect.BytesKind:
+		return record.Bytea
+	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
+		return record.Numeric
+	}
+	return record.BigInt
+}
