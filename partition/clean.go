@@ -46,8 +46,15 @@ func compacts(def *internalv1.StreamDef) bool {
 	if def == nil || len(def.Stream.PrimaryKey) > 0 || def.Stream.Log != 0 {
 		return false
 	}
-	for policy := range strings.SplitSeq(def.Configs["cleanup.policy"], ",") {
-		if strings.TrimSpace(policy) == "compact" {
+	return hasPolicy(def, "compact")
+}
+
+// CompactsOnly reports whether a topic's cleanup.policy has compact without delete. Such a topic keeps the last record of each key whatever its retention is.
+func CompactsOnly(def *internalv1.StreamDef) bool { return hasPolicy(def, "compact") && !hasPolicy(def, "delete") }
+
+func hasPolicy(def *internalv1.StreamDef, want string) bool {
+	for policy := range strings.SplitSeq(def.GetConfigs()["cleanup.policy"], ",") {
+		if strings.TrimSpace(policy) == want {
 			return true
 		}
 	}

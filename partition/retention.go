@@ -78,7 +78,7 @@ func (h *Host) retainOne(hd *hosted) error {
 			if def == nil || st.start == st.committed || def.Stream.RetentionUs <= 0 && def.Stream.RetentionBytes <= 0 {
 				continue
 			}
-			if def.Configs[retentionSuspended] != "" {
+			if def.Configs[retentionSuspended] != "" || CompactsOnly(def) {
 				continue
 			}
 			l := log{s, *st, def.Stream.RetentionUs, def.Stream.RetentionBytes}

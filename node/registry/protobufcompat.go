@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// reads applies the rules of Confluent's registry, so that a change passes here exactly when it passes there. They go beyond the wire format:
-// for example, they also protect generated code from a changed package.
+// reads applies the rules of Confluent's registry, which go beyond the wire format: for example, they protect generated code from a changed package.
+// One rule is stricter. Confluent's lets a number without a label become repeated or the reverse, although a reader of one number loses a packed list.
 func (protobufLanguage) reads(reader *Schema, readerUses []named, writer *Schema, writerUses []named) error {
 	r, err := compileProtobuf(reader, readerUses)
 	if err != nil {
@@ -109,9 +109,6 @@ func survives(o protoreflect.OneofDescriptor, r protoreflect.MessageDescriptor) 
 }
 
 func (c *protobufCheck) field(r, w protoreflect.FieldDescriptor) error {
-	labeled := func(f protoreflect.FieldDescriptor) bool {
-		return f.HasOptionalKeyword() || f.Cardinality() != protoreflect.Optional
-	}
 	switch {
 	case r.IsMap() != w.IsMap():
 		return fieldError(r, "is a map on only one side")
@@ -119,7 +116,7 @@ func (c *protobufCheck) field(r, w protoreflect.FieldDescriptor) error {
 		return fieldError(r, "is "+w.Kind().String()+" to the writer and "+r.Kind().String()+" to the reader")
 	case r.Message() == nil:
 		// Strings and bytes are never packed, so they are the same on the wire under any label.
-		if wire(r.Kind()) != protoreflect.BytesKind && labeled(r) && labeled(w) && r.Cardinality() != w.Cardinality() {
+		if wire(r.Kind()) != protoreflect.BytesKind && r.Cardinality() != w.Cardinality() {
 			return fieldError(r, "is "+w.Cardinality().String()+" to the writer and "+r.Cardinality().String()+" to the reader")
 		}
 		return nil

@@ -48,7 +48,7 @@ func nodes(n int) []http.Handler {
 	for range n {
 		mux := http.NewServeMux()
 		NewServer(New(store), slog.New(slog.DiscardHandler)).Register(mux, func(h http.Handler) http.Handler { return h })
-		out = append(out, mux)
+		out = append(out, TrimSlash(mux))
 	}
 	return out
 }
@@ -137,6 +137,51 @@ func TestIDsAreGivenOnce(t *testing.T) {
 			if _, out := ask(n, "GET", fmt.Sprintf("/schemas/ids/%d/schema", id), ""); out != schema {
 				t.Errorf("node %d has %s as schema %d, not %s", i, out, id, schema)
 			}
+		}
+	}
+}
+
+func TestBuiltinFilesCompile(t *testing.T) {
+	files := strings.Split(builtinFiles, "\nfile ")[1:]
+	if len(files) < 20 {
+		t.Fatalf("%d built-in files", len(files))
+	}
+	for _, file := range files {
+		name, _, _ := strings.Cut(file, "\n")
+		if _, err := compileProtobuf(&Schema{Text: fmt.Sprintf(`syntax = "proto3"; import %q;`, name)}, nil); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestProtobufCompatibility(t *testing.T) {
+	const v2, v3 = `syntax = "proto2"; `, `syntax = "proto3"; `
+	for _, c := range []struct {
+		syntax, old, next string
+		compatible        bool
+	}{
+		{v3, `package a; message M {}`, `package b; message M {}`, false},
+		{v2, `message M { required int32 a = 1; }`, `message M {}`, false},
+		{v2, `message M {}`, `message M { required int32 a = 1; }`, false},
+		{v2, `message M { optional int32 a = 1; }`, `message M {}`, true},
+		{v3, `message M { oneof o { int32 a = 1; int32 b = 2; } }`, `message M { oneof o { int32 a = 1; } }`, false},
+		{v3, `message M { oneof o { int32 a = 1; int32 b = 2; } }`, `message M {}`, true},
+		{v3, `message M { oneof o { int32 a = 1; int32 b = 2; } }`, `message M { int32 a = 1; int32 b = 2; }`, true},
+		{v3, `message M { int32 a = 1; int32 b = 2; }`, `message M { oneof o { int32 a = 1; int32 b = 2; } }`, false},
+		{v3, `message M { optional int32 a = 1; }`, `message M {}`, true},
+		{v3, `message M { string a = 1; }`, `message M { repeated string a = 1; }`, true},
+		{v2, `message M { optional bytes a = 1; }`, `message M { repeated bytes a = 1; }`, true},
+		{v3, `message M { M a = 1; }`, `message M { repeated M a = 1; }`, true},
+		{v2, `message M { optional int32 a = 1; }`, `message M { repeated int32 a = 1; }`, false},
+		{v3, `message M { repeated int32 a = 1; }`, `message M { int32 a = 1; }`, false},
+		{v3, `message M { message N {} }`, `message M {}`, false},
+		{v3, `message M { message N { int32 a = 1; } }`, `message M { message N { string a = 1; } }`, false},
+		{v3, `message M { map<string, int32> a = 1; }`, `message M { map<string, int64> b = 1; }`, true},
+		{v3, `message M { map<string, int32> a = 1; }`, `message M { map<string, string> a = 1; }`, false},
+	} {
+		err := protobufLanguage{}.reads(&Schema{Text: c.syntax + c.next}, nil, &Schema{Text: c.syntax + c.old}, nil)
+		if (err == nil) != c.compatible || err != nil && !isSaid(err, incompatible) {
+			t.Errorf("from %s to %s: %v", c.old, c.next, err)
 		}
 	}
 }

@@ -8,7 +8,9 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/catalog"
+	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -81,6 +83,9 @@ func (s *Session) alterStream(ctx context.Context, st *syntax.AlterColumns, out 
 	}
 	if err == nil {
 		_, err = s.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{Name: st.Name, Set: settings}}})
+	}
+	if err == nil && partition.CompactsOnly(s.n.catalog().Streams[ids.StreamID(o.ID)]) {
+		err = out.notice("01000", "the retention of topic "+strconv.Quote(o.Name)+" has no effect while its cleanup.policy is compact; set it to compact,delete with kafka-configs")
 	}
 	return tag, err
 }
