@@ -19,8 +19,8 @@ import (
 // A stream may have another number of partitions than the cluster; ring.Topic tells where they lie. Where several meet in one partition of the
 // cluster, each beyond the first is in a lane: a stream of its own in the state, which has no name and goes along with the one that it is of.
 
-// maxTopicPartitions bounds the partitions of one topic. Its lanes count among the cluster's objects besides.
-const maxTopicPartitions = 10_000
+// MaxTopicPartitions bounds the partitions of one topic. Its lanes count among the cluster's objects besides.
+const MaxTopicPartitions = 10_000
 
 // maxConfigs bounds what is set of one topic, in bytes.
 const maxConfigs = 64 << 10
@@ -57,8 +57,8 @@ func (a *application) addStream(def *internalv1.StreamDef) error {
 		s.Topic = proto.CloneOf(of)
 	case n == 0 || n == cluster:
 		s.Topic = nil
-	case n > maxTopicPartitions:
-		return fault.New(fault.Invalid, "%d partitions for %q: give 1 to %d", n, s.Name, maxTopicPartitions)
+	case n > MaxTopicPartitions:
+		return fault.New(fault.Invalid, "%d partitions for %q: give 1 to %d", n, s.Name, MaxTopicPartitions)
 	case s.Source != nil:
 		return fault.SQL(fault.Unsupported, "0A000", "stream %q has a source, which makes its records in the cluster's %d partitions", s.Name, cluster)
 	default:
@@ -196,8 +196,8 @@ func (a *application) addPartitions(o object, def *internalv1.StreamDef, n uint3
 		return nil
 	case n < have:
 		return fault.New(fault.Invalid, "topic %q has %d partitions, and they never become fewer", o.name, have).WithReason(ReasonFewerPartitions)
-	case n > maxTopicPartitions:
-		return fault.New(fault.Invalid, "%d partitions for %q: give up to %d", n, o.name, maxTopicPartitions)
+	case n > MaxTopicPartitions:
+		return fault.New(fault.Invalid, "%d partitions for %q: give up to %d", n, o.name, MaxTopicPartitions)
 	case s.Source != nil:
 		return fault.SQL(fault.Unsupported, "0A000", "stream %q has a source, which makes its records in the cluster's %d partitions", o.name, have)
 	}

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node/kafka"
@@ -51,6 +53,10 @@ func (n *Node) newKafka() (*kafka.Server, error) {
 		Config: cfg, Self: n.id, Logs: n.host, State: n.state, Changed: n.states.next, Propose: n.proposeFor, Term: n.coord.Term, Peers: n.peers, Ends: n.commits,
 		Intake: kafkaIntake{n.intake}, Pace: n.admitAppend, Ready: n.ready, RowKey: n.ingest.batcher.extractor, AdmitAvro: n.avro.Admit, ViewTopic: n.viewTopic, AwaitChanges: n.awaitChanges, Address: address,
 		Certs: n.certs, TLS: n.cfg.TLSMode(), Logins: n.logins, Policy: n.policy, Denied: n.auditor.refused, SQL: n.runFor,
+		Disk: func() (total, free uint64, err error) {
+			u, err := vfs.Default.GetDiskUsage(n.cfg.DataDir)
+			return u.TotalBytes, u.AvailBytes, err
+		},
 		Observe: n.metrics.kafkaServed, Refused: &n.metrics.refused, Log: n.log.With("part", "kafka"), Chores: &n.chores,
 	}), nil
 }

@@ -46,10 +46,16 @@ func (s *Server) describeConfigs(_ context.Context, c *client, req *kmsg.Describ
 		case kmsg.ConfigResourceTypeBroker:
 			if !s.observes(c.is.Identity) {
 				err = refuse(kerr.ClusterAuthorizationFailed, "The nodes' settings are for members of pg_monitor; a superuser can allow it: GRANT pg_monitor TO %s", quoted(c.is.Name))
-			} else if err = s.checkBroker(a.ResourceName); err == nil && a.ResourceName != "" {
-				all = s.describeBroker()
+			} else if err = s.checkBroker(a.ResourceName); err == nil {
+				all = s.describeBroker(a.ResourceName)
 			}
-		case kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig: // there are none
+		case kmsg.ConfigResourceTypeGroupConfig:
+			if a.ResourceName == "" {
+				err = refuse(kerr.InvalidRequest, "The name of the group is empty.")
+			} else {
+				all = s.topics().describeStored(groupSettings, a.ResourceName, kmsg.ConfigSourceGroupConfig)
+			}
+		case kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics: // there are none
 		default:
 			err = refuse(kerr.InvalidRequest, "There are no configs for resources of kind %d.", a.ResourceType)
 		}
@@ -113,40 +119,14 @@ func (s *Server) checkBroker(name string) error {
 	return refuse(kerr.InvalidRequest, "There is no broker %d.", n)
 }
 
-// describeBroker tells what tools want to know of a broker. All of it holds for every one.
-func (s *Server) describeBroker() []kmsg.DescribeConfigsResponseResourceConfig {
-	all := s.topics()
-	var out []kmsg.DescribeConfigsResponseResourceConfig
-	add := func(name, value string, kind kmsg.ConfigType, doc string) {
-		c := kmsg.NewDescribeConfigsResponseResourceConfig()
-		c.Name, c.Value, c.ReadOnly, c.Source, c.ConfigType, c.Documentation = name, &value, true, kmsg.ConfigSourceStaticBrokerConfig, kind, &doc
-		out = append(out, c)
-	}
-	add("advertised.listeners", s.securityProtocol()+"://"+s.Address, kmsg.ConfigTypeList, "Where clients reach this node: --kafka-advertise.")
-	add("auto.create.topics.enable", "true", kmsg.ConfigTypeBoolean, "A topic is made when a client that allows it asks for it.")
-	add("default.replication.factor", strconv.Itoa(all.replicas()), kmsg.ConfigTypeInt, "How many replicas every topic has.")
-	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, "Topics can be deleted unless something reads them.")
-	add("num.partitions", strconv.Itoa(int(all.state.PartitionCount)), kmsg.ConfigTypeInt, "How many partitions a topic has unless its maker says otherwise.")
-	defaults := &topic{of: all}
-	for i := range topicSettings {
-		if t := &topicSettings[i]; t.broker != "" {
-			value, _ := defaults.valueOf(t)
-			add(t.broker, value, t.kind, t.doc)
-		}
-	}
-	slices.SortFunc(out, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
-	return out
+// hasStoredSettings reports whether alterStored handles a kind of resource.
+func hasStoredSettings(kind kmsg.ConfigResourceType) bool {
+	return kind == kmsg.ConfigResourceTypeBroker || kind == kmsg.ConfigResourceTypeGroupConfig
 }
 
-// alterSettings changes what is set of a resource: only topics have something that can be.
+// alterSettings changes the settings of a topic.
 func (s *Server) alterSettings(ctx context.Context, c *client, kind kmsg.ConfigResourceType, name string, dry bool, edit func(*topic) (set map[string]string, unset []string, err error)) error {
-	switch {
-	case kind == kmsg.ConfigResourceTypeBroker:
-		if err := s.checkBroker(name); err != nil {
-			return err
-		}
-		return refuse(kerr.InvalidConfig, "A broker's configs are the flags that its node was started with; see millrace serve --help.")
-	case kind != kmsg.ConfigResourceTypeTopic:
+	if kind != kmsg.ConfigResourceTypeTopic {
 		return refuse(kerr.InvalidRequest, "Configs of this kind of resource can't be set: %d", kind)
 	}
 	t := s.topics().byName[name]
@@ -160,34 +140,42 @@ func (s *Server) alterSettings(ctx context.Context, c *client, kind kmsg.ConfigR
 		return refuse(kerr.PolicyViolation, "Topic %q is the cluster's own.", t.name)
 	}
 	set, unset, err := edit(t)
-	if err != nil || dry || len(set)+len(unset) == 0 {
+	if err != nil || len(set)+len(unset) == 0 {
 		return err
 	}
-	_, err = s.change(ctx, 0, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{Name: name, Set: set, Unset: unset}}})
-	return err
+	next := map[string]string{}
+	maps.Copy(next, t.def.Configs)
+	maps.DeleteFunc(next, func(name, _ string) bool { return slices.Contains(unset, name) })
+	maps.Copy(next, set)
+	if err := checkTogether(next); err != nil {
+		return err
+	}
+	return s.changeOrValidate(ctx, 0, dry, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{Name: name, Set: set, Unset: unset}}})
 }
 
 // alterConfigs replaces all that is set: what isn't named gets its default again.
 func (s *Server) alterConfigs(ctx context.Context, c *client, req *kmsg.AlterConfigsRequest) *kmsg.AlterConfigsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	for _, a := range req.Resources {
-		err := s.alterSettings(ctx, c, a.ResourceType, a.ResourceName, req.ValidateOnly, func(t *topic) (map[string]string, []string, error) {
-			set, err := checkSettings(func(yield func(string, *string) bool) {
-				for _, c := range a.Configs {
-					if !yield(c.Name, c.Value) {
-						return
+		var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
+		for _, c := range a.Configs {
+			changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
+		}
+		var err error
+		if hasStoredSettings(a.ResourceType) {
+			err = s.alterStored(ctx, c, a.ResourceType, a.ResourceName, changes, true, req.ValidateOnly)
+		} else {
+			err = s.alterSettings(ctx, c, a.ResourceType, a.ResourceName, req.ValidateOnly, func(t *topic) (map[string]string, []string, error) {
+				set, unset, err := t.edit(changes)
+				for i := range topicSettings {
+					_, named := set[topicSettings[i].name]
+					if _, was := t.valueOf(&topicSettings[i]); was && !named {
+						unset = append(unset, topicSettings[i].name)
 					}
 				}
+				return set, unset, err
 			})
-			var unset []string
-			for i := range topicSettings {
-				name := topicSettings[i].name
-				if _, was := t.valueOf(&topicSettings[i]); was && set[name] == "" {
-					unset = append(unset, name)
-				}
-			}
-			return set, unset, err
-		})
+		}
 		out := kmsg.NewAlterConfigsResponseResource()
 		out.ResourceType, out.ResourceName = a.ResourceType, a.ResourceName
 		out.ErrorCode, out.ErrorMessage = adminError(err)
@@ -201,8 +189,8 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, c *client, req *km
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	for _, a := range req.Resources {
 		var err error
-		if a.ResourceType == kmsg.ConfigResourceTypeBroker && onlyDeletes(a.Configs) {
-			err = s.checkBroker(a.ResourceName) // nothing is set: so kafka-reassign-partitions takes away throttles that nobody has set
+		if hasStoredSettings(a.ResourceType) {
+			err = s.alterStored(ctx, c, a.ResourceType, a.ResourceName, a.Configs, false, req.ValidateOnly)
 		} else {
 			err = s.alterSettings(ctx, c, a.ResourceType, a.ResourceName, req.ValidateOnly, func(t *topic) (map[string]string, []string, error) {
 				return t.edit(a.Configs)
@@ -214,12 +202,6 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, c *client, req *km
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp
-}
-
-func onlyDeletes(changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
-	return !slices.ContainsFunc(changes, func(c kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
-		return c.Op != kmsg.IncrementalAlterConfigOpDelete
-	})
 }
 
 // edit returns what a topic's settings become by changes, each of another one.

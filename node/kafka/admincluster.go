@@ -39,6 +39,11 @@ func (s *Server) describeLogDirs(_ context.Context, c *client, req *kmsg.Describ
 	}
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir, dir.TotalBytes, dir.UsableBytes = logDir, -1, -1
+	if s.Disk != nil {
+		if total, free, err := s.Disk(); err == nil {
+			dir.TotalBytes, dir.UsableBytes = int64(total), int64(free)
+		}
+	}
 	all := s.topics()
 	of := func(t *topic, wanted []int32) {
 		out := kmsg.NewDescribeLogDirsResponseDirTopic()
@@ -113,9 +118,12 @@ func (s *Server) listConfigResources(_ context.Context, c *client, req *kmsg.Lis
 		}
 	}
 	all := s.topics()
-	for _, t := range all.all {
-		if !t.internal && c.sees(t) {
-			add(kmsg.ConfigResourceTypeTopic, t.name)
+	for _, t := range c.listed(all) {
+		add(kmsg.ConfigResourceTypeTopic, t.name)
+	}
+	if s.observes(c.is.Identity) {
+		for _, name := range s.configuredGroups() {
+			add(kmsg.ConfigResourceTypeGroupConfig, name)
 		}
 	}
 	for _, m := range all.members() {

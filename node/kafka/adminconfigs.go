@@ -98,7 +98,7 @@ func refuse(code *kerr.Error, format string, args ...any) error {
 // check refuses what the setting can't be.
 func (s *setting) check(value *string) error {
 	if value == nil {
-		return refuse(kerr.InvalidConfig, "Config %s of a topic needs a value.", s.name)
+		return refuse(kerr.InvalidConfig, "Config %s needs a value.", s.name)
 	}
 	v := strings.TrimSpace(*value)
 	bad := func(why string) error {
@@ -168,6 +168,15 @@ func checkSettings(set func(yield func(name string, value *string) bool)) (map[s
 		out[name] = strings.TrimSpace(*value)
 	}
 	return out, nil
+}
+
+// checkTogether refuses settings of a topic that contradict each other.
+func checkTogether(set map[string]string) error {
+	least, _ := strconv.ParseInt(set["min.compaction.lag.ms"], 10, 64)
+	if most, err := strconv.ParseInt(set["max.compaction.lag.ms"], 10, 64); err == nil && least > most {
+		return refuse(kerr.InvalidConfig, "min.compaction.lag.ms (%d) exceeds max.compaction.lag.ms (%d).", least, most)
+	}
+	return nil
 }
 
 // valueOf returns a topic's setting, and whether it was set for the topic.

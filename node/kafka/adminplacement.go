@@ -31,10 +31,8 @@ func (s *Server) describeTopicPartitions(_ context.Context, c *client, req *kmsg
 		names = append(names, t.Topic)
 	}
 	if len(req.Topics) == 0 {
-		for _, t := range all.all {
-			if !t.internal && c.sees(t) {
-				names = append(names, t.name)
-			}
+		for _, t := range c.listed(all) {
+			names = append(names, t.name)
 		}
 	}
 	slices.Sort(names)

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,6 +11,7 @@ import (
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -43,6 +43,16 @@ func (s *Server) change(ctx context.Context, millis int32, cmd *internalv1.Comma
 			return res, kerr.RequestTimedOut
 		}
 	}
+}
+
+// changeOrValidate is change or, for a request with validate_only, a trial of the command on this node's state.
+func (s *Server) changeOrValidate(ctx context.Context, millis int32, validateOnly bool, cmd *internalv1.Command) (err error) {
+	if validateOnly {
+		_, _, err = coordinator.Try(s.State(), cmd)
+	} else {
+		_, err = s.change(ctx, millis, cmd)
+	}
+	return err
 }
 
 // adminError returns the code and text that tell a client of administration what went wrong; nil: 0 and none.
@@ -128,12 +138,18 @@ func (s *Server) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest,
 	if !validTopic(asked.Topic) {
 		return nil, refuse(kerr.InvalidTopicException, "A topic can't be called %.300q: a name has 1 to 249 letters, digits, dots, underscores and hyphens, and is neither \".\" nor \"..\"", asked.Topic)
 	}
+	if asked.Topic == offsetsTopic {
+		return nil, refuse(kerr.TopicAlreadyExists, "Topic %q is the cluster's own.", offsetsTopic)
+	}
 	if other := s.topics().taken(asked.Topic); other != "" { // "already exists" would say that it can be written to
 		return nil, refuse(kerr.InvalidTopicException, "A %s is called %q, and topics share these names; take another one.", other, asked.Topic)
 	}
 	partitions, err := partitionsAsked(asked)
 	if err != nil {
 		return nil, err
+	}
+	if partitions > coordinator.MaxTopicPartitions {
+		return nil, refuse(kerr.PolicyViolation, "A topic can have at most %d partitions, not %d.", coordinator.MaxTopicPartitions, partitions)
 	}
 	configs, err := checkSettings(func(yield func(string, *string) bool) {
 		for _, c := range asked.Configs {
@@ -145,11 +161,19 @@ func (s *Server) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest,
 	if err != nil {
 		return nil, err
 	}
-	def := newTopic(asked.Topic, partitions, configs)
-	if req.ValidateOnly {
-		return s.tryTopic(def)
+	if err := checkTogether(configs); err != nil {
+		return nil, err
 	}
-	res, err := s.change(ctx, req.TimeoutMillis, &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def}}})
+	def := newTopic(asked.Topic, partitions, configs)
+	cmd := &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def}}}
+	if req.ValidateOnly {
+		st, res, err := coordinator.Try(s.State(), cmd)
+		if err != nil {
+			return nil, err
+		}
+		return newTopics(st, s.Config.MaxBatchBytes).byLog[ids.StreamID(res.ObjectId)], nil
+	}
+	res, err := s.change(ctx, req.TimeoutMillis, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -181,31 +205,6 @@ func partitionsAsked(asked *kmsg.CreateTopicsRequestTopic) (uint32, error) {
 		return 0, refuse(kerr.InvalidReplicationFactor, "A replication factor is 1 or more (-1: the cluster's), not %d.", asked.ReplicationFactor)
 	}
 	return uint32(max(asked.NumPartitions, 0)), nil
-}
-
-// tryTopic returns the topic that def would become, unless its name is taken.
-func (s *Server) tryTopic(def *internalv1.StreamDef) (*topic, error) {
-	st := s.State()
-	name := def.Stream.Name
-	for _, d := range st.Streams {
-		switch {
-		case d.Stream.Name != name:
-		case len(d.Stream.PrimaryKey) > 0:
-			return nil, refuse(kerr.TopicAlreadyExists, "table %q already exists", name)
-		default:
-			return nil, refuse(kerr.TopicAlreadyExists, "stream %q already exists", name)
-		}
-	}
-	if slices.ContainsFunc(st.Views, func(v *internalv1.ViewDef) bool { return v.Name == name }) ||
-		slices.ContainsFunc(st.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Name == name }) {
-		return nil, refuse(kerr.TopicAlreadyExists, "view %q already exists", name)
-	}
-	all := s.topics()
-	t := &topic{of: all, name: name, def: def, partitions: int(st.PartitionCount)}
-	if def.Stream.Topic != nil {
-		t.partitions = int(def.Stream.Topic.Partitions)
-	}
-	return t, nil
 }
 
 // deleteTopics drops topics, unless something reads them. Of a view only the log of its changes goes.
@@ -263,8 +262,10 @@ func (s *Server) createPartitions(ctx context.Context, c *client, req *kmsg.Crea
 			err = refuse(kerr.InvalidPartitions, "Topic %q has %d partitions, and they never become fewer: ask for more than that, not %d.", t.name, t.partitions, a.Count)
 		case a.Assignment != nil && len(a.Assignment) != int(a.Count)-t.partitions:
 			err = refuse(kerr.InvalidReplicaAssignment, "The topic gets %d more partitions, and the request places %d.", int(a.Count)-t.partitions, len(a.Assignment))
-		case !req.ValidateOnly:
-			_, err = s.change(ctx, req.TimeoutMillis, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{
+		case t.internal:
+			err = refuse(kerr.PolicyViolation, "Topic %q is the cluster's own.", t.name)
+		default:
+			err = s.changeOrValidate(ctx, req.TimeoutMillis, req.ValidateOnly, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{
 				Name: t.name, Partitions: uint32(a.Count),
 			}}})
 		}
@@ -308,8 +309,8 @@ func (s *Server) deleteBelow(ctx context.Context, t *topic, i int32, offset int6
 	switch {
 	case t == nil || !t.has(i):
 		return 0, kerr.UnknownTopicOrPartition
-	case t.table || t.internal:
-		return 0, kerr.PolicyViolation // a table's log is its rows
+	case t.table || t.internal || partition.CompactsOnly(t.def):
+		return 0, kerr.PolicyViolation // such a log is the current state of its keys
 	}
 	p, log := t.place(int(i))
 	if m := s.State().Partitions[p]; m.Primary != string(s.Self) {

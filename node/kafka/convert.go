@@ -17,6 +17,10 @@ func (s *Server) bodyOf(t *topic, i int, b *partition.Batch) (body []byte, crc u
 		body = recordbatch.Marker(int64(b.ProducerID), 0, b.Committed, 0, b.TimeMicros/1000)
 		return body, recordbatch.Checksum(body), true, nil
 	}
+	if t.groupOffsets {
+		body, err = offsetsBody(b)
+		return body, recordbatch.Checksum(body), true, err
+	}
 	raw, err := b.Raw(nil)
 	if err != nil {
 		return nil, 0, false, err

@@ -190,6 +190,9 @@ func (f *fetching) read(ctx context.Context, p *fetched) int16 {
 	}
 	p.unsure = !log.Settled
 	p.start, p.end, p.stable = int64(log.Start), int64(log.End), int64(log.Stable)
+	if t.groupOffsets && p.next >= 0 { // the journal loses its beginning only after it has repeated all that is still current
+		p.next = max(p.next, p.start)
+	}
 	to := p.end
 	if f.committed {
 		to = p.stable

@@ -55,6 +55,9 @@ type consumerGroup struct {
 	stored    bool                                        // the journal has its members' record
 	owner     uint64                                      // role that used it first; 0: nobody's
 
+	sequence uint64           // the highest GroupOffset.Sequence so far
+	writing  map[place]uint64 // the sequence of the newest commit that is on its way to the journal
+
 	timer *time.Timer
 	due   time.Time // when the timer fires; zero: never
 }
@@ -92,7 +95,7 @@ func (l *groupLead) Apply(e journal.Entry) {
 		g.loadOwner(rec.Owner)
 		g.members.Restore(rec, time.Now())
 		if g.consumers = nil; rec.Consumers != nil {
-			g.consumers = consumers.Restore(l.srv.consumersConfig, g.saveConsumers, rec.Consumers, time.Now())
+			g.consumers = consumers.Restore(l.srv.consumersConfigOf(name), g.saveConsumers, rec.Consumers, time.Now())
 		}
 		return
 	}
@@ -104,6 +107,7 @@ func (l *groupLead) Apply(e journal.Entry) {
 			o = nil
 		}
 		g.loadOwner(o.GetOwner())
+		g.sequence = max(g.sequence, o.GetSequence())
 	}
 	if kind == keyPendOffset {
 		g.pend(producer, at, o)
@@ -141,7 +145,7 @@ func (l *groupLead) Lost() {
 func (l *groupLead) get(name string) *consumerGroup {
 	g := l.groups[name]
 	if g == nil {
-		g = &consumerGroup{lead: l, name: name, offsets: map[place]*internalv1.GroupOffset{}, pending: map[int64]map[place]*internalv1.GroupOffset{}}
+		g = &consumerGroup{lead: l, name: name, writing: map[place]uint64{}, offsets: map[place]*internalv1.GroupOffset{}, pending: map[int64]map[place]*internalv1.GroupOffset{}}
 		g.members = group.New(l.srv.groupConfig, g.save)
 		l.groups[name] = g
 	}
@@ -184,6 +188,9 @@ func (s *Server) enterGroup(ctx context.Context, name string, create, uses bool,
 	}
 	if g != nil && !g.admits(is, uses) {
 		return kerr.GroupAuthorizationFailed
+	}
+	if g != nil && g.consumers != nil {
+		g.consumers.Configure(s.consumersConfigOf(name))
 	}
 	fn(now, g)
 	if g != nil {
@@ -254,7 +261,19 @@ func (g *consumerGroup) set(at place, o *internalv1.GroupOffset) {
 	if o == nil {
 		delete(g.offsets, at)
 	} else {
-		g.offsets[at] = o
+		g.offsets[at], g.sequence = o, max(g.sequence, o.Sequence)
+	}
+}
+
+// superseded reports whether a transaction's offset was sent before another one that is, or is being, committed. As in Kafka, the later one stays.
+func (g *consumerGroup) superseded(at place, o *internalv1.GroupOffset) bool {
+	return o.Sequence < max(g.offsets[at].GetSequence(), g.writing[at])
+}
+
+// written notes that the write of an offset has ended.
+func (g *consumerGroup) written(at place, o *internalv1.GroupOffset) {
+	if g.writing[at] == o.Sequence {
+		delete(g.writing, at)
 	}
 }
 

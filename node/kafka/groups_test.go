@@ -431,6 +431,28 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
+// offsets.retention.minutes moves the expiry in both directions.
+func TestOffsetRetentionSetting(t *testing.T) {
+	k := newGroupKit(t)
+	commitAlone(t, k, "g")
+	kept := func(minutes string, after time.Duration) bool {
+		change := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		change.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "offsets.retention.minutes", Value: &minutes}}}}
+		if got := tell[*kmsg.IncrementalAlterConfigsResponse](t, k, 1, change).Resources[0]; got.ErrorCode != 0 {
+			t.Fatalf("%+v", got)
+		}
+		expired := 0
+		if err := k.srv.lookAtGroup(k.srv.ctx, "g", func(now time.Time, g *consumerGroup) { expired = len(g.expired(k.srv.topics(), now.Add(after))) }); err != nil {
+			t.Fatal(err)
+		}
+		return expired == 0
+	}
+	if !kept("2147483647", 2*offsetRetention) || kept("1", 2*time.Minute) {
+		t.Error("the setting has no effect")
+	}
+}
+
 func stableRecord(topic string) *internalv1.GroupRecord {
 	return &internalv1.GroupRecord{ProtocolType: group.Consumers, Protocol: "range", Assigned: true, Generation: 3, Members: []*internalv1.GroupMember{{
 		Id: "m", SessionMs: 10_000, Protocols: []*internalv1.GroupProtocol{{Name: "range", Metadata: (&kmsg.ConsumerMemberMetadata{Topics: []string{topic}}).AppendTo(nil)}},

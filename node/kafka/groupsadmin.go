@@ -40,8 +40,7 @@ func (s *Server) describeGroups(ctx context.Context, _ *client, req *kmsg.Descri
 		err := s.lookAtGroup(ctx, name, func(_ time.Time, g *consumerGroup) {
 			if g == nil || g.consumers != nil {
 				if req.Version >= 6 {
-					text := "there is no group " + name + " with group.protocol=classic"
-					r.ErrorCode, r.ErrorMessage = kerr.GroupIDNotFound.Code, &text
+					r.ErrorCode, r.ErrorMessage = kerr.GroupIDNotFound.Code, groupNotFound(name, g, "classic")
 				}
 				return
 			}
@@ -221,4 +220,12 @@ func (g *consumerGroup) remove(gone []place, done func(error)) {
 		}
 		done(err)
 	})
+}
+
+// groupNotFound explains why a group cannot be described in a protocol. Java's admin client tries both, and shows the first text.
+func groupNotFound(name string, g *consumerGroup, protocol string) *string {
+	if g == nil {
+		return new("Group " + name + " not found.")
+	}
+	return new("Group " + name + " is not a " + protocol + " group.")
 }

@@ -168,8 +168,7 @@ func (s *Server) consumerGroupDescribe(ctx context.Context, _ *client, req *kmsg
 		}
 		err := s.lookAtGroup(ctx, name, func(_ time.Time, g *consumerGroup) {
 			if g == nil || g.consumers == nil {
-				text := fmt.Sprintf("there is no group %s with group.protocol=consumer", name)
-				r.ErrorCode, r.ErrorMessage = kerr.GroupIDNotFound.Code, &text
+				r.ErrorCode, r.ErrorMessage = kerr.GroupIDNotFound.Code, groupNotFound(name, g, "consumer")
 				return
 			}
 			d := g.consumers.Describe()

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// offsetRetention is how long the offsets of a group without members are kept: Kafka's offsets.retention.minutes.
+	// offsetRetention is the default of offsets.retention.minutes.
 	offsetRetention = 7 * 24 * time.Hour
 	// sweepEvery is how often offsets are looked for that are to go.
 	sweepEvery = time.Minute
@@ -61,7 +61,7 @@ func (g *consumerGroup) expired(t *topics, now time.Time) (gone []place) {
 		}
 		return gone
 	}
-	d := g.presence(t)
+	d, retention := g.presence(t), t.duration(&offsetRetentionSetting, "", time.Minute)
 	consumed, ok := g.subscribed()
 	for at, o := range g.offsets {
 		since := time.UnixMilli(o.CommittedMs)
@@ -82,7 +82,7 @@ func (g *consumerGroup) expired(t *topics, now time.Time) (gone []place) {
 		case d.state != consumers.Stable || !ok || consumed(at.topic):
 			continue
 		}
-		if o.ExpiresMs != 0 && now.UnixMilli() >= o.ExpiresMs || o.ExpiresMs == 0 && now.Sub(since) >= offsetRetention {
+		if o.ExpiresMs != 0 && now.UnixMilli() >= o.ExpiresMs || o.ExpiresMs == 0 && now.Sub(since) >= retention {
 			gone = append(gone, at)
 		}
 	}

@@ -101,7 +101,8 @@ func (s *Server) commit(ctx context.Context, name string, all []committing, chec
 		}
 		entries := make([]journal.Entry, len(all))
 		for i, c := range all {
-			c.offset.Owner = g.owner
+			g.sequence++
+			c.offset.Owner, c.offset.Sequence = g.owner, g.sequence
 			value, err := proto.Marshal(c.offset)
 			if err != nil {
 				written <- err
@@ -110,11 +111,14 @@ func (s *Server) commit(ctx context.Context, name string, all []committing, chec
 			if entries[i] = (journal.Entry{Key: offsetKey(name, c.at), Value: value}); producer >= 0 {
 				entries[i].Key = pendingKey(name, c.at, producer)
 				g.pend(producer, c.at, c.offset) // at once: the end of the transaction may be asked for before this is written
+			} else {
+				g.writing[c.at] = c.offset.Sequence
 			}
 		}
 		g.lead.lead.Append(entries, func(err error) {
 			g.lead.mu.Lock()
 			for _, c := range all {
+				g.written(c.at, c.offset)
 				switch {
 				case err == nil && producer < 0:
 					// The group is another one if it was deleted meanwhile: the offset is behind that in the journal, or before it.
@@ -189,9 +193,11 @@ func (s *Server) EndOffsets(ctx context.Context, name string, producer int64, co
 		}
 		// The offset and the end of its pending go into one write: a next coordinator finds both or neither.
 		ended := maps.Clone(g.pending[producer])
+		applied := map[place]bool{}
 		var entries []journal.Entry
 		for at, o := range ended {
-			if commit {
+			if applied[at] = commit && !g.superseded(at, o); applied[at] {
+				g.writing[at] = o.Sequence
 				value, err := proto.Marshal(o)
 				if err != nil {
 					written <- err
@@ -204,9 +210,12 @@ func (s *Server) EndOffsets(ctx context.Context, name string, producer int64, co
 		g.lead.lead.Append(entries, func(err error) {
 			g.lead.mu.Lock()
 			defer g.lead.mu.Unlock()
+			for at, o := range ended {
+				g.written(at, o)
+			}
 			if err == nil {
 				for at, o := range ended {
-					if commit {
+					if applied[at] {
 						g.set(at, o)
 					}
 					g.unpend(producer, at, o)

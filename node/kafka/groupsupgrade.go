@@ -33,7 +33,7 @@ func (g *consumerGroup) upgrade(now time.Time) bool {
 		h.Rebalance, h.Classic = time.Duration(m.RebalanceMs)*time.Millisecond, &consumers.Classic{Session: time.Duration(m.SessionMs) * time.Millisecond}
 		members = append(members, consumers.Member{Heartbeat: h, Has: s.topics().partitions(group.Assigned(m.Assignment))})
 	}
-	g.consumers = consumers.Upgrade(s.consumersConfig, g.saveConsumers, rec.Generation, members, now)
+	g.consumers = consumers.Upgrade(s.consumersConfigOf(g.name), g.saveConsumers, rec.Generation, members, now)
 	g.members.Drop(kerr.RebalanceInProgress) // who waits for a generation joins again
 	g.members = group.New(s.groupConfig, g.save)
 	return true

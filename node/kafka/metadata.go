@@ -33,14 +33,12 @@ func (s *Server) metadata(ctx context.Context, c *client, req *kmsg.MetadataRequ
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	var asked []kmsg.MetadataResponseTopic
 	if all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0; all {
-		for _, t := range s.topics().all {
-			if !t.internal && c.sees(t) {
-				asked = append(asked, t.describe())
-			}
+		for _, t := range c.listed(s.topics()) {
+			asked = append(asked, t.describe())
 		}
 	}
 	for _, t := range req.Topics {
-		asked = append(asked, s.describeTopic(ctx, c, t, req.AllowAutoTopicCreation || req.Version < 4))
+		asked = append(asked, s.describeTopic(ctx, c, t, (req.AllowAutoTopicCreation || req.Version < 4) && s.topics().autoCreates()))
 	}
 	if req.IncludeTopicAuthorizedOperations {
 		for i := range asked {
@@ -118,6 +116,12 @@ func (s *Server) describeTopic(ctx context.Context, c *client, asked kmsg.Metada
 		return out
 	}
 	name := *asked.Topic
+	if name == offsetsTopic && s.topics().byName[name] == nil { // the journal is created by its first use
+		if _, _, err := s.journal.Partition(ctx, name); err != nil {
+			out.ErrorCode = kerr.LeaderNotAvailable.Code
+			return out
+		}
+	}
 	t := s.topics().byName[name]
 	if c.checkTopic(t, name) != nil {
 		out.ErrorCode = kerr.TopicAuthorizationFailed.Code

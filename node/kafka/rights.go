@@ -49,6 +49,12 @@ func (c *client) checkTopic(t *topic, name string) error {
 	switch {
 	case t == nil && (name == "" || p.Check(c.is.Identity, access.Create, access.Public) == nil):
 		return nil
+	case t != nil && t.groupOffsets && c.rule.topics&^access.Select == 0 && !c.rule.owner:
+		err := p.Monitor(c.is.Identity, "reading "+offsetsTopic)
+		if err != nil {
+			c.srv.noteRefusal(c, offsetsTopic, err)
+		}
+		return err
 	case t != nil && name == "" && !c.sees(t):
 		return kerr.TopicAuthorizationFailed // without its name
 	case t != nil:
@@ -70,7 +76,12 @@ func (c *client) checkTopic(t *topic, name string) error {
 }
 
 // sees tells whether a client may know of a topic: it has some right to it.
-func (c *client) sees(t *topic) bool { return c.has(anyRight, t.name) }
+func (c *client) sees(t *topic) bool {
+	if t.groupOffsets {
+		return c.srv.observes(c.is.Identity)
+	}
+	return c.has(anyRight, t.name)
+}
 
 // has tells whether a client has one of some privileges.
 func (c *client) has(some access.Privilege, name string) bool {

@@ -85,10 +85,12 @@ type Deps struct {
 	ViewTopic func(name string) (uint64, error)
 	// AwaitChanges returns when the log of a view's changes, which was just made, has the view's rows, or after a moment.
 	AwaitChanges func(ctx context.Context, view, log uint64)
-	Address      string // HOST:PORT at which clients reach this node
-	Observe      Observer
-	Refused      *fault.Counts // of batches, before they reached a log
-	Log          *slog.Logger
+	// Disk returns the size and the free space of the data directory's file system, in bytes. It may be nil.
+	Disk    func() (total, free uint64, err error)
+	Address string // HOST:PORT at which clients reach this node
+	Observe Observer
+	Refused *fault.Counts // of batches, before they reached a log
+	Log     *slog.Logger
 }
 
 // Server serves the connections of one listener.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/node/kafka/journal"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/ring"
 )
@@ -61,16 +62,17 @@ func (t *topics) taken(name string) string {
 
 // topic is a stream as Kafka's clients see it.
 type topic struct {
-	of         *topics
-	name       string
-	id         topicID
-	def        *internalv1.StreamDef
-	partitions int
-	internal   bool   // the cluster's own, or a coordinator's
-	view       uint64 // the id of the view whose changes it has; 0: it is a stream or table
-	table      bool   // its records need keys, each in the partition that is the key's
-	layout     ring.Topic
-	logs       []ids.StreamID // by lane
+	of           *topics
+	name         string
+	id           topicID
+	def          *internalv1.StreamDef
+	partitions   int
+	internal     bool   // the cluster's own, or a coordinator's
+	view         uint64 // the id of the view whose changes it has; 0: it is a stream or table
+	table        bool   // its records need keys, each in the partition that is the key's
+	groupOffsets bool   // it is offsetsTopic
+	layout       ring.Topic
+	logs         []ids.StreamID // by lane
 
 	maxBatch   int  // bytes, with its frame
 	appendTime bool // records get the time at which they are appended, whatever their producer says
@@ -108,10 +110,16 @@ func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
 		if changes {
 			p.name, p.view = view, def.Stream.Topic.LaneOf
 		}
-		t.all = append(t.all, p)
-		t.byName[p.name], t.byID[p.id] = p, p
 		for _, log := range p.logs {
 			t.byLog[log] = p
+		}
+		if p.name == offsetsTopic {
+			continue // earlier versions created it as an ordinary topic; SQL still sees that one
+		}
+		t.all = append(t.all, p)
+		t.byName[p.name], t.byID[p.id] = p, p
+		if p.internal && p.name == journal.StreamName {
+			t.addOffsetsTopic(p)
 		}
 	}
 	slices.SortFunc(t.all, func(a, b *topic) int { return cmp.Compare(a.name, b.name) })

@@ -54,9 +54,14 @@ func (s *Server) initTransactional(ctx context.Context, c *client, req *kmsg.Ini
 		}
 		from = &txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	}
-	id := *req.TransactionalID
+	id, timeout := *req.TransactionalID, time.Duration(req.TransactionTimeoutMillis)*time.Millisecond
+	if !c.inside && timeout > s.topics().duration(&transactionTimeoutSetting, "", time.Millisecond) {
+		s.complain("a producer's transaction.timeout.ms exceeds transaction.max.timeout.ms; raise that with kafka-configs --alter --entity-type brokers --entity-default",
+			"transactional_id", validText(id), "timeout", timeout)
+		return txn.Producer{}, kerr.InvalidTransactionTimeout
+	}
 	a := s.askCoordinator(ctx, c, id, func(ids *txn.Coordinator, now time.Time, spare int64) txn.Answer {
-		return ids.Init(now, id, time.Duration(req.TransactionTimeoutMillis)*time.Millisecond, from, spare)
+		return ids.Init(now, id, timeout, from, spare)
 	})
 	return a.Producer, a.Err
 }

@@ -9,14 +9,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// apiVersions tells which requests are served. Of the finalized features there is only the one that says that the coordinator assigns partitions: with
-// transaction.version Java's clients would take another way to end transactions.
+// metadataVersion is Kafka's 4.3-IV0, whose protocol is served. Tools show it as the cluster's version.
+const metadataVersion = 30
+
+// apiVersions lists the requests and features. It omits transaction.version, with which Java's clients would end transactions in another way.
 func (s *Server) apiVersions(_ context.Context, _ *client, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsResponse {
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
 	resp.ApiKeys = s.served()
-	const feature = "group.version"
-	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: feature, MaxVersion: 1}}
-	resp.FinalizedFeatures, resp.FinalizedFeaturesEpoch = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: feature, MinVersionLevel: 1, MaxVersionLevel: 1}}, 0
+	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{
+		{Name: "group.version", MaxVersion: 1}, {Name: "metadata.version", MinVersion: metadataVersion, MaxVersion: metadataVersion},
+	}
+	resp.FinalizedFeaturesEpoch = 0
+	for _, f := range resp.SupportedFeatures {
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: f.Name, MinVersionLevel: f.MaxVersion, MaxVersionLevel: f.MaxVersion})
+	}
 	return resp
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/catalog"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/record"
 )
 
@@ -48,6 +49,9 @@ func (s *Session) showTopics(ctx context.Context) (*table, error) {
 		}
 		if def.RetentionBytes != 0 {
 			bytes = def.RetentionBytes
+		}
+		if partition.CompactsOnly(d) {
+			retention, bytes = nil, nil
 		}
 		x := sums[c.Whole(def.Id)]
 		topics = append(topics, topic{name, kind, []any{int64(partitions), int64(x.Records), int64(x.Bytes), retention, bytes, policy}})

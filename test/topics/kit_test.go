@@ -3,6 +3,7 @@ package topics
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -54,6 +55,10 @@ func (n *node) topic(name string, partitions int32, configs map[string]*string) 
 	n.t.Helper()
 	_, err := n.admin.CreateTopic(n.t.Context(), partitions, -1, configs, name)
 	n.must(err)
+	process.Eventually(n.t, func() error { // Kafka responds before its broker has the topic
+		ends, err := n.admin.ListEndOffsets(n.t.Context(), name)
+		return errors.Join(err, ends.Error())
+	})
 }
 
 func (n *node) produce(topic string, values ...[]byte) {

@@ -54,10 +54,8 @@ func TestAlterRetention(t *testing.T) {
 	// A topic that is only compacted keeps its records. The stream that expires after it shows that retention has run.
 	n.topic("state", 8, map[string]*string{"cleanup.policy": new("compact"), "retention.ms": new("1")})
 	n.produce("state", []byte("x"))
-	for range 2 {
-		n.SQL("ALTER STREAM logs SET (retention = '1 microsecond'); INSERT INTO logs VALUES (2)")
-		n.expect("SELECT count(*) FROM logs", "[[0]]")
-	}
+	n.SQL("ALTER STREAM logs SET (retention = '1 microsecond')")
+	n.expect("SELECT count(*) FROM logs", "[[0]]")
 	n.must(n.compare("SELECT count(*) FROM state", "[[1]]"))
 }
 

@@ -21,7 +21,7 @@ type Partition struct {
 	Index int32
 }
 
-// Config holds for all groups.
+// Config is the configuration of a group.
 type Config struct {
 	Session  time.Duration // a member that isn't heard of for so long is out
 	Interval time.Duration // between the heartbeats of a member
@@ -230,3 +230,6 @@ func (g *Group) Tick(now time.Time) {
 		g.write()
 	}
 }
+
+// Configure replaces the group's configuration. A member gets the new times with its next heartbeat.
+func (g *Group) Configure(cfg Config) { g.cfg = cfg }

@@ -21,8 +21,6 @@ const (
 	maxPartitions = 100_000
 	// Expiration is after how long an unused transactional id is forgotten: Kafka's transactional.id.expiration.ms.
 	Expiration = 7 * 24 * time.Hour
-	// MaxTimeout is the longest that a transaction may be open: Kafka's transaction.max.timeout.ms.
-	MaxTimeout = 15 * time.Minute
 )
 
 // Short names of what the journal keeps.
@@ -150,7 +148,7 @@ func (c *Coordinator) write(id string, now time.Time, t *Transaction) Answer {
 // Init gives a transactional id's producer its id and epoch, which fences those before it. from, if not nil, is who the client was so far: it
 // goes on only if nobody has taken its place. spare is a producer id for when one is needed; 0: none yet.
 func (c *Coordinator) Init(now time.Time, id string, timeout time.Duration, from *Producer, spare int64) Answer {
-	if timeout <= 0 || timeout > MaxTimeout {
+	if timeout <= 0 {
 		return refuse(kerr.InvalidTransactionTimeout)
 	}
 	e := c.ids[id]

@@ -60,7 +60,7 @@ func TestInit(t *testing.T) {
 	if again := s.do("and asks again", s.init(&second, 0), nil).Producer; third != (Producer{5, 2}) || again != third {
 		t.Fatalf("the second goes on as %v, and then as %v", third, again)
 	}
-	s.do("a timeout", s.c.Init(s.now, "a", MaxTimeout+1, nil, 0), kerr.InvalidTransactionTimeout)
+	s.do("a timeout", s.c.Init(s.now, "a", 0, nil, 0), kerr.InvalidTransactionTimeout)
 }
 
 func TestInitAbortsWhatIsOpen(t *testing.T) {
