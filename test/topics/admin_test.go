@@ -228,7 +228,9 @@ func (n *node) hasOffset(group string, want int64) {
 		if err = errors.Join(err, offsets.Error()); err != nil {
 			return err
 		}
-		if got, _ := offsets.Lookup("plain", 0); got.At != want {
+		if got, ok := offsets.Lookup("plain", 0); !ok {
+			return errors.New("no offset is committed")
+		} else if got.At != want {
 			n.t.Errorf("group %s has offset %d, want %d", group, got.At, want)
 		}
 		return nil
