@@ -66,16 +66,16 @@ func TestFind(t *testing.T) {
 			}
 		}, []string{
 			"critical appends_refused : 8 of 8 partitions take no appends: the disks|free disk space there",
-			"critical disk_low n1: takes no appends|make room", "critical disk_low n2: takes no appends|make room",
+			"critical disk_low n1: takes no appends|ALTER STREAM", "critical disk_low n2: takes no appends|ALTER STREAM",
 		}},
 		{"one disk of three is full", func(f *Facts) {
 			f.Nodes[0].DiskShort, f.Partitions[0].Short = true, 1
-		}, []string{"critical disk_low n1: takes no appends|make room"}},
+		}, []string{"critical disk_low n1: takes no appends|ALTER STREAM"}},
 		{"a disk fills", func(f *Facts) { f.Nodes[2].DiskFree = 1<<30 - 1 },
 			[]string{"warning disk_low n3: below 512 MiB free|retention"}},
 		{"a disk has room enough", func(f *Facts) { f.Nodes[2].DiskFree = 1 << 30 }, nil},
 		{"a disk is full", func(f *Facts) { f.Nodes[2].DiskFree, f.Nodes[2].DiskShort = 400<<20, true },
-			[]string{"critical disk_low n3: takes no appends|make room"}},
+			[]string{"critical disk_low n3: takes no appends|ALTER STREAM"}},
 		{"a node waits for room on its disk", func(f *Facts) { f.Nodes[2].State, f.Nodes[2].NoRoom = "dead", true },
 			[]string{"critical disk_low n3: serves nothing|make room there; the node goes on by itself"}},
 		{"a disk that nobody has looked at", func(f *Facts) { f.Nodes[2].DiskFree = 0 }, nil},

@@ -434,6 +434,9 @@ func TestExpiry(t *testing.T) {
 // offsets.retention.minutes moves the expiry in both directions.
 func TestOffsetRetentionSetting(t *testing.T) {
 	k := newGroupKit(t)
+	if _, _, err := k.srv.journal.Partition(t.Context(), "g"); err != nil {
+		t.Fatal(err)
+	}
 	commitAlone(t, k, "g")
 	kept := func(minutes string, after time.Duration) bool {
 		change := kmsg.NewPtrIncrementalAlterConfigsRequest()
