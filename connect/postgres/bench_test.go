@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/connect"
 )
 
-// A commit of 100,000 rows of five columns, first new ones and then updates. MILLRACE_TEST_POSTGRES names the server.
+// A commit of 100,000 rows of five columns, first new ones and then updates.
 func BenchmarkSink(b *testing.B) {
 	given, c := server(b)
 	schema := newSchema(b, c)

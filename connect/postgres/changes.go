@@ -1,356 +1,269 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
-	"fmt"
-	"strconv"
-	"strings"
+	"hash/maphash"
+	"slices"
 	"time"
 
-	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
-
-	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
 )
 
-const (
-	// statusEvery is how often the server hears what it may forget, and is asked how far it is: in a database where only other tables change that moves on too.
-	statusEvery = 2 * time.Second
-	// pendingRows is how many changes are looked at together.
-	pendingRows = 1000
-)
-
-// change is what happened to a row. Texts are by the stream's columns, nil for NULL.
-type change struct {
-	gone    [][]byte // the key of a row that isn't there any more; nil: there is none
-	row     [][]byte // that is there now; nil: none
-	missing []int    // its columns that the server left out, as the update did: see fillMissing
-}
-
-// follower applies the transactions that a slot tells.
-type follower struct {
-	*source
-	p       position
-	to      connect.Intake
-	out     *sender
-	columns []int // where those of the stream are in the server's rows; -1: nowhere
-	skip    bool  // the transaction is in already
-	since   pglogrepl.LSN
-	began   time.Time // when it was committed
-	pending []change
-}
-
-// follow reads the slot from a position on, until ctx ends or something fails.
-func (s *source) follow(ctx context.Context, p position, to connect.Intake) (err error) {
-	if err = s.publish(ctx); err != nil {
-		return err
-	}
-	if s.log, err = s.openLog(ctx); err != nil {
-		return err
-	}
-	s.confirmed.Store(uint64(p.At))
-	err = pglogrepl.StartReplication(ctx, s.log.PgConn, s.slot, p.At, pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication,
-		PluginArgs: []string{"proto_version '1'", "publication_names " + literal(quote(s.publication))}})
-	if err != nil {
-		return explain(err, "the replication slot %s can't be read", s.slot)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	told := make(chan struct{})
-	go func() {
-		defer close(told)
-		s.tellStatus(ctx)
-	}()
-	defer func() { cancel(); <-told }()
-	f := &follower{source: s, p: p, to: to, out: newSender(s, to)}
+// consume applies a batch of messages, and further batches until it is between two transactions.
+func (r *reader) consume(ctx context.Context, batch [][]byte) error {
 	for {
-		s.waits.Store(int64(time.Since(s.opened)))
-		m, err := s.log.ReceiveMessage(ctx)
-		s.waits.Store(0)
-		if err != nil {
-			return err
+		if batch == nil {
+			return explain(r.stream.err, "cannot read replication slot %s", r.slot)
 		}
-		switch m := m.(type) {
-		case *pgproto3.ErrorResponse:
-			return pgconn.ErrorResponseToPgError(m)
-		case *pgproto3.CopyData:
-			if err = f.take(ctx, m.Data); err != nil {
+		for _, data := range batch {
+			if err := r.message.parse(data); err != nil {
+				return err
+			}
+			if err := r.apply(ctx, &r.message); err != nil {
 				return err
 			}
 		}
-	}
-}
-
-// Waits implements connect.Waiter: the server answers each status.
-func (s *source) Waits() time.Duration {
-	if since := s.waits.Load(); since != 0 {
-		return time.Since(s.opened) - time.Duration(since)
-	}
-	return 0
-}
-
-// tellStatus tells the server what the cluster has on its disks. It goes on while the cluster takes nothing, so that the server doesn't give the reader up.
-func (s *source) tellStatus(ctx context.Context) {
-	every := time.NewTicker(statusEvery)
-	defer every.Stop()
-	for {
-		at := pglogrepl.LSN(s.confirmed.Load())
-		// An error is the reader's too.
-		_ = pglogrepl.SendStandbyStatusUpdate(ctx, s.log.PgConn, pglogrepl.StandbyStatusUpdate{WALWritePosition: at, ReplyRequested: true})
-		select {
-		case <-ctx.Done():
-			return
-		case <-every.C:
-		}
-	}
-}
-
-func (f *follower) take(ctx context.Context, data []byte) error {
-	switch data[0] {
-	case pglogrepl.PrimaryKeepaliveMessageByteID:
-		k, err := pglogrepl.ParsePrimaryKeepaliveMessage(data[1:])
-		if err != nil {
-			return err
-		}
-		// Between transactions: all that ended before is here.
-		if f.since == 0 && k.ServerWALEnd > f.p.At {
-			f.p = f.p.reached(k.ServerWALEnd)
-			f.to.Reached(split, f.p.String())
-		}
-		if f.since == 0 {
-			f.to.Behind(split, 0, 0)
-		}
-	case pglogrepl.XLogDataByteID:
-		x, err := pglogrepl.ParseXLogData(data[1:])
-		if err != nil {
-			return err
-		}
-		m, err := pglogrepl.Parse(x.WALData)
-		if err != nil {
-			return fault.Wrap(fault.Internal, err, "a change can't be read")
-		}
-		return f.message(ctx, m)
-	}
-	return nil
-}
-
-func (f *follower) message(ctx context.Context, m pglogrepl.Message) error {
-	switch m := m.(type) {
-	case *pglogrepl.BeginMessage:
-		f.since, f.began, f.skip = m.FinalLSN, m.CommitTime, m.FinalLSN < f.p.At
-	case *pglogrepl.CommitMessage:
-		if err := f.apply(ctx); err != nil {
-			return err
-		}
-		f.since = 0
-		if f.p.At < m.TransactionEndLSN {
-			f.p = f.p.reached(m.TransactionEndLSN)
-			f.to.Reached(split, f.p.String())
-			f.to.Behind(split, -1, max(0, time.Since(f.began)))
-		}
-	case *pglogrepl.RelationMessage:
-		if f.ours(m.RelationID) {
-			return f.relation(ctx, m)
-		}
-	case *pglogrepl.InsertMessage:
-		if f.ours(m.RelationID) {
-			return f.add(ctx, nil, m.Tuple)
-		}
-	case *pglogrepl.UpdateMessage:
-		if f.ours(m.RelationID) {
-			return f.add(ctx, m.OldTuple, m.NewTuple)
-		}
-	case *pglogrepl.DeleteMessage:
-		if f.ours(m.RelationID) {
-			return f.add(ctx, m.OldTuple, nil)
-		}
-	case *pglogrepl.TruncateMessage:
-		for _, id := range m.RelationIDs {
-			if f.ours(id) && !f.skip {
-				return f.truncate(ctx)
-			}
-		}
-	}
-	return nil
-}
-
-func (f *follower) ours(relation uint32) bool {
-	return strconv.FormatUint(uint64(relation), 10) == f.table.oid
-}
-
-// relation finds the stream's columns, by their names, in the rows that follow. The server tells it again whenever the table was altered.
-func (f *follower) relation(ctx context.Context, m *pglogrepl.RelationMessage) error {
-	if err := f.apply(ctx); err != nil { // they have the columns of before
-		return err
-	}
-	f.columns = make([]int, len(f.source.columns))
-	for i := range f.columns {
-		f.columns[i] = -1
-	}
-	for at, c := range m.Columns {
-		i := f.source.columns.Index(c.Name)
-		if i < 0 {
-			f.spec.Log.Info("PostgreSQL's table has a column that isn't here; ALTER TABLE ... ADD takes its values from then on", "column", c.Name)
-			continue
-		}
-		rows, err := f.conn.query(ctx, "SELECT format_type($1::oid, $2::int)", strconv.FormatUint(uint64(c.DataType), 10), strconv.Itoa(int(c.TypeModifier)))
-		if err != nil {
-			return err
-		}
-		if now := fieldOf(c.Name, string(rows[0][0])); !reads(f.source.columns[i], now) {
-			return fault.New(fault.Invalid, "column %s of %s is of type %s by now, and %s here; drop the table here and create it anew", quote(c.Name), f.table.sql(), now.TypeName(), f.source.columns[i].TypeName())
-		}
-		f.columns[i] = at
-	}
-	for i, at := range f.columns {
-		if at >= 0 {
-			continue
-		}
-		name := f.source.columns[i].Name
-		for _, k := range f.key {
-			if k == i {
-				return fault.New(fault.Invalid, "table %s has lost its column %s, which is the key here; drop the table here and create it anew", f.table.sql(), quote(name))
-			}
-		}
-		f.spec.Log.Warn("PostgreSQL's table has lost a column: it is NULL in what changes from here on", "column", name)
-	}
-	return nil
-}
-
-// texts returns a row's values by the stream's columns, and those that the server left out.
-func (f *follower) texts(t *pglogrepl.TupleData) (row [][]byte, missing []int) {
-	row = make([][]byte, len(f.columns))
-	for i, at := range f.columns {
-		if at < 0 || at >= len(t.Columns) {
-			continue
-		}
-		if row[i] = t.Columns[at].Data; t.Columns[at].DataType == pglogrepl.TupleDataTypeToast {
-			missing = append(missing, i)
-		}
-	}
-	return row, missing
-}
-
-// keyOf returns the key's texts; nil: there is no row, or its key has a NULL.
-func (s *source) keyOf(row [][]byte) [][]byte {
-	if row == nil {
-		return nil
-	}
-	key := make([][]byte, len(s.key))
-	for i, k := range s.key {
-		if key[i] = row[k]; key[i] == nil {
+		if r.commit == 0 {
 			return nil
 		}
+		select {
+		case batch = <-r.stream.batches:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	return key
 }
 
-// add notes a change. old is the row before, or its key, where the server tells it.
-func (f *follower) add(ctx context.Context, old, now *pglogrepl.TupleData) error {
-	if f.skip {
+func (r *reader) apply(ctx context.Context, m *message) error {
+	if m.kind == msgKeepalive {
+		// A position before the reader's means that the server is still decoding WAL that it skips.
+		if r.commit == 0 && m.at >= r.at {
+			r.at = m.at
+			r.intake.Behind(0)
+		}
 		return nil
 	}
-	if f.columns == nil {
-		return fault.New(fault.Internal, "a row of %s came before its columns", f.table.sql())
+	previous := r.previous
+	r.previous = nil
+	switch m.kind {
+	case msgBegin:
+		r.commit, r.xid = m.at, m.xid
+		r.join(m.at)
+	case msgCommit:
+		return r.endTransaction(ctx, m)
+	case msgRelation:
+		if r.previous = m.relation; r.byOID[m.relation.oid] != nil {
+			r.relations[m.relation.oid] = m.relation
+		}
+	case msgInsert, msgUpdate, msgDelete:
+		for _, t := range r.byOID[m.oid] {
+			if err := r.change(ctx, t, m, previous); err != nil {
+				return err
+			}
+		}
+	case msgTruncate:
+		for _, oid := range m.truncated {
+			for _, t := range r.byOID[oid] {
+				if err := r.truncate(ctx, t); err != nil {
+					return err
+				}
+			}
+		}
 	}
-	var c change
-	var before [][]byte
+	return nil
+}
+
+func (r *reader) endTransaction(ctx context.Context, m *message) error {
+	for _, t := range r.touched {
+		if err := t.flush(ctx); err != nil {
+			return err
+		}
+		t.written, r.dirty = nil, true
+	}
+	r.touched, r.commit, r.at = r.touched[:0], 0, max(r.at, m.at)
+	r.intake.Behind(max(time.Since(m.committed), time.Microsecond))
+	r.join(r.at)
+	return r.endUnit(ctx)
+}
+
+func (t *capturedTable) flush(ctx context.Context) error {
+	if len(t.pending.list) == 0 {
+		return nil
+	}
+	defer t.pending.reset()
+	return t.to.Send(ctx, t.pending.list...)
+}
+
+// receives reports whether the current transaction applies to a table.
+func (r *reader) receives(t *capturedTable) bool {
+	if !t.following() {
+		t.missed = r.commit
+	}
+	if !t.joined {
+		return false
+	}
+	if !slices.Contains(r.touched, t) {
+		r.touched = append(r.touched, t)
+	}
+	return true
+}
+
+func (r *reader) truncate(ctx context.Context, t *capturedTable) error {
+	switch {
+	case !r.receives(t):
+		return nil
+	case t.changed != nil:
+		r.refresh(t, "the table was truncated during its snapshot")
+		return nil
+	}
+	t.pending.reset()
+	t.written = nil
+	return t.to.Truncate(ctx)
+}
+
+// change applies an INSERT, UPDATE or DELETE. If a Relation message came directly before it, that is previous.
+func (r *reader) change(ctx context.Context, t *capturedTable, m *message, previous *relation) error {
+	// Before the first change of a partition, the server describes the partitioned table and then the partition.
+	if t.joined && previous != nil && previous.oid != m.oid {
+		if err := r.checkPartition(ctx, t, previous); err != nil {
+			return err
+		}
+	}
+	rel := r.relations[m.oid]
+	if rel == nil || len(m.old) != 0 && len(m.old) != len(rel.columns) || m.kind != msgDelete && len(m.new) != len(rel.columns) {
+		return fault.New(fault.Corrupted, "the server sent a change of table %s that does not match its description", t.upstream.sql())
+	}
+	if t.joined && t.relation != rel {
+		if err := r.bind(ctx, t, rel); err != nil {
+			return err
+		}
+	}
+	if !r.receives(t) {
+		return nil
+	}
+	old, row, unchanged := r.rows(t, m)
+	switch {
+	case t.changed != nil:
+		if !t.changed.add(t.encoder.key, old) || !t.changed.add(t.encoder.key, row) {
+			r.refresh(t, "too many rows have changed since its snapshot was interrupted")
+		}
+		return nil
+	case !t.upstream.unique(t.Key) && t.duplicates(old, row):
+		r.refresh(t, duplicateKey)
+		return nil
+	case row == nil:
+		t.encoder.remove(&t.pending, old)
+	case old == nil || !slices.ContainsFunc(t.encoder.key, func(k int) bool { return !bytes.Equal(old[k], row[k]) || (old[k] == nil) != (row[k] == nil) }):
+		t.encoder.put(&t.pending, row, unchanged)
+	case unchanged == nil: // the old row must go even if the new one is a dead letter
+		t.encoder.remove(&t.pending, old)
+		t.encoder.put(&t.pending, row, nil)
+	default:
+		t.encoder.put(&t.pending, row, unchanged).OldKey = t.encoder.rowKey(old)
+	}
+	if !t.pending.full() {
+		return nil
+	}
+	return t.flush(ctx)
+}
+
+// rows arranges a message's tuples by the table's columns. A row is nil if the message lacks that tuple. The old tuple has only the replica identity.
+func (r *reader) rows(t *capturedTable, m *message) (old, row [][]byte, unchanged []string) {
+	r.old, r.new = r.old[:0], r.new[:0]
+	for i, at := range t.indexes {
+		var before, after datum
+		if at >= 0 && len(m.old) > 0 {
+			before = m.old[at]
+		}
+		if at >= 0 && len(m.new) > 0 {
+			after = m.new[at]
+		}
+		if after.unchanged {
+			if after.text = before.text; after.text == nil {
+				unchanged = append(unchanged, t.Columns[i].Name)
+			}
+		}
+		r.old, r.new = append(r.old, before.text), append(r.new, after.text)
+	}
+	if len(m.old) > 0 || m.kind == msgDelete {
+		old = r.old
+	}
+	if m.kind != msgDelete {
+		row = r.new
+	}
+	return old, row, unchanged
+}
+
+// bind prepares a table for the tuples that follow a Relation message, or makes it leave the reader.
+func (r *reader) bind(ctx context.Context, t *capturedTable, rel *relation) error {
+	identifies := t.upstream.partitioned() || rel.identifies(t.Key)
+	if !identifies || !t.state.Layout.describes(rel) {
+		if err := r.checkAfter(ctx, t); err != nil || !t.joined {
+			return err
+		}
+	}
+	// If the catalog is acceptable but the message is not, a change was reverted or the user has adapted the table since.
+	if t.relation, t.indexes = rel, t.state.Layout.bind(rel, t.Columns); t.indexes == nil || !identifies {
+		t.relation = nil
+		r.refresh(t, "the log contains changes with other columns or another replica identity")
+	}
+	return nil
+}
+
+// checkPartition catches partitions that existed only between two looks at the catalog.
+func (r *reader) checkPartition(ctx context.Context, t *capturedTable, partition *relation) error {
+	if t.state.Layout.member(partition.oid) == nil || !partition.identifies(t.Key) {
+		if err := r.checkAfter(ctx, t); err != nil || !t.joined {
+			return err
+		}
+	}
+	if t.state.Layout.member(partition.oid) == nil {
+		r.stop(t, t.upstream.wrong("", "lost its partition %s, and PostgreSQL does not publish the removal of those rows", partition.name))
+	} else if !partition.identifies(t.Key) {
+		r.refresh(t, "the log contains changes of partition "+partition.name+" with another replica identity")
+	}
+	return nil
+}
+
+const (
+	duplicateKey = "two upstream rows had the same key"
+	// maxWritten bounds the rows of one transaction that duplicates remembers.
+	maxWritten = 1 << 20
+)
+
+var rowSeed = maphash.MakeSeed()
+
+// duplicates reports whether a change proves that two rows have had the same key in this transaction, as in UPDATE t SET id = id + 1 without a unique
+// index. Applying such changes by key would lose a row. It relies on complete old rows; without them, a unique index of the partition exists.
+func (t *capturedTable) duplicates(old, row [][]byte) bool {
+	if slices.ContainsFunc(t.upstream.Leaves, func(l leaf) bool { return l.Identity != "f" }) {
+		return false
+	}
+	hash := func(row [][]byte) (key, all uint64) {
+		for i, text := range row {
+			h := maphash.Bytes(rowSeed, text)
+			if all = all*31 + h; slices.Contains(t.encoder.key, i) {
+				key = key*31 + h
+			}
+		}
+		return key, all
+	}
 	if old != nil {
-		before, _ = f.texts(old)
-		c.gone = f.keyOf(before)
-	}
-	if now != nil {
-		c.row, c.missing = f.texts(now)
-		rest := c.missing[:0]
-		for _, i := range c.missing {
-			if before == nil || before[i] == nil { // with REPLICA IDENTITY FULL it is known
-				rest = append(rest, i)
-			} else {
-				c.row[i] = before[i]
-			}
+		key, all := hash(old)
+		if written, ok := t.written[key]; ok && written != all {
+			return true
 		}
-		c.missing = rest
-		if c.gone != nil && joined(c.gone) == joined(f.keyOf(c.row)) {
-			c.gone = nil
-		}
+		delete(t.written, key)
 	}
-	if f.pending = append(f.pending, c); len(f.pending) < pendingRows {
-		return nil
+	if row == nil || slices.ContainsFunc(t.encoder.key, func(k int) bool { return row[k] == nil }) {
+		return false
 	}
-	return f.apply(ctx)
-}
-
-// joined makes one text of a key's, for comparison.
-func joined(key [][]byte) string {
-	var b strings.Builder
-	for _, k := range key {
-		fmt.Fprintf(&b, "%d:%s", len(k), k)
+	if t.written == nil || len(t.written) >= maxWritten {
+		t.written = map[uint64]uint64{}
 	}
-	return b.String()
-}
-
-// apply sends the changes that are pending.
-func (f *follower) apply(ctx context.Context) error {
-	if len(f.pending) == 0 {
-		return nil
-	}
-	if f.since < f.p.newest() {
-		if err := f.leaveOutRead(ctx); err != nil {
-			return err
-		}
-	}
-	if err := f.fillMissing(ctx); err != nil {
-		return err
-	}
-	for _, c := range f.pending {
-		if c.gone != nil {
-			key, err := f.rowKey(c.gone)
-			if err != nil {
-				return err
-			}
-			if err = f.out.Remove(ctx, key); err != nil {
-				return err
-			}
-		}
-		if c.row != nil {
-			if err := f.out.put(ctx, c.row); err != nil {
-				return err
-			}
-		}
-	}
-	f.pending = f.pending[:0]
-	return f.out.Flush(ctx)
-}
-
-// rowKey makes the key of the stream's records.
-func (s *source) rowKey(texts [][]byte) ([]byte, error) {
-	key := make([]record.Value, len(texts))
-	for i, text := range texts {
-		var err error
-		if key[i], err = s.columns[s.key[i]].Parse(string(text)); err != nil {
-			return nil, fault.Wrap(fault.Invalid, err, "the key %q of a deleted row can't be read", text)
-		}
-	}
-	return connect.RowKey(key), nil
-}
-
-// truncate deletes all rows.
-func (f *follower) truncate(ctx context.Context) error {
-	if err := f.apply(ctx); err != nil {
-		return err
-	}
-	c, ok := f.to.(connect.Clearer)
-	if !ok {
-		return fault.New(fault.Unsupported, "table %s was truncated, and its rows can't be deleted here", f.table.sql())
-	}
-	if f.since < f.p.newest() { // some rows were read after it: the table is read anew
-		if err := c.Clear(ctx); err != nil {
-			return err
-		}
-		f.to.Reached(split, "")
-		return fault.New(fault.Unavailable, "table %s was truncated while its rows were read; they are read again", f.table.sql())
-	}
-	return c.Clear(ctx)
+	key, all := hash(row)
+	_, taken := t.written[key]
+	t.written[key] = all
+	return taken
 }

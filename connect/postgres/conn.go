@@ -121,8 +121,11 @@ func trust(cfg *pgconn.Config, pem string) error {
 	return nil
 }
 
-// conn is a session with the few ways to ask that are needed. All values are texts.
-type conn struct{ *pgconn.PgConn }
+// conn is a session. All values are in text format.
+type conn struct {
+	*pgconn.PgConn
+	opened time.Time
+}
 
 func dial(ctx context.Context, cfg *pgconn.Config) (*conn, error) {
 	c, err := pgconn.ConnectConfig(ctx, cfg)
@@ -139,7 +142,7 @@ func dial(ctx context.Context, cfg *pgconn.Config) (*conn, error) {
 		}
 		return nil, connect.Outage(errors.New(reason), "PostgreSQL at %s can't be reached", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))))
 	}
-	return &conn{c}, nil
+	return &conn{c, time.Now()}, nil
 }
 
 func (c *conn) close() error {
@@ -159,13 +162,93 @@ func (c *conn) run(ctx context.Context, sql string) error {
 
 // query returns the rows of a statement; a NULL is a nil.
 func (c *conn) query(ctx context.Context, sql string, args ...string) ([][][]byte, error) {
+	r := c.ExecParams(ctx, sql, parameters(args), nil, nil, nil).Read()
+	return r.Rows, r.Err
+}
+
+func parameters(args []string) [][]byte {
 	params := make([][]byte, len(args))
 	for i, a := range args {
 		params[i] = []byte(a)
 	}
-	r := c.ExecParams(ctx, sql, params, nil, nil, nil).Read()
-	return r.Rows, r.Err
+	return params
 }
+
+// each streams the rows of a statement, each of which is valid during the call. If fn fails, the session is closed instead of reading the remaining rows.
+func (c *conn) each(ctx context.Context, sql string, args []string, fn func(row [][]byte) error) error {
+	result := c.ExecParams(ctx, sql, parameters(args), nil, nil, nil)
+	for result.NextRow() {
+		if err := fn(result.Values()); err != nil {
+			_ = c.Conn().Close()
+			_, _ = result.Close()
+			return err
+		}
+	}
+	_, err := result.Close()
+	return err
+}
+
+// row returns the first row of a statement, with NULL as the empty string, or nil if there is none.
+func (c *conn) row(ctx context.Context, sql string, args ...string) ([]string, error) {
+	rows, err := c.query(ctx, sql, args...)
+	if err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	return texts(rows[0]), nil
+}
+
+// command runs a statement with the simple query protocol, which replication sessions require. It returns the only row, which has at least that many columns.
+func (c *conn) command(ctx context.Context, sql string, columns int) ([]string, error) {
+	results, err := c.Exec(ctx, sql).ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	if len(results) == 0 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < columns {
+		return nil, fault.New(fault.Internal, "the server returned an unexpected result for %s", sql)
+	}
+	return texts(results[0].Rows[0]), nil
+}
+
+func texts(row [][]byte) []string {
+	out := make([]string, len(row))
+	for i, value := range row {
+		out[i] = string(value)
+	}
+	return out
+}
+
+func parseUint32(text []byte) (uint32, bool) {
+	n, err := strconv.ParseUint(string(text), 10, 32)
+	return uint32(n), err == nil
+}
+
+// The SQLSTATEs that are handled individually.
+const (
+	duplicateTable   = "42P07"
+	lockNotAvailable = "55P03"
+	objectInUse      = "55006"
+	undefinedFile    = "58P01"
+	undefinedObject  = "42704"
+	undefinedTable   = "42P01"
+)
+
+// sqlState returns the code of a server's error, or "" for any other error.
+func sqlState(err error) string {
+	var p *pgconn.PgError
+	var explained serverError
+	switch {
+	case errors.As(err, &p):
+		return p.Code
+	case errors.As(err, &explained):
+		return explained.cause.Code
+	}
+	return ""
+}
+
+// serverError is a server's error that explain has already classified.
+type serverError struct{ cause *pgconn.PgError }
+
+func (e serverError) Error() string { return text(e.cause) }
 
 // explain makes an error of the server's, or of the way to it, one that says whether it passes by itself.
 func explain(err error, format string, args ...any) error {
@@ -180,9 +263,9 @@ func explain(err error, format string, args ...any) error {
 		}
 		return connect.Outage(err, format, args...)
 	case passes(p.Code):
-		return connect.Outage(errors.New(text(p)), format, args...)
+		return connect.Outage(serverError{p}, format, args...)
 	}
-	return fault.Wrap(fault.Invalid, errors.New(text(p)), format, args...)
+	return fault.Wrap(fault.Invalid, serverError{p}, format, args...)
 }
 
 // passes tells which of the server's errors go away without anybody changing a statement or a right.
@@ -191,7 +274,7 @@ func passes(code string) bool {
 	case "08", "53", "57", "58", "40": // connection, resources, an administrator or a restart, input and output, conflicts of transactions
 		return true
 	}
-	return code == "55P03" || code == "55006" || code == "25006" // a lock, a slot that is in use, a server that is a standby by now
+	return code == lockNotAvailable || code == objectInUse || code == "25006" // a lock, a slot that is in use, a server that is a standby by now
 }
 
 // refusesRow tells whether a statement failed for what is in a row.

@@ -26,10 +26,11 @@ func Connector() *connect.Connector {
 			tableOption, schemaOption,
 			{Name: "create", Kind: connect.Bool, Default: "false", Help: "whether the table is created if it isn't there"},
 		},
-		Source:     sourceOptions,
-		Check:      check,
-		OpenSource: func(_ context.Context, spec connect.SourceSpec) (connect.Source, error) { return openSource(spec) },
-		OpenSink:   func(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) { return openSink(spec) },
+		Source:         sourceOptions,
+		Check:          check,
+		CaptureOptions: []string{"slot", "publication"},
+		OpenCapture:    func(_ context.Context, spec connect.CaptureSpec) (connect.Capture, error) { return openCapture(spec) },
+		OpenSink:       func(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) { return openSink(spec) },
 	}
 }
 

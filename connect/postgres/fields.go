@@ -3,28 +3,21 @@ package postgres
 import (
 	"strings"
 
-	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
 )
 
-// fieldOf returns the column that holds the values of a type as format_type writes it. Types that aren't ours, enums and addresses among them, are texts.
-func fieldOf(name, typ string) record.Field {
-	f := record.Field{Name: name, Type: record.Text}
-	elem, array := strings.CutSuffix(typ, "[]")
-	elem = strings.Replace(elem, " without time zone", "", 1)
-	if time, ok := strings.CutSuffix(elem, " with time zone"); ok && strings.HasPrefix(time, "timestamp") {
-		elem = "timestamptz" + strings.TrimPrefix(time, "timestamp")
+// firstUserOID is the lowest OID of an object that is not built in.
+const firstUserOID = 16384
+
+// field returns the Millrace column that holds an upstream column's values. Types without a counterpart, such as enums, domains and ranges, become text.
+func (a *attribute) field() record.Field {
+	f := record.Field{Name: a.Name, Type: record.Text}
+	elem, array := strings.CutSuffix(a.Type, "[]")
+	if array && !a.Array {
+		return f // the elements of box[] are separated by semicolons
 	}
-	if strings.HasPrefix(elem, "interval ") { // day to second
-		elem = "interval"
-	}
-	if elem == "json" {
-		elem = "jsonb"
-	}
-	if d, ok := record.ParseDeclared(elem); ok && d.Kind != record.DeclaredNothing {
-		f.Type, f.Declared = d.Kind.Type(), d
-	} else if t, ok := record.ParseType(elem); ok && t != record.Row && !t.IsNetwork() {
-		f.Type = t
+	if a.TypeOID < firstUserOID {
+		f.Type, f.Declared = builtinType(elem)
 	}
 	if array {
 		f.Type = record.ArrayOf(f.Type)
@@ -32,58 +25,51 @@ func fieldOf(name, typ string) record.Field {
 	return f
 }
 
-// reads tells whether a column of ours reads the values of one upstream, whose own field is from.
+// builtinType maps the output of format_type.
+func builtinType(name string) (record.Type, record.Declared) {
+	name = strings.Replace(name, " without time zone", "", 1)
+	switch before, zoned := strings.CutSuffix(name, " with time zone"); {
+	case zoned && strings.HasPrefix(name, "timestamp"):
+		name = "timestamptz" + strings.TrimPrefix(before, "timestamp")
+	case strings.HasPrefix(name, "interval "): // such as "interval day to second"
+		name = "interval"
+	case name == "json":
+		name = "jsonb"
+	case name == "oid" || name == "xid":
+		name = "bigint"
+	}
+	if d, ok := record.ParseDeclared(name); ok && d.Kind != record.DeclaredNothing && !d.Kind.OfCatalog() {
+		return d.Kind.Type(), d
+	}
+	if t, ok := record.ParseType(name); ok && t != record.Row && !t.IsNetwork() {
+		return t, record.Declared{}
+	}
+	return record.Text, record.Declared{}
+}
+
+func isNumeric(t record.Type) bool {
+	return t == record.BigInt || t == record.Double || t == record.Numeric
+}
+
+// reads reports whether column f can be filled from an upstream column. Individual values may still not fit, and then become dead letters.
 func reads(f, from record.Field) bool {
-	number := func(t record.Type) bool { return t == record.BigInt || t == record.Double || t == record.Numeric }
 	switch {
 	case f.Type == from.Type, f.Type == record.Text:
 		return true
 	case f.Type.Elem().IsNetwork():
 		return from.Type.IsArray() == f.Type.IsArray() && from.Type.Elem() == record.Text
 	case f.Type == record.BigInt:
-		return false // a fraction wouldn't fit
-	case number(f.Type):
-		return number(from.Type)
+		return false
+	case isNumeric(f.Type):
+		return isNumeric(from.Type)
 	}
 	return f.Type.IsInstant() && (from.Type.IsInstant() || from.Type == record.Date)
 }
 
-// appendRow appends a row as a JSON object; nil is NULL. The texts are PostgreSQL's.
-func appendRow(dst []byte, names [][]byte, columns record.Schema, row [][]byte) []byte {
-	dst = append(dst, '{')
-	for i, text := range row {
-		if text == nil { // what isn't there is NULL
-			continue
-		}
-		if dst[len(dst)-1] != '{' {
-			dst = append(dst, ',')
-		}
-		dst = append(append(dst, names[i]...), ':')
-		switch t := columns[i].Type; {
-		case t == record.Boolean && string(text) == "t":
-			dst = append(dst, "true"...)
-		case t == record.Boolean && string(text) == "f":
-			dst = append(dst, "false"...)
-		case t == record.JSONB, (t == record.BigInt || t == record.Double || t == record.Numeric) && isNumber(text):
-			dst = append(dst, text...)
-		default:
-			dst = record.AppendJSONValue(dst, record.Value{Type: record.Text, Bytes: text})
-		}
+// holds reports whether column f can store every value of an upstream column exactly.
+func holds(f, from record.Field) bool {
+	if f.Type == from.Type {
+		return f.Declared.Widens(from.Declared)
 	}
-	return append(dst, '}')
-}
-
-// isNumber tells whether a number's text is one in JSON too: NaN and the infinities aren't.
-func isNumber(text []byte) bool {
-	last := text[len(text)-1]
-	return last >= '0' && last <= '9'
-}
-
-// jsonNames are the columns' names as JSON has them.
-func jsonNames(columns record.Schema) [][]byte {
-	out := make([][]byte, len(columns))
-	for i, f := range columns {
-		out[i] = connect.AppendJSONText(nil, f.Name)
-	}
-	return out
+	return reads(f, from) && !f.Declared.Narrows() && f.Type != record.Double
 }

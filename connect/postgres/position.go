@@ -2,83 +2,111 @@ package postgres
 
 import (
 	"encoding/json"
-	"slices"
+	"fmt"
+	"strconv"
+	"strings"
 
-	"github.com/jackc/pglogrepl"
-
+	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// positionBytes bounds a position's text; connect.Positions has the limit.
-const positionBytes = 2900
+// lsn is a position in the server's write-ahead log.
+type lsn uint64
 
-// position is how far a source has come. While the table's rows are read for the first time, they are read in the order of their key. A crash ends the
-// snapshot that was read, so the rest is read as of another one: each part of the keys has the place in the server's log as of which its rows are, and only
-// changes behind that place are applied to it.
-type position struct {
-	At    pglogrepl.LSN // all transactions that end before are in, but for what Parts say
-	Parts []part        // in order of the keys; none: all rows are as of At
-	Whole bool          // the last part reaches to the end
-}
+func (l lsn) String() string { return fmt.Sprintf("%X/%X", uint32(l>>32), uint32(l)) }
 
-// part is a range of keys, from the end of the one before it on.
-type part struct {
-	To []string      `json:"to,omitempty"` // the last key, as texts
-	At pglogrepl.LSN `json:"at"`
-}
-
-// String writes the position: of a table that is read to its end just the place, as PostgreSQL writes it.
-func (p position) String() string {
-	if len(p.Parts) == 0 {
-		return p.At.String()
+func parseLSN(text string) (lsn, error) {
+	high, low, _ := strings.Cut(text, "/")
+	h, highErr := strconv.ParseUint(high, 16, 32)
+	l, lowErr := strconv.ParseUint(low, 16, 32)
+	if highErr != nil || lowErr != nil {
+		return 0, fault.New(fault.Corrupted, "%q is not a WAL position", text)
 	}
-	text, err := json.Marshal(p)
+	return lsn(h<<32 | l), nil
+}
+
+// snapshotSuffix marks the position of a table whose snapshot is unfinished.
+const snapshotSuffix = " (snapshot)"
+
+// position says that a table has every transaction whose commit record starts before At.
+type position struct {
+	At lsn
+	// Parts and Whole occur only in the JSON that release bf9dab99 stored for an interrupted snapshot. It copied ranges of keys in order, each as of At or later.
+	Parts []struct {
+		To []string `json:"to"` // the last key of the range
+	}
+	Whole bool // the last range reaches the end of the table
+
+	partial bool // the snapshot is unfinished
+}
+
+// parsePosition accepts the empty text, whose LSN is 0.
+func parsePosition(text string) (p position, err error) {
+	switch {
+	case text == "":
+	case text[0] == '{':
+		p.partial = true
+		if err = json.Unmarshal([]byte(text), &p); err != nil || len(p.Parts) == 0 {
+			return position{}, fault.New(fault.Corrupted, "the stored position %q is invalid", text)
+		}
+	default:
+		text, p.partial = strings.CutSuffix(text, snapshotSuffix)
+		p.At, err = parseLSN(text)
+	}
+	return p, err
+}
+
+// state is what the node stores for a table, atomically with its rows and its position.
+type state struct {
+	OwnsSlot bool      `json:"owns_slot,omitempty"` // Millrace created the slot
+	Synced   bool      `json:"synced,omitempty"`    // the table has been complete before
+	Server   history   `json:"server,omitzero"`     // the WAL to which the position refers
+	Layout   *layout   `json:"layout,omitempty"`    // the upstream definition that was last accepted
+	Snapshot *progress `json:"snapshot,omitempty"`  // nil unless a snapshot is due or unfinished
+}
+
+// progress describes an unfinished snapshot. Among the rows that it has passed, those that have not changed since the table's position are correct.
+type progress struct {
+	Started bool     `json:"started,omitempty"` // some rows have been copied
+	Done    []uint32 `json:"done,omitempty"`    // the partitions that have been copied
+	Leaf    uint32   `json:"leaf,omitempty"`    // the partition that is being copied
+	Block   uint32   `json:"block,omitempty"`   // the first heap page that has not been copied completely
+
+	// These continue a snapshot of release bf9dab99, which the node does not know as a snapshot.
+	Inherited bool     `json:"inherited,omitempty"`
+	After     []string `json:"after,omitempty"`  // the rows up to this key have been copied
+	Copied    bool     `json:"copied,omitempty"` // all rows have been copied
+}
+
+func (s *state) String() string {
+	text, err := json.Marshal(s)
 	if err != nil {
-		panic(err) // there are only texts and numbers
+		panic(err) // a state consists of strings, numbers and booleans
 	}
 	return string(text)
 }
 
-func parsePosition(text string) (position, error) {
-	var p position
-	if text == "" {
-		return p, nil
-	}
-	var err error
-	if text[0] == '{' {
-		err = json.Unmarshal([]byte(text), &p)
-	} else {
-		p.At, err = pglogrepl.ParseLSN(text)
-		p.Whole = true
-	}
+// restore returns the position and state of a table, and converts those of release bf9dab99.
+func restore(t connect.CapturedTable) (lsn, state, error) {
+	var s state
+	p, err := parsePosition(t.Position)
 	if err != nil {
-		return p, fault.Wrap(fault.Corrupted, err, "the position %q can't be read", text)
+		return 0, s, err
 	}
-	return p, nil
-}
-
-// read notes that rows up to a key (nil: all) are there as of a place in the log. ok is false if the position gets too long to be kept.
-func (p position) read(to []string, at pglogrepl.LSN) (next position, ok bool) {
-	parts := slices.Clone(p.Parts)
-	if n := len(parts); n > 0 && parts[n-1].At == at {
-		parts = parts[:n-1]
+	switch {
+	case t.State != "":
+		if err := json.Unmarshal([]byte(t.State), &s); err != nil {
+			return 0, s, fault.Wrap(fault.Corrupted, err, "the stored state of table %s is invalid", quote(t.Name))
+		}
+	case p.At != 0:
+		s.Synced = true
+		s.OwnsSlot = true // that release dropped the slot with the table, whoever had created it
+		if p.partial && len(p.Parts) > 0 {
+			s.Snapshot = &progress{Started: true, Inherited: true, After: p.Parts[len(p.Parts)-1].To, Copied: p.Whole}
+		}
 	}
-	next = position{At: p.At, Parts: append(parts, part{to, at}), Whole: to == nil}
-	return next, next.Whole || len(next.String()) <= positionBytes
-}
-
-// reached is the position behind a transaction that ended at a place. Parts that are all behind it say nothing more.
-func (p position) reached(end pglogrepl.LSN) position {
-	if p.At = max(p.At, end); p.newest() <= end {
-		p.Parts = nil
+	if p.At == 0 {
+		s.Snapshot = &progress{}
 	}
-	return p
-}
-
-// newest is the place from which on all parts take all changes.
-func (p position) newest() (at pglogrepl.LSN) {
-	for _, part := range p.Parts {
-		at = max(at, part.At)
-	}
-	return at
+	return p.At, s, nil
 }

@@ -10,18 +10,20 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record"
 )
 
 // progressTable stands in the schema of the target, a row for each sink that writes there.
 const progressTable = "_millrace_sinks"
 
 type sink struct {
-	spec  connect.SinkSpec
-	cfg   *pgconn.Config
-	table []string // its name as it was given
-	key   []string // the key's columns
-	conn  *conn
-	to    *statements // nil until the target was found
+	spec      connect.SinkSpec
+	cfg       *pgconn.Config
+	table     []string // its name as it was given
+	key       []string // the key's columns
+	conn      *conn
+	unwritten bool        // the sink has never committed to the target
+	to        *statements // nil until the target was found
 }
 
 func openSink(spec connect.SinkSpec) (*sink, error) {
@@ -78,8 +80,28 @@ func (s *sink) find(ctx context.Context) (created bool, err error) {
 	if err = s.conn.mayWrite(ctx, t, len(s.key) > 0); err != nil {
 		return false, err
 	}
-	s.to = newStatements(t, s.spec, s.key)
-	return created, s.makeProgress(ctx)
+	s.to = newStatements(t, s.spec)
+	if err = s.makeProgress(ctx); err == nil && s.spec.Mirrors() {
+		s.to.claims, err = s.findClaims(ctx, s.to, true)
+	}
+	return created, err
+}
+
+// Notice implements connect.Noticer.
+func (s *sink) Notice() string {
+	var notices []string
+	for _, f := range s.spec.Columns {
+		c := s.to.target.column(f.Name)
+		a := attribute{Type: c.typ, Array: c.category == 'A'}
+		if to := a.field(); to.Type.Elem() != record.Text && to.Type.Elem() != record.BigInt && to.Type != record.JSONB && f.Type != record.Text && !holds(to, f) {
+			notices = append(notices, fmt.Sprintf("the target's column %s of type %s may round values of type %s", quote(f.Name), c.typ, f.TypeName()))
+		}
+	}
+	if s.spec.Mirrors() && s.to.claims == nil {
+		notices = append(notices, fmt.Sprintf("user %s cannot write to table %s, so the sink cannot tell its rows from others and needs ALTER SINK ... RESYNC after a long outage",
+			quote(s.cfg.User), claimsTable))
+	}
+	return strings.Join(notices, "; ")
 }
 
 // makeProgress creates the table of progress, unless somebody has: the sink's user may lack the right.
@@ -126,16 +148,18 @@ ON CONFLICT (sink) DO UPDATE SET epoch = excluded.epoch, name = excluded.name, t
 		return 0, true, s.fenced()
 	}
 	at, err := strconv.ParseUint(string(rows[0][0]), 10, 64)
+	s.unwritten = at == 0
 	return at, true, err
 }
 
-// Identity implements connect.Identified.
+// Identity implements connect.Identified. It also changes when TRUNCATE, or a crash of the server in the case of an unlogged table, has removed the rows.
 func (s *sink) Identity(ctx context.Context) (string, error) {
-	rows, err := s.conn.query(ctx, "SELECT to_regclass($1)::oid", s.to.table)
-	if err != nil || rows[0][0] == nil {
-		return "", explain(err, "the table %s can't be looked up", s.to.table)
+	row, err := s.conn.row(ctx, `SELECT concat(oid, '/' || nullif(relfilenode, oid), CASE relpersistence WHEN 'u' THEN '/' || extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()) END)
+FROM pg_class WHERE oid = to_regclass($1)`, s.to.table)
+	if err != nil || row == nil {
+		return "", explain(err, "cannot look up table %s", s.to.table)
 	}
-	return string(rows[0][0]), nil
+	return row[0], nil
 }
 
 // Filled implements connect.Identified.
@@ -151,7 +175,8 @@ func (s *sink) fenced() error {
 // begin opens a transaction in which texts mean what they mean here, whatever the role, the database or a pool between have set. What it holds is free soon
 // after its writer has gone without a word.
 var begin = strings.Join([]string{"BEGIN", "SET LOCAL standard_conforming_strings = on", "SET LOCAL client_encoding = 'UTF8'", "SET LOCAL TimeZone = 'UTC'",
-	"SET LOCAL DateStyle = 'ISO, YMD'", "SET LOCAL IntervalStyle = 'postgres'", "SET LOCAL statement_timeout = 0", "SET LOCAL lock_timeout = '30s'",
+	"SET LOCAL DateStyle = 'ISO, YMD'", "SET LOCAL IntervalStyle = 'postgres'", "SET LOCAL statement_timeout = 0", "SET LOCAL bytea_output = 'hex'",
+	"SET LOCAL extra_float_digits = 1", "SET LOCAL lock_timeout = '30s'",
 	"SET LOCAL idle_in_transaction_session_timeout = '5min'", "SET LOCAL tcp_keepalives_idle = 10", "SET LOCAL tcp_keepalives_interval = 10", "SET LOCAL tcp_keepalives_count = 3",
 	"SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'", // what Write returned for must stay
 	"SET CONSTRAINTS ALL DEFERRED"}, "; ")
@@ -166,13 +191,19 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if c.Whole && c.Previous != 0 && len(s.key) == 0 {
 		return connect.ErrCantReplace // rows without a key may be anybody's
 	}
+	createdKey := s.to.target.createdKey
 	err := s.write(ctx, c)
 	if err != nil {
-		rollback, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
-		defer cancel()
-		_ = s.conn.run(rollback, "ROLLBACK") // closing the session does it too
+		s.rollback(ctx)
+		s.to.target.createdKey = createdKey // the rollback has undone allowNullKeys
 	}
-	return explain(err, "table %s can't be written", s.to.table)
+	return explain(err, "cannot write to table %s", s.to.table)
+}
+
+func (s *sink) rollback(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+	_ = s.conn.run(ctx, "ROLLBACK") // a failure closes the session, which rolls back too
 }
 
 func (s *sink) write(ctx context.Context, c *connect.Commit) error {
@@ -187,9 +218,15 @@ func (s *sink) write(ctx context.Context, c *connect.Commit) error {
 		return s.fenced()
 	}
 	w := &writer{conn: s.conn, to: s.to, replace: c.Whole && c.Previous != 0}
+	if claims := s.to.claims; claims != nil && (s.unwritten || c.Previous == 0) {
+		if err := s.conn.run(ctx, claims.clear()+"; "+claims.markComplete()); err != nil {
+			return err
+		}
+	}
 	if err := w.write(ctx, c); err != nil {
 		return err
 	}
+	s.unwritten = false
 	return s.conn.run(ctx, "COMMIT")
 }
 
@@ -209,5 +246,12 @@ func (s *sink) Drop(ctx context.Context) (err error) {
 	if err == nil && rows[0][0] != nil {
 		_, err = s.conn.query(ctx, "DELETE FROM "+progress+" WHERE sink = $1", s.spec.ID)
 	}
-	return explain(err, "the sink's row in %s can't be deleted", progress)
+	if err != nil {
+		return explain(err, "cannot delete the sink's row in %s", progress)
+	}
+	claims, err := s.findClaims(ctx, &statements{target: t}, false)
+	if claims == nil {
+		return err
+	}
+	return explain(s.conn.run(ctx, claims.clear()), "cannot delete the sink's rows in %s", claims.name)
 }

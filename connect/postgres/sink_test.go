@@ -6,29 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// server returns the options of a connection to the server that the tests use, and a session there.
+// server returns the options of a connection to the shared server, and a session on it.
 func server(t testing.TB) (map[string]string, *conn) {
-	address := os.Getenv("MILLRACE_TEST_POSTGRES")
-	if address == "" {
-		t.Skip("MILLRACE_TEST_POSTGRES names no PostgreSQL, as postgres://postgres@127.0.0.1:5432/postgres would")
-	}
-	given := map[string]string{"url": address}
-	if u, err := url.Parse(address); err != nil {
-		t.Fatal(err)
-	} else if password, ok := u.User.Password(); ok {
-		given["password"], u.User = password, url.User(u.User.Username())
-		given["url"] = u.String()
-	}
+	given := map[string]string{"url": systems.Shared(t, "postgresql", "SETTINGS=-c fsync=off").Get("POSTGRESQL_URL")}
 	o, err := connect.ParseOptions(Connector().Connection, given)
 	if err != nil {
 		t.Fatal(err)
@@ -193,7 +182,7 @@ func expect(t *testing.T, got, want string) {
 	}
 }
 
-func TestSinkWritesTickWithRows(t *testing.T) {
+func TestSystemSinkWritesTickWithRows(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, "CREATE TABLE "+schema+".hot (page text PRIMARY KEY, n int, note text DEFAULT 'mine')")
@@ -227,7 +216,7 @@ func TestSinkWritesTickWithRows(t *testing.T) {
 }
 
 // A view over a table whose keys all move by one: each key but the first and the last is both gone and there again, and is one change.
-func TestSinkMovesAllKeys(t *testing.T) {
+func TestSystemSinkMovesAllKeys(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, "CREATE TABLE "+schema+".moved (id int PRIMARY KEY, was int UNIQUE)")
@@ -249,7 +238,7 @@ func TestSinkMovesAllKeys(t *testing.T) {
 	expect(t, strings.Join(x.refused, "\n"), "")
 }
 
-func TestSinkRefusesRows(t *testing.T) {
+func TestSystemSinkRefusesRows(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, "CREATE TABLE "+schema+".t (id int PRIMARY KEY, small smallint CHECK (small <> 7), name varchar(5), code text UNIQUE)")
@@ -287,7 +276,7 @@ func TestSinkRefusesRows(t *testing.T) {
 }
 
 // Values of every type arrive as PostgreSQL would have them, in a table that the sink creates, and are found again as keys.
-func TestSinkTypes(t *testing.T) {
+func TestSystemSinkTypes(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, "SET TimeZone = 'Asia/Tokyo'; SET IntervalStyle = 'postgres'")
@@ -342,7 +331,7 @@ func TestSinkTypes(t *testing.T) {
 }
 
 // A GROUP BY has a group of NULL, and no index finds that.
-func TestSinkNullKeys(t *testing.T) {
+func TestSystemSinkNullKeys(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, "CREATE TABLE "+schema+".plain (a text, b int, n int, UNIQUE (a, b))")
@@ -358,7 +347,7 @@ func TestSinkNullKeys(t *testing.T) {
 	}
 }
 
-func TestSinkOfStream(t *testing.T) {
+func TestSystemSinkOfStream(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, "CREATE TABLE "+schema+".log (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, at timestamptz, v jsonb, twice int GENERATED ALWAYS AS (2 * n) STORED, n int) ")
@@ -373,7 +362,7 @@ func TestSinkOfStream(t *testing.T) {
 }
 
 // Rows that swap a unique value, or refer to one another, arrive where the constraint may wait, or an order exists.
-func TestSinkConstraintsOverRows(t *testing.T) {
+func TestSystemSinkConstraintsOverRows(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, "SET search_path = "+schema)
@@ -399,7 +388,7 @@ func TestSinkConstraintsOverRows(t *testing.T) {
 	}
 }
 
-func TestSinkCheck(t *testing.T) {
+func TestSystemSinkCheck(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	ask(t, c, `SET search_path = `+schema+`; CREATE TABLE plain (id int, v int, at timestamptz); CREATE TABLE "Mixed" (id int PRIMARY KEY);

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/test/sinkcheck"
 )
 
-func TestSinkWithKilledWriters(t *testing.T) {
+func TestSystemSinkWithKilledWriters(t *testing.T) {
 	given, c := server(t)
 	schema := newSchema(t, c)
 	given["table"], given["create"] = schema+".checked", "true"

@@ -3,156 +3,183 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
-
-	"github.com/jackc/pglogrepl"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// checkPublication refuses a publication that lacks the table, and one that can't be made.
-func (s *source) checkPublication(ctx context.Context) error {
-	// By names: to make an oid of each table in the view needs privileges on all schemas.
-	rows, err := s.conn.query(ctx, `SELECT pubinsert AND pubupdate AND pubdelete, pubviaroot, puballtables OR EXISTS (SELECT FROM pg_publication_tables t
-  JOIN pg_namespace n ON n.nspname = t.schemaname JOIN pg_class c ON c.relname = t.tablename AND c.relnamespace = n.oid WHERE t.pubname = p.pubname AND c.oid = $2::oid)
-FROM pg_publication p WHERE pubname = $1`, s.publication, s.table.oid)
-	if err != nil {
-		return explain(err, "the publication %s can't be looked up", s.publication)
+const (
+	// releaseTimeout bounds the wait for an earlier reader's server process to exit.
+	releaseTimeout = 30 * time.Second
+	// retryPause is the time between two looks at a condition on the server.
+	retryPause = 10 * time.Millisecond
+)
+
+// slotInfo is a row of pg_replication_slots.
+type slotInfo struct {
+	confirmed lsn
+	invalid   bool // the server has removed WAL or catalog rows that the slot needs
+	failover  bool
+	synced    bool // it is a standby's copy of the primary's slot
+}
+
+// findSlot returns nil if the capture's slot does not exist.
+func (c *capture) findSlot(ctx context.Context) (*slotInfo, error) {
+	row, err := c.conn.row(ctx, `SELECT plugin = 'pgoutput' AND database = current_database(), coalesce(confirmed_flush_lsn, '0/0'),
+  wal_status = 'lost' OR (to_jsonb(s) ->> 'conflicting')::bool, to_jsonb(s) ->> 'failover', (to_jsonb(s) ->> 'synced')::bool AND pg_is_in_recovery()
+FROM pg_replication_slots s WHERE slot_name = $1`, c.slot)
+	if err != nil || row == nil {
+		return nil, explain(err, "cannot look up replication slot %s", c.slot)
 	}
-	p := quote(s.publication)
-	switch {
-	case len(rows) > 0 && s.table.kind == "p" && string(rows[0][1]) != "t":
-		return fault.New(fault.Invalid, "the publication %s tells the changes of partitions, and not of their table; run ALTER PUBLICATION %s SET (publish_via_partition_root = true)", p, p)
-	case len(rows) > 0 && string(rows[0][2]) != "t":
-		return fault.New(fault.Invalid, "the publication %s lacks the table; run ALTER PUBLICATION %s ADD TABLE %s", p, p, s.table.sql())
-	case len(rows) > 0 && string(rows[0][0]) != "t":
-		return fault.New(fault.Invalid, "the publication %s leaves out some kinds of changes; run ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate')", p, p)
-	case len(rows) > 0:
+	if row[0] != "t" {
+		return nil, &connect.OptionError{Option: "slot", Message: "replication slot " + c.slot + " is not a pgoutput slot of this database", Hint: "name another slot"}
+	}
+	confirmed, err := parseLSN(row[1])
+	return &slotInfo{confirmed: confirmed, invalid: row[2] == "t", failover: row[3] == "true", synced: row[4] == "t"}, err
+}
+
+// releaseSlot waits until no server process uses a slot. It terminates a process of this capture, whose node may have died, but no other client's.
+func (c *capture) releaseSlot(ctx context.Context, session *conn, slot string) error {
+	for deadline := time.Now().Add(releaseTimeout); ; {
+		row, err := session.row(ctx, `SELECT active_pid, a.application_name, CASE WHEN starts_with(slot_name, $2) OR a.application_name = $3 THEN pg_terminate_backend(active_pid) END
+FROM pg_replication_slots LEFT JOIN pg_stat_activity a ON a.pid = active_pid WHERE slot_name = $1 AND active`, slot, c.ownName, "millrace "+strings.TrimPrefix(c.ownName, "millrace_"))
+		if err != nil || row == nil {
+			return explain(err, "cannot release replication slot %s", slot)
+		}
+		if time.Now().After(deadline) || row[2] == "" && time.Until(deadline) < releaseTimeout-2*time.Second {
+			return fault.New(fault.Unavailable, "replication slot %s is in use by server process %s (%s); stop that client, or name another slot", slot, row[0], row[1])
+		}
+		if err := pause(ctx, retryPause); err != nil {
+			return err
+		}
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
 		return nil
 	}
-	rows, err = s.conn.query(ctx, `SELECT pg_has_role(relowner, 'USAGE') AND has_database_privilege(current_database(), 'CREATE') FROM pg_class WHERE oid = $1::oid`, s.table.oid)
-	if err != nil {
-		return explain(err, "the owner of %s can't be looked up", s.table.sql())
-	}
-	if string(rows[0][0]) != "t" {
-		return fault.New(fault.Invalid, "a publication of table %s is needed, and user %s may not create it; as the table's owner run CREATE PUBLICATION millrace FOR TABLE %s, and write publication = 'millrace'",
-			s.table.sql(), quote(s.cfg.User), s.table.sql())
-	}
-	return nil
 }
 
-// publish makes the publication unless it is there. It has to be older than what is read by it.
-func (s *source) publish(ctx context.Context) error {
-	if err := s.checkPublication(ctx); err != nil {
-		return err
-	}
-	rows, err := s.conn.query(ctx, `SELECT FROM pg_publication WHERE pubname = $1`, s.publication)
-	if err == nil && len(rows) == 0 {
-		root := ""
-		if s.table.kind == "p" {
-			root = " WITH (publish_via_partition_root = true)"
+func (c *capture) dropSlot(ctx context.Context) error {
+	for {
+		if err := c.releaseSlot(ctx, c.conn, c.slot); err != nil {
+			return err
 		}
-		err = s.conn.run(ctx, fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s%s", quote(s.publication), s.table.sql(), root))
+		_, err := c.conn.query(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1", c.slot)
+		if sqlState(err) != objectInUse {
+			return explain(err, "cannot drop replication slot %s", c.slot)
+		}
 	}
-	return explain(err, "the publication %s can't be created", s.publication)
 }
 
-// takeSlot makes sure that the slot goes on where the position is, and is nobody's. A new source's is created later, with the snapshot.
-func (s *source) takeSlot(ctx context.Context, p position) (position, error) {
-	rows, err := s.conn.query(ctx, `SELECT plugin, coalesce(database, ''), coalesce(confirmed_flush_lsn, '0/0'), coalesce(wal_status, ''), current_database(),
-  pg_current_wal_insert_lsn() < $2::pg_lsn, active_pid FROM pg_replication_slots WHERE slot_name = $1`, s.slot, p.At.String())
-	if err != nil {
-		return p, explain(err, "the replication slot %s can't be looked up", s.slot)
-	}
-	const anew = "to read the table anew, run ALTER TABLE %s RESUME WITH (start = 'earliest')"
-	if len(rows) == 0 {
-		if p.At == 0 {
-			return p, nil
-		}
-		return p, fault.New(fault.NotFound, "the replication slot %s is gone, and with it the changes since %s; "+anew, s.slot, p.At, quote(s.spec.Name))
-	}
-	r := rows[0]
-	if string(r[0]) != "pgoutput" || string(r[1]) != string(r[4]) {
-		return p, fault.New(fault.Invalid, "the replication slot %s is of plugin %s and database %s, and not of pgoutput and %s; name another one with the option slot", s.slot, r[0], r[1], r[4])
-	}
-	if r[6] != nil { // the reader before this one; its node may have died without a word
-		if err = s.conn.run(ctx, "SELECT pg_terminate_backend("+string(r[6])+")"); err != nil {
-			return p, explain(err, "the replication slot %s is in use", s.slot)
-		}
-	}
-	kept, err := pglogrepl.ParseLSN(string(r[2]))
+// createSlot creates a slot and exports a snapshot, which contains exactly the transactions before the returned LSN and lasts until the session is used
+// again. The server first waits for all transactions that are running. The slot is temporary unless it is the capture's.
+func (c *capture) createSlot(ctx context.Context, session *conn, slot string, standby bool) (at lsn, snapshot string, err error) {
+	sql := "CREATE_REPLICATION_SLOT " + quote(slot)
 	switch {
-	case err != nil:
-		return p, err
-	case string(r[3]) == "lost" && p.At == 0:
-		return p, s.dropSlot(ctx)
-	case string(r[3]) == "lost":
-		return p, fault.New(fault.NotFound, "the server has given up the replication slot %s, which held more of its log than max_slot_wal_keep_size; the changes since %s are lost; "+anew, s.slot, p.At, quote(s.spec.Name))
-	case p.At != 0 && kept > p.At:
-		return p, fault.New(fault.NotFound, "somebody else has read the replication slot %s: the changes from %s to %s are missing; "+anew, s.slot, p.At, kept, quote(s.spec.Name))
-	case string(r[5]) == "t":
-		return p, fault.New(fault.NotFound, "the server's log ends before %s, up to where it was read: it isn't the same server, or an older state of it; "+anew, p.At, quote(s.spec.Name))
+	case slot != c.slot:
+		sql += " TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT"
+	case session.version() >= 17 && !standby:
+		sql += " LOGICAL pgoutput (SNAPSHOT 'export', FAILOVER true)"
+	default:
+		sql += " LOGICAL pgoutput EXPORT_SNAPSHOT"
 	}
-	return p, nil
-}
-
-// openLog opens a session for the replication protocol.
-func (s *source) openLog(ctx context.Context) (*conn, error) {
-	cfg := s.cfg.Copy()
-	cfg.RuntimeParams["replication"] = "database"
-	return dial(ctx, cfg)
-}
-
-// snapshot returns a place in the log and the name of a snapshot as of it, which lasts until the session is closed or used. The source's own slot is created
-// by it, or a temporary one where that exists.
-func (s *source) snapshot(ctx context.Context, c *conn) (at pglogrepl.LSN, name string, err error) {
-	rows, err := s.conn.query(ctx, "SELECT FROM pg_replication_slots WHERE slot_name = $1", s.slot)
+	slow := time.AfterFunc(10*time.Second, func() {
+		c.spec.Log.Warn("the snapshot is waiting for transactions that are running in PostgreSQL", "slot", slot)
+	})
+	defer slow.Stop()
+	row, err := session.command(ctx, sql, 3)
 	if err != nil {
 		return 0, "", err
 	}
-	slot, temporary := s.slot, len(rows) > 0
-	if temporary {
-		slot = fmt.Sprintf("%.50s_%d", s.slot, c.PID())
-	}
-	waits := time.AfterFunc(10*time.Second, func() {
-		s.spec.Log.Info("PostgreSQL creates a replication slot when the transactions that are open have ended", "slot", slot)
-	})
-	defer waits.Stop()
-	r, err := pglogrepl.CreateReplicationSlot(ctx, c.PgConn, slot, "pgoutput",
-		pglogrepl.CreateReplicationSlotOptions{Temporary: temporary, Mode: pglogrepl.LogicalReplication, SnapshotAction: "EXPORT_SNAPSHOT"})
-	if err != nil {
-		return 0, "", explain(err, "the replication slot %s can't be created", slot)
-	}
-	at, err = pglogrepl.ParseLSN(r.ConsistentPoint)
-	return at, r.SnapshotName, err
+	at, err = parseLSN(row[1])
+	return at, row[2], err
 }
 
-// dropSlot drops the slot, and first ends who reads it.
-func (s *source) dropSlot(ctx context.Context) error {
-	for {
-		err := s.conn.run(ctx, fmt.Sprintf(`SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = %s AND active;
-SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %[1]s`, literal(s.slot)))
-		if err = explain(err, "the replication slot %s can't be dropped", s.slot); err == nil || !connect.IsOutage(err) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(100 * time.Millisecond): // the reader is ending
-		}
-	}
-}
-
-// Drop takes away what the source has made: a slot that nobody reads holds the server's log until its disk is full.
-func (s *source) Drop(ctx context.Context) (err error) {
-	if s.conn == nil {
-		if s.conn, err = dial(ctx, s.cfg); err != nil {
-			return err
-		}
-	}
-	if err = s.dropSlot(ctx); err != nil || !s.own {
+// advanceSlot releases the WAL before a position while no reader uses the slot.
+func (c *capture) advanceSlot(ctx context.Context, to lsn) error {
+	if err := c.connect(ctx); err != nil {
 		return err
 	}
-	return explain(s.conn.run(ctx, "DROP PUBLICATION IF EXISTS "+quote(s.publication)), "the publication %s can't be dropped", s.publication)
+	_, err := c.conn.query(ctx, `SELECT pg_replication_slot_advance(slot_name, target) FROM pg_replication_slots,
+  least($2::pg_lsn, CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END) target
+WHERE slot_name = $1 AND NOT active AND wal_status <> 'lost' AND confirmed_flush_lsn < target`, c.slot, to.String())
+	if sqlState(err) == objectInUse {
+		return nil // the last reader is still exiting
+	}
+	return explain(err, "cannot advance replication slot %s", c.slot)
+}
+
+// history identifies a sequence of WAL.
+type history struct {
+	System   string `json:"system"`
+	Timeline int    `json:"timeline"`
+	Standby  bool   `json:"standby,omitempty"`
+}
+
+// serverInfo describes the WAL of the server that a capture is connected to.
+type serverInfo struct {
+	history
+	end   lsn
+	forks map[int]lsn // where the current timeline's history left each earlier timeline
+}
+
+// identify queries the server over a replication session.
+func (c *conn) identify(ctx context.Context) (*serverInfo, error) {
+	row, err := c.command(ctx, "IDENTIFY_SYSTEM", 3)
+	if err != nil {
+		return nil, err
+	}
+	s := &serverInfo{history: history{System: row[0]}, forks: map[int]lsn{}}
+	s.Timeline, _ = strconv.Atoi(row[1]) // an invalid timeline matches no stored one
+	if s.end, err = parseLSN(row[2]); err != nil {
+		return nil, err
+	}
+	if row, err = c.command(ctx, "SELECT pg_is_in_recovery()", 1); err != nil {
+		return nil, err
+	}
+	if s.Standby = row[0] == "t"; s.Timeline <= 1 {
+		return s, nil
+	}
+	row, err = c.command(ctx, fmt.Sprint("TIMELINE_HISTORY ", s.Timeline), 2)
+	if sqlState(err) == undefinedFile {
+		return s, nil // a server that was restored from a backup may lack the file
+	}
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(row[1]) {
+		var timeline int
+		var text string
+		if _, err := fmt.Sscan(line, &timeline, &text); err == nil { // the other lines are empty or comments
+			s.forks[timeline], _ = parseLSN(text)
+		}
+	}
+	return s, nil
+}
+
+// continues returns an error unless the slot can deliver exactly the changes that follow a position in the given history.
+func (s *serverInfo) continues(was history, at lsn, name string, slot *slotInfo) error {
+	fork := s.forks[was.Timeline]
+	switch {
+	case was.System != "" && was.System != s.System:
+		return fault.New(fault.NotFound, "the server is not the one that the table was captured from: its system identifier is %s instead of %s", s.System, was.System)
+	case slot.invalid:
+		return fault.New(fault.NotFound, "the server has invalidated replication slot %s, for example because of max_slot_wal_keep_size, so the changes since %s are lost", name, at)
+	case slot.confirmed > at:
+		return fault.New(fault.NotFound, "replication slot %s was recreated or read by another client, so the changes from %s to %s are lost", name, at, slot.confirmed)
+	// A standby changes its timeline without interrupting the reader, which then confirms positions in the new one.
+	case was.System != "" && was.Timeline != s.Timeline && at > fork && !(was.Standby && fork != 0 && slot.confirmed > fork):
+		return fault.New(fault.NotFound, "after a failover or recovery, the server lacks WAL before %s that the table has already received", at)
+	case at > s.end && !s.Standby:
+		return fault.New(fault.NotFound, "the server's WAL ends at %s, before the table's position %s, so it was restored to an earlier state", s.end, at)
+	}
+	return nil
 }

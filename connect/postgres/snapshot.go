@@ -2,137 +2,159 @@ package postgres
 
 import (
 	"context"
-	"fmt"
+	"slices"
 	"strings"
-
-	"github.com/jackc/pglogrepl"
-
-	"github.com/millrace/millrace/connect"
+	"time"
 )
 
-// rowsPerPart is after how many rows of the first reading a position is told.
-const rowsPerPart = 5000
+// This file is the reader's side of snapshots. The job's goroutine is in job.go.
 
-// readRows reads the rows that are there, from where an earlier reading ended. It returns the position from which changes are followed.
-func (s *source) readRows(ctx context.Context, p position, to connect.Intake) (position, error) {
-	if err := s.publish(ctx); err != nil {
-		return p, err
-	}
-	if c, ok := to.(connect.Clearer); ok && len(p.Parts) == 0 && s.rowsFirst() { // of an earlier round
-		if err := c.Clear(ctx); err != nil {
-			return p, err
-		}
-	}
-	holder, err := s.openLog(ctx)
-	if err != nil {
-		return p, err
-	}
-	defer func() { _ = holder.close() }()
-	at, snapshot, err := s.snapshot(ctx, holder)
-	if err != nil {
-		return p, err
-	}
-	if p.At == 0 {
-		p.At = at
-	}
-	if !s.rowsFirst() {
-		p.Whole = true
-		to.Reached(split, p.String())
-		return p, nil
-	}
-	if err := s.conn.run(ctx, fmt.Sprintf("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT %s; SET LOCAL enable_sort = off", literal(snapshot))); err != nil {
-		return p, err
-	}
-	_ = holder.close() // a temporary slot goes with it
-	if p, err = s.copyRows(ctx, p, at, to); err != nil {
-		return p, err
-	}
-	return p, s.conn.run(ctx, "COMMIT")
+const (
+	// maxChangedBytes bounds the keys that a table collects to resume a snapshot. Beyond that, the snapshot starts again.
+	maxChangedBytes = 64 << 20
+	// A state of largeState bytes is stored only every progressEvery during a snapshot. Copying rows a second time is harmless.
+	largeState    = 8 << 10
+	progressEvery = time.Second
+)
+
+// keySet holds the keys of changed rows, each as its columns' texts joined by zero bytes, which no text contains.
+type keySet struct {
+	keys  map[string]struct{}
+	bytes int
 }
 
-func (s *source) rowsFirst() bool {
-	start := s.spec.Options.Text("start")
-	return start != "latest" && start != "never"
+// add adds the key of a row, if there is a row and it has a key. It returns false if the set is full.
+func (s *keySet) add(key []int, row [][]byte) bool {
+	if row == nil {
+		return true
+	}
+	texts := make([]string, len(key))
+	for i, k := range key {
+		if row[k] == nil {
+			return true
+		}
+		texts[i] = string(row[k])
+	}
+	joined := strings.Join(texts, "\x00")
+	if _, ok := s.keys[joined]; !ok {
+		s.keys[joined] = struct{}{}
+		s.bytes += len(joined) + 48
+	}
+	return s.bytes <= maxChangedBytes
 }
 
-// copyRows sends the rows behind the last part, as of a place in the log.
-func (s *source) copyRows(ctx context.Context, p position, at pglogrepl.LSN, to connect.Intake) (position, error) {
-	var after []string
-	if n := len(p.Parts); n > 0 {
-		after = p.Parts[n-1].To
-	}
-	sql, args := s.selectRows(after)
-	result := s.conn.ExecParams(ctx, sql, args, nil, nil, nil)
-	defer func() { _, _ = result.Close() }()
-	out := newSender(s, to)
-	for n := 1; result.NextRow(); n++ {
-		row := result.Values()
-		if err := out.put(ctx, row); err != nil {
-			return p, err
-		}
-		if n%rowsPerPart != 0 {
+// startJob replaces the job by one for all tables that need a snapshot.
+func (r *reader) startJob(ctx context.Context) {
+	r.job.close()
+	r.job, r.replan = nil, false
+	var tasks []*snapshotTask
+	for _, t := range r.tables {
+		p := t.state.Snapshot
+		if !t.active || p == nil {
 			continue
 		}
-		if err := out.Flush(ctx); err != nil {
-			return p, err
+		task := &snapshotTask{table: t, upstream: t.upstream, encoder: t.encoder, key: t.Key, progress: *p, skip: changesOnly(t.CapturedTable) && !p.Started}
+		if !task.skip {
+			if err := r.checkReadable(t.upstream, t.CapturedTable); err != nil {
+				r.fail(t, err)
+				continue
+			}
 		}
-		key := make([]string, len(s.key))
-		for i, k := range s.key {
-			key[i] = string(row[k])
+		switch {
+		case p.Started:
+			if task.changed = make(chan *keySet, 1); t.changed == nil {
+				t.changed = &keySet{keys: map[string]struct{}{}}
+			}
+		case !task.skip:
+			t.to.BeginSnapshot()
+			r.dirty = true
 		}
-		if next, ok := p.read(key, at); ok { // else it is told behind a shorter key
-			p = next
-			to.Reached(split, p.String())
-		}
+		tasks = append(tasks, task)
 	}
-	if _, err := result.Close(); err != nil {
-		return p, err
+	if len(tasks) > 0 {
+		r.job = r.capture.startJob(ctx, tasks, r.noSlot, r.server.Standby)
 	}
-	if err := out.Flush(ctx); err != nil {
-		return p, err
-	}
-	p, _ = p.read(nil, at)
-	if len(p.Parts) == 1 {
-		p = position{At: at, Whole: true}
-	}
-	to.Reached(split, p.String())
-	return p, nil
 }
 
-// selectRows reads the columns that there are, in order of the key.
-func (s *source) selectRows(after []string) (sql string, args [][]byte) {
-	columns := make([]string, len(s.columns))
-	for i, f := range s.columns {
-		if columns[i] = "NULL"; s.table.column(f.Name) != nil { // it may have been dropped
-			columns[i] = quote(f.Name)
+// releaseKeys passes the keys that changed during an interruption to the job, once the reader has reached the job's snapshot.
+func (r *reader) releaseKeys() {
+	if r.job == nil || r.job.at == 0 || r.at < r.job.at {
+		return
+	}
+	for _, task := range r.job.tasks {
+		if t := task.table; t.changed != nil && t.joined {
+			task.changed <- t.changed
+			t.changed, t.joined = nil, false
 		}
 	}
-	key, bounds := make([]string, len(s.key)), make([]string, len(s.key))
-	for i, k := range s.key {
-		c := s.table.column(s.columns[k].Name)
-		key[i], bounds[i] = quote(c.name), fmt.Sprintf("$%d::text::%s", i+1, c.typ)
+}
+
+func (r *reader) handle(ctx context.Context, e snapshotEvent) error {
+	switch e.kind {
+	case snapshotTaken:
+		r.job.at, r.noSlot = e.at, false
+		for _, task := range r.job.tasks {
+			if !task.progress.Started {
+				r.pin(task.table, e.at)
+			}
+		}
+		return nil
+	case jobEnded:
+		return r.endJob(e.err)
 	}
-	where := ""
-	if after != nil {
-		where = fmt.Sprintf(" WHERE (%s) > (%s)", strings.Join(key, ", "), strings.Join(bounds, ", "))
-		for _, text := range after {
-			args = append(args, []byte(text))
+	t := e.task.table
+	switch e.kind {
+	case tableLocked:
+		// The table can no longer be altered. If it was since the job was planned, the job is replaced and its snapshot is not used.
+		if err := r.check(ctx, t); err != nil || r.replan {
+			return err
+		}
+		r.job.proceed <- struct{}{}
+	case rowsRead:
+		if e.progress != nil {
+			t.state.Snapshot = e.progress
+			if len(t.stored) < largeState || time.Since(e.task.saved) >= progressEvery {
+				e.task.saved = time.Now()
+				r.save(t)
+			}
+		}
+		r.dirty = true
+		return t.to.Send(ctx, e.rows...)
+	case keysReread:
+		r.pin(t, r.job.at)
+	case tableCopied:
+		if !e.task.skip && !e.task.progress.Inherited {
+			t.to.EndSnapshot()
+		}
+		e.task.done, t.state.Snapshot, t.state.Synced = true, nil, true
+		r.pin(t, r.job.at)
+		r.save(t)
+	case tableFailed:
+		// The catalog may have a better explanation.
+		if err := r.check(ctx, t); err != nil || r.replan {
+			return err
+		}
+		e.task.done = true
+		r.fail(t, e.err)
+	}
+	return nil
+}
+
+// endJob fails the unfinished tables if the server rejected the job, for example for lack of a free slot. The other tables continue.
+func (r *reader) endJob(err error) error {
+	job := r.job
+	job.close()
+	r.job = nil
+	unfinished := slices.DeleteFunc(job.tasks, func(task *snapshotTask) bool { return task.done })
+	switch code := sqlState(err); {
+	case err == nil:
+		r.replan = len(unfinished) > 0 // they were locked
+	case code == "" || passes(code) && !strings.HasPrefix(code, "53"): // class 53 is insufficient resources
+		return explain(err, "cannot take a snapshot")
+	default:
+		for _, task := range unfinished {
+			r.fail(task.table, explain(err, "cannot take a snapshot of table %s", task.upstream.sql()))
 		}
 	}
-	return fmt.Sprintf("SELECT %s FROM %s%s ORDER BY %s", strings.Join(columns, ", "), s.table.sql(), where, strings.Join(key, ", ")), args
-}
-
-// sender makes records of rows, and sends them some at once.
-type sender struct {
-	*source
-	connect.RowSender
-}
-
-func newSender(s *source, to connect.Intake) *sender {
-	return &sender{source: s, RowSender: connect.RowSender{To: to}}
-}
-
-// put adds a row, whose texts it copies.
-func (o *sender) put(ctx context.Context, row [][]byte) error {
-	return o.Put(ctx, func(dst []byte) []byte { return appendRow(dst, o.names, o.columns, row) })
+	return nil
 }

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 
@@ -13,15 +14,15 @@ import (
 
 // column is one of a table's.
 type column struct {
-	name      string
-	typ       string // as SQL writes it: character varying(10)
-	base      string // its type's name alone: varchar, or _varchar of an array
-	category  byte   // pg_type.typcategory
-	notNull   bool
-	filled    bool   // it has a default, or is generated
-	generated bool   // nobody may give it a value
-	always    bool   // GENERATED ALWAYS AS IDENTITY
-	collation string // in which texts are in order; empty: it isn't one
+	name        string
+	typ         string // as SQL writes it: character varying(10)
+	base        string // its type's name alone: varchar, or _varchar of an array
+	category    byte   // pg_type.typcategory
+	notNull     bool
+	filled      bool // it has a default, or is generated
+	generated   bool // nobody may give it a value
+	always      bool // GENERATED ALWAYS AS IDENTITY
+	insensitive bool // different strings may be equal: citext, or a nondeterministic collation
 }
 
 // table is a table as the catalog describes it.
@@ -30,6 +31,16 @@ type table struct {
 	schema, name string
 	kind         string // pg_class.relkind
 	columns      []column
+	rowSecurity  bool   // policies apply to the user
+	createdKey   string // the name of the primary key, if a sink created it
+}
+
+// rows names the table's own rows in a statement, without those of inheritance children.
+func (t *table) rows() string {
+	if t.kind == "p" {
+		return t.sql()
+	}
+	return "ONLY " + t.sql()
 }
 
 // sql is the table's name in statements.
@@ -45,7 +56,8 @@ func (t *table) column(name string) *column {
 
 const describeTable = `SELECT c.oid, n.nspname, c.relname, c.relkind, a.attname, format_type(a.atttypid, a.atttypmod), t.typname, t.typcategory, a.attnotnull,
   a.atthasdef OR a.attidentity <> '', a.attgenerated <> '', a.attidentity = 'a',
-  coalesce((SELECT quote_ident(cn.nspname) || '.' || quote_ident(co.collname) FROM pg_collation co JOIN pg_namespace cn ON cn.oid = co.collnamespace WHERE co.oid = a.attcollation), '')
+  'citext' IN (t.typname, (SELECT typname FROM pg_type WHERE oid = t.typbasetype)) OR EXISTS (SELECT FROM pg_collation WHERE oid = a.attcollation AND NOT collisdeterministic),
+  row_security_active(c.oid), (SELECT conname FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p' AND starts_with(conname, '` + createdKeyPrefix + `'))
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped LEFT JOIN pg_type t ON t.oid = a.atttypid
 WHERE c.oid = to_regclass($1) ORDER BY a.attnum`
@@ -57,13 +69,13 @@ func (c *conn) findTable(ctx context.Context, name []string) (*table, error) {
 		return nil, explain(err, "the table %s can't be looked up", strings.Join(name, "."))
 	}
 	first := rows[0]
-	t := &table{oid: string(first[0]), schema: string(first[1]), name: string(first[2]), kind: string(first[3])}
+	t := &table{oid: string(first[0]), schema: string(first[1]), name: string(first[2]), kind: string(first[3]), rowSecurity: string(first[13]) == "t", createdKey: string(first[14])}
 	for _, r := range rows {
 		if r[4] == nil { // it has no columns at all
 			break
 		}
 		yes := func(i int) bool { return string(r[i]) == "t" }
-		t.columns = append(t.columns, column{string(r[4]), string(r[5]), string(r[6]), r[7][0], yes(8), yes(9), yes(10), yes(11), string(r[12])})
+		t.columns = append(t.columns, column{string(r[4]), string(r[5]), string(r[6]), r[7][0], yes(8), yes(9), yes(10), yes(11), yes(12)})
 	}
 	return t, nil
 }
@@ -201,24 +213,37 @@ func (c *conn) mayWrite(ctx context.Context, t *table, keyed bool) error {
 	return nil
 }
 
-// createTable makes the table that a view fits into. Its key is unique but may be NULL, as that of a GROUP BY may.
+// createdKeyPrefix starts the name of a primary key that a sink has created.
+const createdKeyPrefix = "_millrace_key_"
+
+// createTable creates a target. It has a replica identity, without which a publication FOR ALL TABLES would make UPDATE and DELETE fail.
 func (c *conn) createTable(ctx context.Context, name []string, columns record.Schema, key []string) error {
-	var b strings.Builder
-	fmt.Fprintf(&b, "CREATE TABLE IF NOT EXISTS %s (", quoteAll(name, "."))
-	for i, f := range columns {
-		if i > 0 {
-			b.WriteString(", ")
-		}
-		b.WriteString(quote(f.Name) + " " + typeOf(f))
+	table := quoteAll(name, ".")
+	var parts []string
+	for _, f := range columns {
+		parts = append(parts, quote(f.Name)+" "+typeOf(f))
 	}
+	identity := "; ALTER TABLE " + table + " REPLICA IDENTITY FULL"
 	if len(key) > 0 {
-		nulls := ""
-		if c.version() >= 15 {
-			nulls = " NULLS NOT DISTINCT"
-		}
-		fmt.Fprintf(&b, ", UNIQUE%s (%s)", nulls, quoteAll(key, ", "))
+		parts, identity = append(parts, fmt.Sprintf("CONSTRAINT %s%016x PRIMARY KEY (%s)", createdKeyPrefix, rand.Uint64(), quoteAll(key, ", "))), ""
 	}
-	return explain(c.run(ctx, b.String()+")"), "the table %s can't be created", quoteAll(name, "."))
+	err := c.run(ctx, fmt.Sprintf("CREATE TABLE %s (%s)%s", table, strings.Join(parts, ", "), identity))
+	if sqlState(err) == duplicateTable {
+		return nil // another sink was faster
+	}
+	return explain(err, "cannot create table %s", table)
+}
+
+// allowNullKeys replaces the primary key that a sink has created by a unique constraint, when the first key with a NULL arrives, as GROUP BY produces it.
+func (c *conn) allowNullKeys(ctx context.Context, to *statements) error {
+	nulls := ""
+	if c.version() >= 15 {
+		nulls = " NULLS NOT DISTINCT"
+	}
+	err := c.run(ctx, fmt.Sprintf("ALTER TABLE %s DROP CONSTRAINT IF EXISTS %s, REPLICA IDENTITY FULL; ALTER TABLE %[1]s %[3]s, ADD UNIQUE%s (%s)",
+		to.table, quote(to.target.createdKey), to.eachKey("ALTER %[1]s DROP NOT NULL", ", "), nulls, to.eachKey("%[1]s", ", ")))
+	to.target.createdKey = ""
+	return err
 }
 
 // version is the server's major one.

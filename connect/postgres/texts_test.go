@@ -1,64 +1,83 @@
 package postgres
 
 import (
+	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
 )
 
-func TestPositions(t *testing.T) {
-	p := position{At: 0x100}
-	p, _ = p.read([]string{`a"`, "1"}, 0x100)
-	p, _ = p.read([]string{"b", "2"}, 0x100) // as of the same place: one part
-	p, ok := p.read([]string{"c", "3"}, 0x200)
-	back, err := parsePosition(p.String())
-	if !ok || err != nil || back.String() != p.String() || len(back.Parts) != 2 || back.Whole || back.newest() != 0x200 {
-		t.Fatalf("%s is read as %+v, %v", p, back, err)
+func TestParsePosition(t *testing.T) {
+	for text, partial := range map[string]bool{"16/B374D848": false, "16/B374D848 (snapshot)": true, `{"At":97500059720,"Parts":[{"to":["7"],"at":97500059720}],"Whole":false}`: true} {
+		if p, err := parsePosition(text); err != nil || p.At.String() != "16/B374D848" || p.partial != partial {
+			t.Errorf("%s: got %+v, %v", text, p, err)
+		}
 	}
-	if _, ok := p.read([]string{strings.Repeat("x", positionBytes)}, 0x200); ok {
-		t.Error("a position may be longer than a commit holds")
-	}
-	whole, _ := p.read(nil, 0x300)
-	if got := whole.reached(0x2ff); len(got.Parts) != 3 {
-		t.Errorf("parts are forgotten before the changes behind them: %s", got)
-	}
-	if got := whole.reached(0x300).String(); got != "0/300" {
-		t.Errorf("got %s", got)
-	}
-	if p, err := parsePosition("16/B374D848"); err != nil || !p.Whole || p.String() != "16/B374D848" {
-		t.Errorf("got %+v, %v", p, err)
-	}
-	for _, text := range []string{"x", "{", "5"} {
+	for _, text := range []string{"x", "{", "{}", "5", "1/2/3", "100000000/0"} {
 		if _, err := parsePosition(text); err == nil {
-			t.Errorf("%q is a position", text)
+			t.Errorf("%q was accepted", text)
 		}
 	}
 }
 
-func TestFieldOf(t *testing.T) {
+func TestField(t *testing.T) {
 	for typ, want := range map[string]string{
 		"integer": "integer", "bigint": "bigint", "numeric": "numeric", "numeric(10,2)": "numeric(10,2)", "character varying(5)": "character varying(5)", "real": "real",
 		"timestamp without time zone": "timestamp", "timestamp(3) without time zone": "timestamp(3)", "timestamp with time zone": "timestamptz", "timestamp(0) with time zone": "timestamptz(0)",
 		"time without time zone": "time", "time with time zone": "text", "interval day to second(3)": "interval", "json": "jsonb", "inet": "text", "public.mood": "text", "record": "text",
 		"smallint[]": "smallint[]", "public.mood[]": "text[]", "timestamp with time zone[]": "timestamptz[]", "uuid": "uuid", "bytea": "bytea",
+		"int2vector": "text", "regclass": "text", "oid": "bigint", "box[]": "text",
 	} {
-		if got := fieldOf("x", typ).TypeName(); got != want {
+		a := attribute{Type: typ, Array: typ != "box[]"}
+		if got := a.field().TypeName(); got != want {
 			t.Errorf("%s is %s, want %s", typ, got, want)
 		}
 	}
 }
 
-func TestAppendRow(t *testing.T) {
-	s := columns(t, `b boolean, n numeric, f double precision, j jsonb, t text, a text[]`)
-	row := [][]byte{[]byte("t"), []byte("-1.50"), []byte("NaN"), []byte(`{"a": 1}`), []byte("\"\n"), nil}
-	if got, want := string(appendRow(nil, jsonNames(s), s, row)), `{"b":true,"n":-1.50,"f":"NaN","j":{"a": 1},"t":"\"\n"}`; got != want {
-		t.Errorf("got %s, want %s", got, want)
+// A Relation message may be older than the layout. It must never assign a value to another column.
+func TestBind(t *testing.T) {
+	l := &layout{Columns: []attribute{{Name: "id", Captured: true}, {Name: "skipped"}, {Name: "a", Captured: true}, {Name: "made", Generated: true},
+		{Name: "x", Captured: true, Added: true}, {Name: "y", Captured: true, Added: true}}}
+	for message, want := range map[string]string{
+		"id skipped a x y": "[0 2 3 4]", "id skipped a made x y": "[0 2 4 5]", "id skipped a": "[0 2 -1 -1]", "id skipped a x": "[0 2 3 -1]", "id other a x y": "[0 2 3 4]",
+		"id skipped": "[]", "a skipped id x y": "[]", "id skipped a y": "[]", "id skipped a renamed": "[]", "id skipped a y x": "[]",
+	} {
+		rel := &relation{}
+		for name := range strings.FieldsSeq(message) {
+			rel.columns = append(rel.columns, relationColumn{name: name})
+		}
+		if got := fmt.Sprint(l.bind(rel, columns(t, "id text, a text, x text, y text"))); got != want {
+			t.Errorf("%s: got %s, want %s", message, got, want)
+		}
 	}
-	if got := string(appendRow(nil, jsonNames(s), s, make([][]byte, len(s)))); got != "{}" {
-		t.Errorf("a row of NULL is %s", got)
+}
+
+func FuzzMessage(f *testing.F) {
+	header := "w" + strings.Repeat("\x00", 24)
+	for _, seed := range []string{"k12345678", "B12345678123456781234", "R1234s\x00t\x00d\x00\x01\x01c\x0012341234", "U1234K\x00\x01nN\x00\x02ut\x00\x00\x00\x01x", "T\x00\x00\x00\x01\x001234"} {
+		f.Add([]byte(header + seed))
 	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var m message
+		if m.parse(data) == nil && len(m.old)+len(m.new)+len(m.truncated) > len(data) {
+			t.Errorf("%q has more values than bytes", data)
+		}
+	})
+}
+
+func FuzzAppendString(f *testing.F) {
+	f.Add("a\"\\\n\x01é")
+	f.Fuzz(func(t *testing.T, text string) {
+		var back string
+		if err := json.Unmarshal(appendString(nil, []byte(text)), &back); utf8.ValidString(text) && (err != nil || back != text) {
+			t.Errorf("%q is read back as %q, %v", text, back, err)
+		}
+	})
 }
 
 func TestAppendCopy(t *testing.T) {

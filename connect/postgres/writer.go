@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -11,13 +12,14 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/upsert"
+	"github.com/millrace/millrace/internal/fault"
 )
 
 // writer applies a commit within a transaction. It implements upsert.Table.
 type writer struct {
 	conn    *conn
 	to      *statements
-	replace bool // rows that the commit lacks have gone
+	replace bool // the sink's rows that the commit lacks are deleted
 	text    []byte
 	filled  bool // the temporary table has the rows of an earlier batch
 }
@@ -26,13 +28,46 @@ func (w *writer) write(ctx context.Context, c *connect.Commit) error {
 	if !w.replace {
 		return upsert.Write(ctx, w, c)
 	}
-	if err := w.conn.run(ctx, w.to.keepSeen); err != nil {
+	if err := w.conn.run(ctx, w.to.createSeen()); err != nil {
 		return err
 	}
 	if err := upsert.Write(ctx, w, c); err != nil {
 		return err
 	}
-	return w.conn.run(ctx, w.to.removeUnseen)
+	return w.removeUnseen(ctx, c.Resync)
+}
+
+// removeUnseen deletes the rows that the sink has written and the commit lacks. RESYNC also deletes rows of unknown origin, because the user asked for that.
+func (w *writer) removeUnseen(ctx context.Context, resync bool) error {
+	claims, unseen := w.to.claims, w.to.unseen()
+	sql := "ANALYZE " + seenTable
+	switch {
+	case resync && claims == nil:
+		sql += fmt.Sprintf("; DELETE FROM %s t WHERE %s", w.to.target.rows(), unseen)
+	case resync:
+		sql += "; " + claims.remove(unseen+" AND "+claims.notForeign())
+	case claims != nil:
+		sql += "; " + claims.remove(unseen+" AND "+claims.own())
+	}
+	if err := w.conn.run(ctx, sql); err != nil {
+		return err
+	}
+	if !resync {
+		if claims != nil {
+			unseen = claims.incomplete() + " AND " + unseen + " AND " + claims.notForeign()
+		}
+		row, err := w.conn.row(ctx, fmt.Sprintf("SELECT %s FROM %s t WHERE %s LIMIT 1", w.to.keyText(), w.to.target.rows(), unseen))
+		if err != nil {
+			return err
+		}
+		if row != nil {
+			return fault.Wrap(fault.Invalid, connect.ErrCantReplace, "table %s has rows that the sink may or may not have written, such as %.200s; ALTER SINK ... RESYNC deletes them", w.to.table, row[0])
+		}
+	}
+	if claims == nil {
+		return nil
+	}
+	return w.conn.run(ctx, claims.markComplete())
 }
 
 // Refused implements upsert.Table.
@@ -46,9 +81,14 @@ func (w *writer) Refused(err error) (reason error, others bool) {
 
 // Try applies changes behind a savepoint.
 func (w *writer) Try(ctx context.Context, changes []connect.Change) error {
-	keyed, mark := w.to.upsert != "", "SAVEPOINT batch"
+	if w.to.target.createdKey != "" && slices.ContainsFunc(changes, w.hasNullKey) {
+		if err := w.conn.allowNullKeys(ctx, w.to); err != nil {
+			return err
+		}
+	}
+	keyed, mark := len(w.to.key) > 0, "SAVEPOINT batch"
 	if w.filled {
-		mark = w.to.empty + "; " + mark
+		mark = "TRUNCATE " + w.to.changes + "; " + mark
 	}
 	if err := w.conn.run(ctx, mark); err != nil {
 		return err
@@ -73,15 +113,20 @@ func (w *writer) Try(ctx context.Context, changes []connect.Change) error {
 
 // apply returns the statements that bring copied changes into the target.
 func (w *writer) apply(changes []connect.Change) (sql []string) {
-	if w.to.upsert != "" {
+	if len(w.to.key) > 0 {
 		if slices.ContainsFunc(changes, func(c connect.Change) bool { return c.Delete }) {
-			sql = append(sql, w.to.remove)
+			if sql = append(sql, w.to.remove...); w.to.claims != nil {
+				sql = append(sql, w.to.claims.release())
+			}
 		}
 		if slices.ContainsFunc(changes, w.hasNullKey) {
 			sql = append(sql, w.to.removeNulls)
 		}
-		if sql = append(sql, w.to.upsert); w.replace {
-			sql = append(sql, w.to.see)
+		if sql = append(sql, w.to.upsert...); w.to.claims != nil {
+			sql = append(sql, w.to.claims.add())
+		}
+		if w.replace {
+			sql = append(sql, w.to.see())
 		}
 	}
 	// Constraints that may wait are checked here, where the rows can still be told apart.
