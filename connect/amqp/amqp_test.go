@@ -149,3 +149,15 @@ func TestSystemSink(t *testing.T) {
 		},
 	})
 }
+
+func TestRejections(t *testing.T) {
+	full := &amqp.Error{Condition: amqp.ErrCondResourceLimitExceeded}
+	for _, e := range []*amqp.Error{nil, full, {Condition: amqp.ErrCondInternalError}} {
+		if blamesMessage(e) || !connect.IsOutage(rejection(e)) {
+			t.Errorf("the rejection %v is not retried", e)
+		}
+	}
+	if !blamesMessage(&amqp.Error{Condition: amqp.ErrCondDecodeError}) {
+		t.Error("a malformed message is retried")
+	}
+}

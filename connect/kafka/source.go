@@ -32,6 +32,8 @@ var source = []connect.Option{
 const (
 	// pollRecords is how many records are handed over at a time, at most.
 	pollRecords = 5000
+	// sendBytes bounds the records between two positions. A fetch is limited only by its compressed size.
+	sendBytes = 4 << 20
 	// probeEvery is how often the cluster is asked where the topic ends: for how far the source is behind, and whether the cluster is there at all, which
 	// the client's reading doesn't tell.
 	probeEvery = 5 * time.Second
@@ -47,6 +49,8 @@ type reader struct {
 	start start
 	table *changes // nil for a stream
 	avro  *schemas // nil without a registry
+
+	compaction *compaction // nil unless a table reads a compacted topic
 
 	id     string          // of the topic that the offsets belong to
 	next   map[int32]int64 // the next offset of each partition
@@ -134,6 +138,9 @@ func (r *reader) Read(ctx context.Context, from connect.Positions, to connect.In
 	if err := r.begin(ctx, from, to); err != nil {
 		return err
 	}
+	if r.table != nil {
+		r.compaction = newCompaction(r.topic.configs(ctx), from, to)
+	}
 	if r.table != nil && r.table.debezium != nil {
 		r.table.debezium.Warn = func(text string) { connect.Warn(to, "%s", text) }
 	}
@@ -198,14 +205,22 @@ func (r *reader) pass(ctx context.Context, p *kgo.FetchPartition, to connect.Int
 	}
 	name, last := split(p.Partition), p.Records[len(p.Records)-1]
 	r.noteEpoch(last, to)
-	r.out = r.out[:0]
+	size, expected := 0, r.next[p.Partition]
 	for _, in := range p.Records {
-		if in.Attrs.IsControl() {
+		r.compaction.check(in, expected, to)
+		if expected = in.Offset + 1; in.Attrs.IsControl() {
 			continue
+		}
+		if size >= sendBytes {
+			if err := r.flush(ctx, p.Partition, in.Offset, to); err != nil {
+				return err
+			}
+			size = 0
 		}
 		out := connect.Record{Key: in.Key, Value: in.Value, Time: in.Timestamp, Split: name, Place: in.Offset}
 		for _, h := range in.Headers {
 			out.Headers = append(out.Headers, connect.Header{Name: h.Key, Value: h.Value})
+			size += len(h.Key) + len(h.Value)
 		}
 		if r.avro != nil {
 			if err := r.avro.record(ctx, &out); err != nil {
@@ -218,18 +233,16 @@ func (r *reader) pass(ctx context.Context, p *kgo.FetchPartition, to connect.Int
 		}
 		switch kind {
 		case debezium.Upsert, debezium.Delete:
-			r.out = append(r.out, out)
+			r.out, size = append(r.out, out), size+len(out.Key)+len(out.Value)
 		case debezium.Truncate:
 			if err := r.truncate(ctx, in, to); err != nil {
 				return err
 			}
 		}
 	}
-	if err := to.Send(ctx, r.out...); err != nil {
+	if err := r.flush(ctx, p.Partition, last.Offset+1, to); err != nil {
 		return err
 	}
-	r.next[p.Partition] = last.Offset + 1
-	to.Reached(name, strconv.FormatInt(last.Offset+1, 10))
 	left, by := max(0, p.HighWatermark-last.Offset-1), time.Duration(0)
 	if left > 0 {
 		by = max(0, time.Since(last.Timestamp))
@@ -238,19 +251,28 @@ func (r *reader) pass(ctx context.Context, p *kgo.FetchPartition, to connect.Int
 	return nil
 }
 
+// flush sends the gathered records, which are those of a partition before the offset next.
+func (r *reader) flush(ctx context.Context, partition int32, next int64, to connect.Intake) error {
+	if err := to.Send(ctx, r.out...); err != nil {
+		return err
+	}
+	clear(r.out)
+	r.out, r.next[partition] = r.out[:0], next
+	to.Reached(split(partition), strconv.FormatInt(next, 10))
+	return nil
+}
+
 // truncate applies Debezium's event for TRUNCATE. Debezium writes it to one partition only, so with several it is unknown which rows came before it.
 func (r *reader) truncate(ctx context.Context, event *kgo.Record, to connect.Intake) error {
 	if len(r.next) > 1 && !event.Timestamp.After(r.start.at) { // the table starts at this event, as the error below advises
 		return nil
 	}
-	if err := to.Send(ctx, r.out...); err != nil {
+	if err := r.flush(ctx, event.Partition, event.Offset, to); err != nil {
 		return err
 	}
-	r.out = r.out[:0]
 	if len(r.next) == 1 {
 		return to.(connect.Clearer).Clear(ctx) // the intake of a table is a Clearer
 	}
-	to.Reached(split(event.Partition), strconv.FormatInt(event.Offset, 10))
 	return fault.New(fault.Conflict, "the upstream table was truncated (partition %d, offset %d), but the %d partitions of topic %q have no common order; "+
 		"drop table %q and create it again with start = '%s'", event.Partition, event.Offset, len(r.next), r.topic.name, r.Name,
 		event.Timestamp.UTC().Format("2006-01-02 15:04:05.000"))

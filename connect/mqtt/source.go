@@ -17,8 +17,8 @@ import (
 
 const (
 	split = "messages"
-	// batchSize bounds how many messages are handed over at once.
-	batchSize = 1000
+	// batchSize and batchBytes bound the messages between two positions.
+	batchSize, batchBytes = 1000, 4 << 20
 	// quietAfter is how long no message comes until there is none.
 	quietAfter = 100 * time.Millisecond
 )
@@ -189,7 +189,7 @@ func (s *source) hand(ctx context.Context, m *paho.Publish, to connect.Intake) e
 		}
 		size += len(m.Payload)
 		m = nil
-		if len(batch) < batchSize {
+		if len(batch) < batchSize && size < batchBytes {
 			select {
 			case m = <-s.messages:
 			default:

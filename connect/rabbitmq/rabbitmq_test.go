@@ -294,3 +294,16 @@ func TestWrongAnswers(t *testing.T) {
 		}
 	}
 }
+
+// TestSystemLargeRow checks that a row above the broker's default limit of 16 MiB does not stop the others.
+func TestSystemLargeRow(t *testing.T) {
+	url := server(t)
+	queue := declare(t, url, "classic")
+	w := sourcecheck.OpenWriter(t, Connector(), "c/1", map[string]string{"url": url, "queue": queue})
+	if refused := w.Write("large,x,"+strings.Repeat("x", 17<<20), "small,x,1"); fmt.Sprint(refused) != "[large]" {
+		t.Errorf("refused %q", refused)
+	}
+	if m, ok, err := channel(t, url).Get(queue, true); err != nil || !ok || !bytes.Contains(m.Body, []byte("small")) {
+		t.Errorf("the queue has %.100q: %v", m.Body, err)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -29,6 +30,7 @@ type sink struct {
 	exchange  string // empty: the routing key is the queue's name
 	key       connect.Template
 	mandatory bool
+	maxBody   int // the broker's max_message_size; 0 until a message has exceeded it
 
 	conn     *amqp.Connection
 	ch       *amqp.Channel
@@ -40,7 +42,7 @@ type sink struct {
 
 func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) {
 	o := spec.Options
-	s := &sink{spec: spec, encoder: connect.NewEncoder(spec), exchange: o.Text("exchange"), mandatory: o.Bool("mandatory"), returned: make(chan amqp.Return, window)}
+	s := &sink{spec: spec, encoder: connect.NewEncoder(spec), exchange: o.Text("exchange"), mandatory: o.Bool("mandatory")}
 	option := "queue"
 	switch {
 	case s.exchange == "" && !o.Has("queue"):
@@ -60,15 +62,22 @@ func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) 
 		return nil, err
 	}
 	go s.watch(s.conn.NotifyBlocked(make(chan amqp.Blocking, 1)))
-	if s.ch, err = s.conn.Channel(); err == nil {
-		s.ch.NotifyReturn(s.returned)
-		s.ended = s.ch.NotifyClose(make(chan *amqp.Error, 1))
-		err = s.ch.Confirm(false)
-	}
-	if err != nil {
-		return nil, errors.Join(s.explain(err), s.Close())
+	if err := s.openChannel(); err != nil {
+		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
+}
+
+func (s *sink) openChannel() error {
+	ch, err := s.conn.Channel()
+	if err == nil {
+		s.ch, s.returned, s.ended = ch, ch.NotifyReturn(make(chan amqp.Return, window)), ch.NotifyClose(make(chan *amqp.Error, 1))
+		err = ch.Confirm(false)
+	}
+	if err != nil {
+		return s.explain(err)
+	}
+	return nil
 }
 
 // watch ends the connection when RabbitMQ stops to read from it: a write would wait for as long as that lasts, and nobody would see why. It ends with the
@@ -126,24 +135,45 @@ func (s *sink) Check(context.Context) error {
 // Position implements connect.Sink.
 func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }
 
+// tooLarge matches the reason with which RabbitMQ closes a channel. AMQP 0-9-1 has no other way to learn the size limit.
+var tooLarge = regexp.MustCompile(`message size \d+ is larger than (?:configured )?max size (\d+)`)
+
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
+	err := s.write(ctx, c)
+	if err == nil {
+		return nil
+	}
+	match := tooLarge.FindStringSubmatch(err.Error())
+	if match == nil {
+		return err
+	}
+	s.maxBody, _ = strconv.Atoi(match[1]) // the limit is at most 512 MiB
+	if err := s.openChannel(); err != nil {
+		return err
+	}
+	return s.write(ctx, c)
+}
+
+func (s *sink) write(ctx context.Context, c *connect.Commit) error {
 	changes, err := s.encoder.Due(c)
 	if err != nil {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = s.conn.CloseDeadline(time.Now()) })() // a write can wait for the server
 	var sent []*amqp.DeferredConfirmation                                           // not confirmed yet, in their order
-	var homeless connect.Refusals                                                   // what no queue has taken
+	var refused connect.Refusals
 	for change, err := range changes {
 		if err != nil {
 			return err
 		}
 		m, key := s.encoder.Encode(change), s.key.Of(change.Row)
 		if len(key) > maxName || len(m.Key) > maxKey {
-			if err := c.Refuse(change, fmt.Errorf("the name of %d or key of %d bytes is too long for RabbitMQ", len(key), len(m.Key))); err != nil {
-				return err
-			}
+			refused.Add(change.ID(), fmt.Errorf("the name of %d or key of %d bytes is too long for RabbitMQ", len(key), len(m.Key)))
+			continue
+		}
+		if s.maxBody > 0 && len(m.Value) > s.maxBody {
+			refused.Add(change.ID(), fmt.Errorf("the message has %d bytes, but RabbitMQ accepts %d; raise its max_message_size", len(m.Value), s.maxBody))
 			continue
 		}
 		confirmed, err := s.ch.PublishWithDeferredConfirm(s.exchange, key, s.mandatory, false, s.message(&m, change.Tick))
@@ -151,16 +181,16 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 			return s.explain(err)
 		}
 		if sent = append(sent, confirmed); len(sent) == window {
-			if err := s.confirmed(ctx, sent[:window/2], &homeless); err != nil {
+			if err := s.confirmed(ctx, sent[:window/2], &refused); err != nil {
 				return err
 			}
 			sent = append(sent[:0], sent[window/2:]...)
 		}
 	}
-	if err := s.confirmed(ctx, sent, &homeless); err != nil {
+	if err := s.confirmed(ctx, sent, &refused); err != nil {
 		return err
 	}
-	return homeless.Report(c)
+	return refused.Report(c)
 }
 
 func (s *sink) message(m *connect.Message, tick uint64) amqp.Publishing {
@@ -177,7 +207,7 @@ func (s *sink) message(m *connect.Message, tick uint64) amqp.Publishing {
 }
 
 // confirmed waits until RabbitMQ has these messages on disk. It sends back what no queue takes before it confirms it.
-func (s *sink) confirmed(ctx context.Context, sent []*amqp.DeferredConfirmation, homeless *connect.Refusals) error {
+func (s *sink) confirmed(ctx context.Context, sent []*amqp.DeferredConfirmation, refused *connect.Refusals) error {
 	for _, c := range sent {
 		if ok, err := c.WaitContext(ctx); err != nil {
 			return err
@@ -193,7 +223,7 @@ func (s *sink) confirmed(ctx context.Context, sent []*amqp.DeferredConfirmation,
 		if name, fixed := s.key.Fixed(); fixed && s.exchange == "" {
 			return fault.New(fault.NotFound, "RabbitMQ has no queue %q", name)
 		}
-		homeless.Add(changeOf(r.MessageId), fmt.Errorf("no queue takes messages of exchange %q with routing key %q", r.Exchange, r.RoutingKey))
+		refused.Add(changeOf(r.MessageId), fmt.Errorf("no queue takes messages of exchange %q with routing key %q", r.Exchange, r.RoutingKey))
 	}
 	return nil
 }

@@ -148,7 +148,9 @@ func (s *source) Read(ctx context.Context, from connect.Positions, to connect.In
 		records, size := make([]connect.Record, len(entries)), 1
 		for i, e := range entries {
 			records[i] = s.record(e)
-			size += len(records[i].Value)
+			for _, field := range e.fields {
+				size += len(field)
+			}
 		}
 		if err := to.Send(ctx, records...); err != nil {
 			return err
@@ -320,8 +322,24 @@ func (s *source) next(at *position, most int, to connect.Intake) (entries []entr
 	if lost := about.added - about.length - at.count; at.count >= 0 && lost > 0 && (about.length == 0 || at.last.before(about.first)) {
 		return nil, end, s.spec.Gone(fmt.Sprintf("%d entries after %s of stream %s", lost, at.last, s.stream))
 	}
-	s.advance(at, &about, entries, most, to)
+	read := len(entries)
+	entries = limitBytes(entries)
+	s.advance(at, &about, entries, read == most || len(entries) < read, to)
 	return entries, about.end, nil
+}
+
+// limitBytes returns the first entries that reach readBytes. Entries may be much larger than the earlier ones from which their number was chosen.
+func limitBytes(entries []entry) []entry {
+	size := 0
+	for i, e := range entries {
+		for _, field := range e.fields {
+			size += len(field)
+		}
+		if size >= readBytes {
+			return entries[:i+1]
+		}
+	}
+	return entries
 }
 
 // recreated reports whether the stream is not the one in which the position was taken. last is the entry that now has the position's ID, if any.
@@ -339,15 +357,15 @@ func recreated(about *info, at *position, last []entry) bool {
 	return counted && about.deleted == (id{}) && about.added-about.length < at.count
 }
 
-// advance moves the position past entries. At the stream's end, the counters show whether XDEL removed entries that were never read.
-func (s *source) advance(at *position, about *info, entries []entry, most int, to connect.Intake) {
+// advance moves the position past entries, after which there may be more. At the stream's end, the counters show whether XDEL removed entries that were never read.
+func (s *source) advance(at *position, about *info, entries []entry, more bool, to connect.Intake) {
 	if n := len(entries); n > 0 {
 		at.last, at.sum = entries[n-1].at, entries[n-1].checksum()
 	}
 	if at.count >= 0 {
 		at.count += int64(len(entries))
 	}
-	if at.last != about.end && (len(entries) == most || about.end.before(at.last)) {
+	if at.last != about.end && (more || about.end.before(at.last)) {
 		return
 	}
 	if lost := about.added - at.count; at.count >= 0 && lost > 0 {
