@@ -181,6 +181,9 @@ func (w *writer) Position(ctx context.Context) (tick uint64, kept bool, err erro
 	}
 	// If the topic has records all the same, the progress topic may have been deleted. The node's own progress then avoids writing everything again.
 	first, ends, err := w.topic.extent(ctx)
+	if missing := new(connect.OptionError); errors.As(err, &missing) {
+		return 0, true, fault.New(fault.Unavailable, "topic %q was created, but not all brokers know it yet", w.topic.name)
+	}
 	return 0, maps.Equal(first, ends), err
 }
 

@@ -11,7 +11,7 @@ import (
 
 var errNotComparable = fault.New(fault.Unsupported, "a Redis stream cannot be read by key; only a sink that writes a key for each row can be compared")
 
-// Compare implements connect.Comparer. A key that the sink has not written counts as missing, whatever it holds.
+// Compare implements connect.Comparer. A row whose key holds data of another writer is missing.
 func (s *sink) Compare(ctx context.Context, changes []connect.Change) ([]connect.Comparison, error) {
 	if s.stream != "" {
 		return nil, errNotComparable
@@ -34,13 +34,13 @@ func (s *sink) Compare(ctx context.Context, changes []connect.Change) ([]connect
 	}
 	out := make([]connect.Comparison, len(rows))
 	for i, r := range rows {
-		found := r.exists && r.owned && r.conflict == nil
+		found := r.exists && r.conflict == nil
 		out[i] = connect.Comparison{Found: found, Equal: found && contents[i].equal(r.content), Key: r.name}
 	}
 	return out, nil
 }
 
-// Keys implements connect.Comparer. It lists only keys that the sink has written: other keys that match key_format belong to other writers.
+// Keys implements connect.Comparer. It lists the keys that the sink has written or would adopt.
 func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
 	if s.stream != "" {
 		return errNotComparable
@@ -50,7 +50,7 @@ func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
 		return err
 	}
 	defer done()
-	return s.explain(s.scanWritten(func(names []string) error {
+	list := func(names []string) error {
 		calls := make([][]any, len(names))
 		for i, name := range names {
 			calls[i] = []any{"EXISTS", name}
@@ -68,5 +68,9 @@ func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
 			}
 		}
 		return nil
-	}))
+	}
+	if err := s.scanWritten(list); err != nil {
+		return s.explain(err)
+	}
+	return s.explain(s.scanOrphans(list))
 }

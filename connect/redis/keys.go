@@ -13,27 +13,18 @@ const batchBytes = 4 << 20
 
 var errEmpty = errors.New("all columns are NULL, and a Redis hash needs a field; use value = 'string'")
 
-// writeKeys adds the commands that bring the sink's keys up to date.
+// writeKeys adds the commands that bring the sink's keys up to date. A commit has its deletions first, which may free a name for another row.
 func (t *transaction) writeKeys(c *connect.Commit) error {
 	if c.Whole {
 		if err := t.deleteUnlisted(c); err != nil {
 			return err
 		}
-	} else if err := t.writeRows(c, true); err != nil { // deletions come first, because they may free a name for another row
-		return err
 	}
-	return t.writeRows(c, false)
-}
-
-func (t *transaction) writeRows(c *connect.Commit, deletions bool) error {
 	var batch []*row
 	size := 0
 	for change, err := range c.Changes {
 		if err != nil {
 			return callerError{err}
-		}
-		if change.Delete != deletions {
-			continue
 		}
 		batch = append(batch, t.rowOf(change))
 		for _, v := range change.Row {
@@ -106,13 +97,13 @@ func (t *transaction) deleteKey(name string) {
 
 // deleteUnlisted deletes the keys that the sink has written and a commit of all rows lacks. The commit's names are collected in Redis, to bound the node's memory.
 func (t *transaction) deleteUnlisted(c *connect.Commit) error {
-	if written, err := redis.Bool(t.reader.Do("EXISTS", t.written)); err != nil || !written {
+	if written, err := redis.Bool(t.reader.Do("EXISTS", t.written)); err != nil || !written && !c.Resync {
 		return err
 	}
 	if err := t.list(c); err != nil {
 		return err
 	}
-	return t.scanWritten(func(names []string) error {
+	remove := func(names []string) error {
 		calls := make([][]any, len(names))
 		for i, name := range names {
 			calls[i] = []any{"SISMEMBER", t.listed, name}
@@ -127,7 +118,11 @@ func (t *transaction) deleteUnlisted(c *connect.Commit) error {
 			}
 		}
 		return t.splitIfFull()
-	})
+	}
+	if err := t.scanWritten(remove); err != nil || !c.Resync {
+		return err
+	}
+	return t.scanOrphans(remove)
 }
 
 func (s *sink) list(c *connect.Commit) error {
@@ -157,8 +152,12 @@ func (s *sink) list(c *connect.Commit) error {
 
 // scanWritten passes the names of the sink's keys to fn. A name is repeated only if the set shrinks during the scan.
 func (s *sink) scanWritten(fn func(names []string) error) error {
+	return s.scan(func(cursor string) (any, error) { return s.reader.Do("SSCAN", s.written, cursor, "COUNT", manyKeys) }, fn)
+}
+
+func (s *sink) scan(next func(cursor string) (any, error), fn func(names []string) error) error {
 	for cursor := "0"; ; {
-		answer, err := redis.Values(s.reader.Do("SSCAN", s.written, cursor, "COUNT", manyKeys))
+		answer, err := redis.Values(next(cursor))
 		var names []string
 		if err == nil {
 			_, err = redis.Scan(answer, &cursor, &names)

@@ -65,17 +65,23 @@ func (s *sink) rowOf(c *connect.Change) *row {
 	return r
 }
 
+// columns returns the fields of a hash, or the members of a string that is a JSON object.
+func (c content) columns() map[string][]byte {
+	if c.kind != "string" {
+		return c.fields
+	}
+	var members map[string]json.RawMessage
+	_ = json.Unmarshal(c.text, &members) // anything but an object has no members
+	fields := make(map[string][]byte, len(members))
+	for name, value := range members {
+		fields[name] = value
+	}
+	return fields
+}
+
 // identity returns the key columns in a key's content. shaped is false if the sink could not have written that content.
 func (s *sink) identity(c content) (identity string, shaped bool) {
-	fields := c.fields
-	if c.kind == "string" {
-		var members map[string]json.RawMessage
-		_ = json.Unmarshal(c.text, &members) // anything but an object has no members
-		fields = make(map[string][]byte, len(members))
-		for name, value := range members {
-			fields[name] = value
-		}
-	}
+	fields := c.columns()
 	shaped = len(fields) > 0 && s.text == (c.kind == "string")
 	for name := range fields {
 		shaped = shaped && s.spec.Columns.Index(name) >= 0

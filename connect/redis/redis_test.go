@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -330,9 +331,14 @@ func TestSystemForeignKeys(t *testing.T) {
 		if got != "foreignforeignforeign2" {
 			t.Errorf("%s: other writers' keys hold %s", value, got)
 		}
-		expect(first, "", "x,y:z,3", "x:y,z") // the deletion frees the name, whatever the order
+		expect(first, "", "x:y,z", "x,y:z,3") // the deletion frees the name
 		if err := first.Sink.(connect.Dropper).Drop(t.Context()); err != nil {
 			t.Fatal(err)
+		}
+		var listed []string
+		err := second.Sink.(connect.Comparer).Keys(t.Context(), func(key string) error { listed = append(listed, key); return nil })
+		if slices.Sort(listed); err != nil || fmt.Sprint(listed) != "[k:own: k:x:y:z]" {
+			t.Errorf("%s: the successor lists %q: %v", value, listed, err)
 		}
 		expect(second, "", "own,,3", "x,y:z") // a successor adopts the keys of a dropped sink
 		if got := do(t, url, "EXISTS", "k:own:") + do(t, url, "EXISTS", "k:x:y:z"); got != "10" {

@@ -64,6 +64,8 @@ var conversions = []struct {
 	{column(record.Text, ""), `"type":"bytes","name":"io.debezium.data.Bits","parameters":{"length":"10"}`, "", `"AQI="`, `"1000000001"`},
 	{column(record.JSONB, ""), "", "", `"{\"a\":1}"`, `{"a":1}`},
 	{column(record.JSONB, ""), "", "", `"1},\"id\":{"`, "error"},
+	{column(record.JSONB, ""), "", "", `"null"`, record.JSONNull},
+	{column(record.Date, ""), "", "", "2146033979", `"infinity"`},
 	{column(record.JSONB, ""), "", "millrace", `"text"`, `"text"`},
 	{column(record.Numeric, ""), decimal2, "", `"/w=="`, "-0.01"},
 	{column(record.Double, ""), decimal2, "", `"1234"`, "-26588.24"},

@@ -37,7 +37,10 @@ var infinities = map[record.Type]map[int64]int64{
 		9223372036825200000: record.Infinity, math.MaxInt64: record.Infinity,
 		-9223372036832400000: record.MinusInfinity, math.MinInt64: record.MinusInfinity,
 	},
-	record.Date: {math.MaxInt32: record.Infinity, math.MinInt32: record.MinusInfinity},
+	record.Date: { // these result from overflows, which differ between versions and between the snapshot and the log
+		2146033979: record.Infinity, -2147472692: record.Infinity, -622191234: record.Infinity,
+		-2147472691: record.MinusInfinity, -625821272: record.MinusInfinity,
+	},
 }
 
 const (

@@ -95,7 +95,10 @@ func (c *Converter) stringValue(dst, raw []byte, f record.Field, s *schema) ([]b
 		if !json.Valid([]byte(text)) {
 			return nil, fmt.Errorf("%.50q is not a JSON document; declare the column TEXT", text)
 		}
-		return append(dst, strings.TrimSpace(text)...), nil
+		if text = strings.TrimSpace(text); text == "null" {
+			text = record.JSONNull
+		}
+		return append(dst, text...), nil
 	case f.Type == record.Numeric && s == nil:
 		return c.decimal(dst, text, f)
 	case f.Type.IsInstant(), f.Type == record.Date:

@@ -38,7 +38,7 @@ func OpenWriter(t *testing.T, connector *connect.Connector, id string, given map
 	return &Writer{Sink: sink, t: t}
 }
 
-// Write commits changes, "a,b,v" for a row and "a,b" for a deletion. It returns the column a of those that the sink refuses.
+// Write commits changes, "a,b,v" for a row and "a,b" for a deletion, which must come first. It returns the column a of those that the sink refuses.
 func (w *Writer) Write(changes ...string) (refused []string) {
 	w.t.Helper()
 	w.tick++
