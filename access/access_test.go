@@ -261,42 +261,6 @@ func TestConversation(t *testing.T) {
 	}
 }
 
-// TestThrottle: guessing becomes slow, and the right password isn't kept waiting.
-func TestThrottle(t *testing.T) {
-	var th throttle
-	var last time.Duration
-	for i := range 20 {
-		f, d := th.count("a")
-		if i < freeFailures && d != 0 || d < last || d > longestDelay {
-			t.Fatalf("failure %d is answered after %s", i+1, d)
-		}
-		if last = d; d > 0 {
-			f.delayed--
-		}
-	}
-	if last != longestDelay || !th.admit("a:99") {
-		t.Errorf("after 20 failures %s", last)
-	}
-	th.succeeded("a:5")
-	if _, d := th.count("a"); d != 0 {
-		t.Errorf("a success isn't counted: %s", d)
-	}
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	for range maxDelayed + freeFailures {
-		th.count("b")
-	}
-	if th.failed(ended, "b:1"); th.admit("b:1") {
-		t.Error("an address may try as often at once as it likes")
-	}
-	for i := range maxAddresses + 10 {
-		th.count(strings.Repeat("c", i%7) + string(rune(i+1000)))
-	}
-	if len(th.by) > maxAddresses {
-		t.Errorf("%d addresses are kept", len(th.by))
-	}
-}
-
 // TestVerifier: what PostgreSQL 15 stores is understood. The example is RFC 7677's.
 func TestVerifier(t *testing.T) {
 	v, err := derive(SHA256, "pencil", []byte{0x5b, 0x6d, 0x99, 0x68, 0x9d, 0x12, 0x35, 0x8e, 0xec, 0xa0, 0x4b, 0x14, 0x12, 0x36, 0xfa, 0x81}, 4096)

@@ -1,6 +1,10 @@
 package access
 
-import "context"
+import (
+	"context"
+
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
 
 // Method is how somebody has shown who he is.
 type Method uint8
@@ -24,6 +28,15 @@ type Identity struct {
 	token uint64 // the one that it came with
 	login uint64 // after SET ROLE: the role that has logged in, if it was one
 	acts  bool   // after SET ROLE: it has the rights of Role alone
+
+	// A console login stands for the password on each request, so it ends when that password changes or expires.
+	cookie   bool
+	verifier string
+}
+
+// ByCookie returns the identity of a browser whose cookie for a role has been verified.
+func ByCookie(r *internalv1.RoleDef, from string) Identity {
+	return Identity{Role: r.Id, Name: r.Name, How: ByPassword, From: from, cookie: true, verifier: r.Password}
 }
 
 // Admin is the name of the superuser that each cluster has from the moment when clients have to log in.
@@ -49,4 +62,19 @@ func WithNode(ctx context.Context) context.Context { return With(ctx, Node) }
 func From(ctx context.Context) Identity {
 	id, _ := ctx.Value(identityKey{}).(Identity)
 	return id
+}
+
+type clientKey struct{}
+
+// ForClient returns a context that remembers the client for which the node acts, even after WithNode.
+func ForClient(ctx context.Context, id Identity) context.Context {
+	return context.WithValue(ctx, clientKey{}, id)
+}
+
+// Client returns the identity given to ForClient, or else otherwise.
+func Client(ctx context.Context, otherwise Identity) Identity {
+	if id, ok := ctx.Value(clientKey{}).(Identity); ok {
+		return id
+	}
+	return otherwise
 }

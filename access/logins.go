@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/base64"
 	"strings"
 	"sync"
 	"time"
@@ -65,18 +64,19 @@ func (l *Logins) Password(ctx context.Context, from, name, password string) (Ide
 	if p.Open() {
 		return unasked(from, name), nil
 	}
-	if !l.throttle.admit(from) {
+	if !l.throttle.admit(from, name) {
 		return Identity{}, errTooMany
 	}
 	v, known := p.verifier(SHA256, name)
-	if known && l.checked.has(name, password, v) {
-		return l.back(of(p.Role(name), ByPassword, from), ""), nil
+	if !known || !l.checked.has(name, password, v) {
+		if right := v.Is(password); !right || !known {
+			return l.refuse(ctx, Identity{Name: name, How: ByPassword, From: from}, errRefused(name))
+		}
+		l.checked.add(name, password, v)
 	}
-	if right := v.Is(password); !right || !known {
-		return l.refuse(ctx, Identity{Name: name, How: ByPassword, From: from}, errRefused(name))
+	if !l.throttle.answer(ctx, from, name, true) {
+		return Identity{}, errTooMany
 	}
-	l.checked.add(name, password, v)
-	l.throttle.succeeded(from)
 	return l.back(of(p.Role(name), ByPassword, from), ""), nil
 }
 
@@ -89,11 +89,12 @@ func (l *Logins) Token(ctx context.Context, from, token string) (Identity, error
 	if p.Open() {
 		return unasked(from, ""), nil
 	}
-	if !l.throttle.admit(from) {
-		return Identity{}, errTooMany
-	}
+	// A token cannot be guessed, so a valid one is never throttled.
 	t, ok := p.tokens[sum]
-	if !ok || !t.role.Login || p.past(t.def.ValidUntilUs) {
+	if !ok || !t.role.Login || !p.tokenValid(t.role.Id, t.def.Id) {
+		if !l.throttle.admit(from, "") {
+			return Identity{}, errTooMany
+		}
 		return l.refuse(ctx, Identity{How: ByToken, From: from}, fault.New(fault.Unauthenticated, "the token isn't known, or is out of date").WithReason("WRONG_TOKEN"))
 	}
 	id := of(t.role, ByToken, from)
@@ -119,7 +120,6 @@ func of(r *internalv1.RoleDef, how Method, from string) Identity {
 }
 
 func (l *Logins) welcome(id Identity) Identity {
-	l.throttle.succeeded(id.From)
 	l.Note(Event{Who: id, Action: "LOGIN", Outcome: "ok"})
 	return id
 }
@@ -132,11 +132,13 @@ func (l *Logins) back(id Identity, by string) Identity {
 	return id
 }
 
-// refuse answers when guessing further should be possible.
+// refuse audits a failed login, and returns once the throttle lets the client know.
 func (l *Logins) refuse(ctx context.Context, who Identity, why error) (Identity, error) {
 	l.Note(Event{Who: who, Action: "LOGIN", Outcome: why.Error()})
 	l.told.forget(host(who.From))
-	l.throttle.failed(ctx, who.From)
+	if !l.throttle.answer(ctx, who.From, who.Name, false) {
+		return Identity{}, errTooMany
+	}
 	return Identity{}, why
 }
 
@@ -156,7 +158,7 @@ type Conversation struct {
 // Converse begins a login. name is what the client has called itself already; empty: its first message says it. A client that speaks TLS may bind
 // the login to that, so that nobody in between can use it: binding is of the server's certificate; the zero value: there is none.
 func (l *Logins) Converse(from, name string, m Mechanism, binding scram.ChannelBinding) (*Conversation, error) {
-	if !l.throttle.admit(from) {
+	if !l.throttle.admit(from, name) {
 		return nil, errTooMany
 	}
 	c := &Conversation{l: l, from: from, name: name}
@@ -180,17 +182,14 @@ func (l *Logins) Converse(from, name string, m Mechanism, binding scram.ChannelB
 }
 
 // ConverseKafka is Converse for Kafka's clients, some of which aren't quite right: see KafkaExchange.
-func (l *Logins) ConverseKafka(from string, m Mechanism) (*Conversation, error) {
-	if !l.throttle.admit(from) {
-		return nil, errTooMany
-	}
+func (l *Logins) ConverseKafka(from string, m Mechanism) *Conversation {
 	c := &Conversation{l: l, from: from}
 	c.talk = NewKafkaExchange(m, func(name string) (v Verifier, err error) {
 		c.name = name
 		v, c.known = l.Policy().verifier(m, name)
 		return v, nil
 	})
-	return c, nil
+	return c
 }
 
 // Step takes a message of the client and returns the answer to it; done tells that the client has logged in, and Identity says who he is. An error ends
@@ -200,8 +199,12 @@ func (c *Conversation) Step(ctx context.Context, message string) (answer string,
 	switch {
 	case err != nil && strings.HasPrefix(answer, "e=") && answer != scram.ErrInvalidProof:
 		return answer, false, fault.New(fault.Unauthenticated, "the login broke off: %v", err)
+	case !c.l.throttle.admit(c.from, c.name):
+		return "", false, errTooMany
 	case err != nil || c.talk.Valid() && !c.known:
-		_, err = c.l.refuse(ctx, Identity{Name: c.name, How: ByPassword, From: c.from}, errRefused(c.name))
+		if _, err = c.l.refuse(ctx, Identity{Name: c.name, How: ByPassword, From: c.from}, errRefused(c.name)); err == errTooMany {
+			answer = "" // it would reveal the result
+		}
 		return answer, false, err
 	case !c.talk.Valid():
 		return answer, false, nil
@@ -211,25 +214,15 @@ func (c *Conversation) Step(ctx context.Context, message string) (answer string,
 		_, err = c.l.refuse(ctx, Identity{Name: c.name, How: ByPassword, From: c.from}, errRefused(c.name))
 		return "", false, err
 	}
+	if !c.l.throttle.answer(ctx, c.from, c.name, true) {
+		return "", false, errTooMany
+	}
 	c.who = c.l.welcome(of(role, ByPassword, c.from))
 	return answer, true, nil
 }
 
 // Identity is who has logged in, once Step says done.
 func (c *Conversation) Identity() Identity { return c.who }
-
-// tokenPrefix lets people, and programs that look for secrets in the wrong places, know one when they see it.
-const tokenPrefix = "mrt_"
-
-// IsToken tells whether a text looks like a token, for clients that send theirs as a password.
-func IsToken(text string) bool { return strings.HasPrefix(text, tokenPrefix) }
-
-// NewToken draws a token, which is shown once, and what is kept of it.
-func NewToken() (token string, sum []byte) {
-	token = tokenPrefix + base64.RawURLEncoding.EncodeToString(random())
-	hash := sha256.Sum256([]byte(token))
-	return token, hash[:]
-}
 
 // checked remembers which passwords were right, without keeping them: hashing one takes a millisecond on purpose.
 type checked struct {

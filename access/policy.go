@@ -48,6 +48,7 @@ type Policy struct {
 	objects map[objectKey]*internalv1.ObjectAccess
 	schemas map[string]bool // those that somebody has made
 	tokens  map[[sha256.Size]byte]tokenOf
+	gaps    map[string][]gap // by derived relation
 	secret  []byte
 	clock   func() time.Time
 }
@@ -208,8 +209,11 @@ func (p *Policy) Standing(who Identity) error {
 		if r == nil || !r.Login {
 			return fault.New(fault.Unauthenticated, "role %q may not log in any more", who.Name)
 		}
-		if who.How == ByToken && !slices.ContainsFunc(r.Tokens, func(t *internalv1.TokenDef) bool { return t.Id == who.token && !p.past(t.ValidUntilUs) }) {
+		if who.How == ByToken && !p.tokenValid(who.Role, who.token) {
 			return fault.New(fault.Unauthenticated, "the token that role %q came with was dropped, or is out of date", who.Name)
+		}
+		if who.cookie && (who.verifier != r.Password || p.past(r.ValidUntilUs)) {
+			return fault.New(fault.Unauthenticated, "the password of role %q has changed or expired; log in again", who.Name).WithReason("NO_LOGIN")
 		}
 		return nil
 	}
@@ -232,13 +236,44 @@ func (p *Policy) Superuser(who Identity, what string) error {
 	return fault.New(fault.Denied, "permission denied: %s needs a superuser", what)
 }
 
-// Check refuses who doesn't have all of the privileges that want has, and of a relation who may not use its schema. Whoever is there may use public.
+// Check refuses a client that may not use an object with all the privileges in want: see Granted and Sources.
 func (p *Policy) Check(who Identity, want Privilege, on Object) error {
+	if err := p.Granted(who, want, on); err != nil || len(p.gaps[on.Name]) == 0 || p.IsSuperuser(who) {
+		return err
+	}
+	return p.Sources(want, on)
+}
+
+// Sees reports whether lists and statistics show an object to a client: the client has some privilege on it, or is a member of pg_monitor.
+func (p *Policy) Sees(who Identity, on Object) bool {
+	if p.Standing(who) != nil {
+		return false
+	}
+	has, _ := p.Privileges(who.Role, on)
+	return has != 0 || p.IsSuperuser(who) || p.holds[who.Role][monitor]
+}
+
+// schemaOf returns the schema of a relation that is not in public.
+func (p *Policy) schemaOf(on Object) (Object, bool) {
+	schema, _, ok := strings.Cut(on.Name, ".")
+	return Object{Class: Schema, Name: schema}, ok && on.Class == Relation && p.schemas[schema]
+}
+
+// MayCreate refuses a client that lacks CREATE on the schema which a relation of that name would be in.
+func (p *Policy) MayCreate(who Identity, name string) error {
+	if schema, ok := p.schemaOf(Object{Class: Relation, Name: name}); ok {
+		return p.Check(who, Create, schema)
+	}
+	return p.Check(who, Create, Public)
+}
+
+// Granted refuses a client that lacks one of the privileges in want, or USAGE on the relation's schema. Every role may use the schema public.
+func (p *Policy) Granted(who Identity, want Privilege, on Object) error {
 	if err := p.Standing(who); err != nil || p.IsSuperuser(who) {
 		return err
 	}
-	if schema, _, ok := strings.Cut(on.Name, "."); ok && on.Class == Relation && p.schemas[schema] {
-		if err := p.Check(who, Usage, Object{Class: Schema, Name: schema}); err != nil {
+	if schema, ok := p.schemaOf(on); ok {
+		if err := p.Granted(who, Usage, schema); err != nil {
 			return err
 		}
 	}

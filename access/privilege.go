@@ -1,6 +1,7 @@
 package access
 
 import (
+	"slices"
 	"strings"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -123,3 +124,14 @@ func printable(r rune) rune {
 	}
 	return r
 }
+
+// HasInsertOnly reports whether a table's grants may leave some role with INSERT but without UPDATE.
+func HasInsertOnly(grants []*internalv1.Grant) bool {
+	return slices.ContainsFunc(grants, func(g *internalv1.Grant) bool { return Privilege(g.Privileges)&(Insert|Update) == Insert })
+}
+
+// A gRPC client that describes a stream in order to read it sends this metadata, so that a refusal recommends SELECT and not INSERT.
+const (
+	PurposeHeader = "millrace-purpose"
+	PurposeRead   = "read"
+)

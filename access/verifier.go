@@ -131,12 +131,12 @@ func ParseVerifier(text string) (v Verifier, ok bool) {
 	return v, true
 }
 
-// nobodys is the verifier of a name that has none: the same at each try and on each node, so that nobody finds out which names there are, and
-// no password fits.
+// nobodys is the mock verifier of a name that has none; no password matches it. Like a real one, it is the same on each attempt and each node, and
+// differs between mechanisms, so that it does not reveal which roles exist.
 func (p *Policy) nobodys(m Mechanism, name string) Verifier {
 	size := m.hash()().Size()
 	return Verifier{
-		Mechanism: m, Iterations: iterations, Salt: p.Sign("salt", []byte(name))[:saltBytes],
+		Mechanism: m, Iterations: iterations, Salt: p.Sign("salt "+string(m), []byte(name))[:saltBytes],
 		Stored: make([]byte, size), Server: make([]byte, size),
 	}
 }

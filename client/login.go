@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/base64"
+	"errors"
 	"net"
 	"os"
 	"strings"
@@ -152,14 +153,14 @@ func (h *handshake) ClientHandshake(ctx context.Context, authority string, conn 
 			err := fault.New(fault.Invalid, "nothing was sent to %s: a password or token would go there without encryption; use TLS, with the certificates of the cluster",
 				conn.RemoteAddr()).WithReason(reasonPlaintext)
 			h.refused(err)
-			return nil, nil, err
+			return nil, nil, withoutStatus(err)
 		}
 		return h.TransportCredentials.ClientHandshake(ctx, authority, conn)
 	}
 	config, err := h.l.tls()
 	if err != nil {
 		h.refused(fault.Wrap(fault.Invalid, err, "certificates").WithReason(reasonCertificate))
-		return nil, nil, err
+		return nil, nil, withoutStatus(err)
 	}
 	if config.ServerName != "" {
 		authority = config.ServerName
@@ -168,6 +169,9 @@ func (h *handshake) ClientHandshake(ctx context.Context, authority string, conn 
 	h.refused(explainTLS(conn.RemoteAddr().String(), err))
 	return out, info, err
 }
+
+// withoutStatus strips the gRPC status from the error of a handshake. gRPC allows only some codes there, and buries any other under an internal error.
+func withoutStatus(err error) error { return errors.New(err.Error()) }
 
 // Reasons why no connection can be made to a node. Others may have other certificates.
 const (

@@ -52,19 +52,27 @@ func auditTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.
 // auditor writes down who has logged in, was refused, or has changed the catalog.
 type auditor struct{ n *Node }
 
-// attribute tells the catalog who asks for a change. In an open cluster that is nobody's business, and older nodes wouldn't know it.
-func (au auditor) attribute(cmd *internalv1.Command, who access.Identity) {
+// attribute records in a command which client asks for it, and refuses names that the client may not take.
+func (au auditor) attribute(cmd *internalv1.Command, who access.Identity) error {
 	if who.How == access.ByNode || who.How == access.Nobody {
-		return
+		return nil
 	}
-	// In an open cluster nobody is asked who he is, and older nodes wouldn't know the fields. But who closes it is the first that an auditor asks for.
+	displaces, err := au.n.catalog().CheckNames(who, cmd)
+	if err != nil {
+		return err
+	}
+	// While authentication is off there is no audit log, and older nodes would not know the fields. The command that turns it on is the first entry.
 	if cmd.By = session.OwnerFor(au.n.policy(), who); au.n.policy().Open() && cmd.GetChangeAccess() == nil {
-		return
+		return nil
 	}
 	if cmd.Origin == nil {
 		cmd.Origin = originOf(cmd)
 	}
+	if displaces {
+		cmd.Origin.Also = append(cmd.Origin.Also, &internalv1.Origin{Action: "DROP ALERT", Object: catalog.BuiltInAlert})
+	}
 	cmd.Origin.Role, cmd.Origin.From = who.Name, hostOf(who.From)
+	return nil
 }
 
 // originOf names what a command does, and with what, from its fields: an operation is named as its statement, and has the name itself or in what it defines.

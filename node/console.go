@@ -40,15 +40,13 @@ func (b consoleBackend) Begin(ctx context.Context) (console.Session, error) {
 // Sees implements console.Door.
 func (b consoleBackend) Sees(ctx context.Context, object string) bool {
 	who, err := b.n.door.who(ctx)
-	p := b.n.policy()
-	if err != nil || p.Standing(who) != nil {
+	if err != nil {
 		return false
 	}
-	if p.Monitor(who, "") == nil {
-		return true
+	if object == "" {
+		return b.n.policy().Monitor(who, "") == nil
 	}
-	has, _ := p.Privileges(who.Role, access.Object{Class: access.Relation, Name: object})
-	return object != "" && has != 0
+	return b.n.policy().Sees(who, access.Object{Class: access.Relation, Name: object})
 }
 
 // monitors refuses who may not see how the cluster is.
@@ -119,7 +117,7 @@ func (b consoleBackend) Figures(ctx context.Context) (*console.Figures, error) {
 			x := logs[o.Stream.Id]
 			out.Streams = append(out.Streams, console.Stream{Def: o.Stream, Name: o.Name, Table: o.Kind == syntax.ObjectTable, Records: x.Records, Bytes: x.Bytes, Dead: x.Dead})
 		case syntax.ObjectView:
-			v, _ := b.n.viewOf(c, o, views[o.ID])
+			v, _ := b.viewOf(ctx, c, o, views[o.ID])
 			out.Views = append(out.Views, v)
 		case syntax.ObjectPlainView:
 			out.Views = append(out.Views, plainView(o))

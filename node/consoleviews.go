@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -18,8 +20,18 @@ import (
 )
 
 // viewOf is what the console's list says of a view or alert.
-func (n *Node) viewOf(c *catalog.Snapshot, o *sql.Object, totals *session.ViewTotals) (console.View, session.ViewStatus) {
-	st := n.sessions.Status(c, c.Views[ids.StreamID(o.ID)], totals)
+func (b consoleBackend) viewOf(ctx context.Context, c *catalog.Snapshot, o *sql.Object, totals *session.ViewTotals) (console.View, session.ViewStatus) {
+	def := c.Views[ids.StreamID(o.ID)]
+	st := b.n.sessions.Status(c, def, totals)
+	who, _ := b.n.door.who(ctx) // after an error, the zero identity may read nothing
+	st.LastError = b.n.sessions.Redact(who, c, def, st.LastError)
+	st.Stages = slices.Clone(st.Stages)
+	for i, stage := range st.Stages {
+		st.Stages[i] = proto.CloneOf(stage)
+		for _, part := range st.Stages[i].GetParts() {
+			part.LastError = b.n.sessions.Redact(who, c, def, part.LastError)
+		}
+	}
 	lag, known := st.Lag.(int64)
 	waits, _ := st.WaitsFor.(string)
 	if st.State == "backfilling" && st.Covered > 0 && st.Progress*float64(c.Partitions()) > float64(st.Covered)-1e-6 {
@@ -50,12 +62,12 @@ func (b consoleBackend) View(ctx context.Context, name string) (*console.ViewDet
 	if !ok || o.Plan == nil || o.Kind != syntax.ObjectView && o.Kind != syntax.ObjectAlert {
 		return nil, fault.New(fault.NotFound, "there is no view or alert %q", name)
 	}
-	v, st := b.n.viewOf(c, o, b.n.sessions.ViewFigures(ctx, o.ID)[o.ID])
+	v, st := b.viewOf(ctx, c, o, b.n.sessions.ViewFigures(ctx, o.ID)[o.ID])
 	last, _ := b.n.coord.LastTick()
 	d := c.Views[ids.StreamID(o.ID)]
 	out := &console.ViewDetail{View: v, Statement: d.Sql, Columns: o.Columns, Key: o.Key, Plan: o.Plan, Stages: st.Stages, Holds: st.Culprit, Tick: ids.Tick(st.Tick), Newest: last}
 	for _, other := range c.ByName {
-		if (other.Kind == syntax.ObjectView || other.Kind == syntax.ObjectAlert) && scans(other.Plan, o.ID) {
+		if (other.Kind == syntax.ObjectView || other.Kind == syntax.ObjectAlert) && scans(other.Plan, o.ID) && b.Sees(ctx, other.Name) {
 			out.Readers = append(out.Readers, other.Name)
 		}
 	}

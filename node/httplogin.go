@@ -94,7 +94,11 @@ func (dr door) byCookie(ctx context.Context, s sent) (access.Identity, error) {
 	case errors.Join(err, eerr) != nil || p.Time().Unix() >= end || !r.GetLogin() || !sameText(sign, dr.cookieSign(role, end)):
 		return access.Identity{}, fault.New(fault.Unauthenticated, "this browser's login has ended; log in again").WithReason("NO_LOGIN")
 	}
-	return access.Identity{Role: role, Name: r.Name, How: access.ByPassword, From: s.from}, nil
+	who := access.ByCookie(r, s.from)
+	if err := p.Standing(who); err != nil {
+		return access.Identity{}, err
+	}
+	return who, nil
 }
 
 // Enter implements console.Door.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/node/rowguard"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -31,9 +33,14 @@ type ingest struct {
 // DescribeStream implements millracev1.IngestServer.
 func (s *ingest) DescribeStream(ctx context.Context, req *millracev1.DescribeStreamRequest) (*millracev1.DescribeStreamResponse, error) {
 	def, err := s.n.Stream(ctx, req.Stream)
-	if err == nil { // who reads needs it too
-		if s.n.door.may(ctx, access.Select, s.n.door.relation(def.Name)) != nil {
-			err = s.n.door.allow(ctx, access.Insert, s.n.door.relation(def.Name))
+	if err == nil {
+		// Readers and writers both need the definition. A refusal names the privilege for what the client is about to do.
+		other, wanted := access.Select, access.Insert
+		if slices.Contains(metadata.ValueFromIncomingContext(ctx, access.PurposeHeader), access.PurposeRead) {
+			other, wanted = wanted, other
+		}
+		if on := s.n.door.relation(def.Name); s.n.door.may(ctx, other, on) != nil {
+			err = s.n.door.allow(ctx, wanted, on)
 		}
 	}
 	if err != nil {
@@ -271,8 +278,13 @@ func (s *ingest) start(ctx context.Context, req *millracev1.AppendRequest, recei
 	case req.Batch != nil && req.Records != nil:
 		refuse(fault.New(fault.Invalid, "append to %q: give records or a batch, not both", req.Stream))
 	case req.Batch != nil:
+		var who access.Identity
+		var writer *rowguard.Writer
 		if !forwarded {
-			if err := s.checkBatch(def, req.Batch); err != nil {
+			if err = s.checkBatch(def, req.Batch); err == nil {
+				who, writer, err = s.tableWriter(ctx, def)
+			}
+			if err != nil {
 				refuse(err)
 				return
 			}
@@ -284,7 +296,7 @@ func (s *ingest) start(ctx context.Context, req *millracev1.AppendRequest, recei
 				return
 			}
 		}
-		s.n.router.append(ctx, appendJob{stream: def, batch: req.Batch, seenTick: seen, since: ids.Tick(req.UnchangedSince), keys: req.ChangedKeys, forwarded: forwarded,
+		job := appendJob{stream: def, batch: req.Batch, seenTick: seen, since: ids.Tick(req.UnchangedSince), keys: req.ChangedKeys, forwarded: forwarded,
 			done: func(a *millracev1.Appended, err error) {
 				if err != nil {
 					answer(refusalOf(req, err)) // counted where it was refused
@@ -292,7 +304,12 @@ func (s *ingest) start(ctx context.Context, req *millracev1.AppendRequest, recei
 				}
 				s.n.metrics.appended(received)
 				answer(&millracev1.AppendResponse{RequestId: req.RequestId, Appended: []*millracev1.Appended{a}, Tick: a.Tick})
-			}})
+			}}
+		if writer != nil {
+			s.appendInspected(ctx, who, writer, job)
+		} else {
+			s.n.router.append(ctx, job)
+		}
 	case len(req.Records.GetRecords()) == 0:
 		answer(&millracev1.AppendResponse{RequestId: req.RequestId})
 	default:
@@ -300,7 +317,7 @@ func (s *ingest) start(ctx context.Context, req *millracev1.AppendRequest, recei
 			refuse(err)
 			return
 		}
-		s.batcher.add(ctx, def, req.Records.Records, seen, func(appended []*millracev1.Appended, err error) {
+		s.appendRecords(ctx, def, req.Records.Records, seen, func(appended []*millracev1.Appended, err error) {
 			resp := &millracev1.AppendResponse{RequestId: req.RequestId, Appended: appended}
 			for _, a := range appended {
 				resp.Tick = max(resp.Tick, a.Tick)

@@ -2,35 +2,20 @@ package node
 
 import (
 	"context"
-	"net"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/node/kafka"
+	"github.com/millrace/millrace/node/rowguard"
 	"github.com/millrace/millrace/node/session"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
-
-// listenKafka takes the port of Kafka's protocol. One that wasn't asked for gives way, as with listenPG.
-func (n *Node) listenKafka() (net.Listener, error) {
-	addr := n.cfg.Kafka
-	if addr == "" {
-		if l, err := listen(DefaultKafka); err == nil {
-			return l, nil
-		}
-		addr = "127.0.0.1:0"
-	}
-	l, err := listen(addr)
-	if err != nil {
-		return nil, fault.Wrap(fault.Invalid, err, "--kafka %s", addr)
-	}
-	return l, nil
-}
 
 // kafkaAddress is where Kafka's clients reach this node: every broker tells them those of all.
 func (n *Node) kafkaAddress() (string, error) {
@@ -49,7 +34,12 @@ func (n *Node) newKafka() (*kafka.Server, error) {
 	cfg.MaxConnections, cfg.MaxBatchBytes = n.cfg.MaxKafkaConnections, largestBatch
 	cfg.MaxRequestBytes = int(min(n.cfg.IngestBytes, int64(cfg.MaxRequestBytes)))
 	cfg.AnswerBytes = n.cfg.IngestBytes
+	rows := rowguard.Guard{Timeout: n.cfg.StatementTimeout}
+	rows.FindKey = func(ctx context.Context, table *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error) {
+		return n.sessions.FindKey(ctx, table, keys, current) // n.sessions is created after the Kafka server
+	}
 	return kafka.New(kafka.Deps{
+		Rows:   rows,
 		Config: cfg, Self: n.id, Logs: n.host, State: n.state, Changed: n.states.next, Propose: n.proposeFor, Term: n.coord.Term, Peers: n.peers, Ends: n.commits,
 		Intake: kafkaIntake{n.intake}, Pace: n.admitAppend, Ready: n.ready, RowKey: n.ingest.batcher.extractor, AdmitAvro: n.avro.Admit, ViewTopic: n.viewTopic, AwaitChanges: n.awaitChanges, Address: address,
 		Certs: n.certs, TLS: n.cfg.TLSMode(), Logins: n.logins, Policy: n.policy, Denied: n.auditor.refused, SQL: n.runFor,
@@ -63,7 +53,9 @@ func (n *Node) newKafka() (*kafka.Server, error) {
 
 // proposeFor proposes a change of the catalog for who asks in ctx.
 func (n *Node) proposeFor(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
-	n.auditor.attribute(cmd, access.From(ctx))
+	if err := n.auditor.attribute(cmd, access.From(ctx)); err != nil {
+		return nil, err
+	}
 	return n.coord.Propose(ctx, cmd)
 }
 

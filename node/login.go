@@ -228,7 +228,7 @@ func (dr door) allow(ctx context.Context, want access.Privilege, on access.Objec
 	err := dr.may(ctx, want, on)
 	if fault.KindOf(err) == fault.Denied {
 		who, _ := dr.who(ctx)
-		action := "READ"
+		action := "SELECT"
 		if want == access.Insert {
 			action = "APPEND"
 		}

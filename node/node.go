@@ -201,10 +201,10 @@ func (n *Node) open() error {
 	if n.httpSocket, err = listen(n.cfg.HTTP); err != nil {
 		return fault.Wrap(fault.Invalid, err, "--http %s", n.cfg.HTTP)
 	}
-	if n.pgSocket, err = n.listenPG(); err != nil {
+	if n.pgSocket, err = n.door.listenOrYield("--pg", n.cfg.PG, DefaultPG); err != nil {
 		return err
 	}
-	if n.kafkaSocket, err = n.listenKafka(); err != nil {
+	if n.kafkaSocket, err = n.door.listenOrYield("--kafka", n.cfg.Kafka, DefaultKafka); err != nil {
 		return err
 	}
 	if err := n.openStores(); err != nil {
@@ -299,6 +299,7 @@ func (n *Node) run(ctx context.Context, ready func(Addresses) error) error {
 	g.Go(func() error { return n.stampLoop(gctx) })
 	g.Go(func() error { return n.replacer.replaceLoop(gctx) })
 	g.Go(func() error { return n.triage.noteProblems(gctx) })
+	g.Go(func() error { return n.door.pauseRevoked(gctx) })
 	g.Go(func() error { return n.dead.run(gctx, &n.chores, n.catalog, n.id) })
 	g.Go(func() error { return n.avro.Run(gctx) })
 	g.Go(func() error { return n.sampleLoop(gctx) })
@@ -346,6 +347,7 @@ func (n *Node) announce(ctx, gctx context.Context, ready func(Addresses) error) 
 			n.health.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
 			n.log.Info("ready", "name", n.coord.Name(), "id", n.id, "after", time.Since(n.started).Round(time.Millisecond))
 			n.warnOfPartitions(n.catalog().Partitions())
+			n.door.warnIfUnauthenticated()
 			return ready(n.addresses())
 		}
 		select {

@@ -30,7 +30,8 @@ type notifier struct {
 	wake   chan struct{} // buffered: there is a new catalog
 	lanes  atomic.Int64  // that were begun, for their names
 
-	alerts map[string]*alertTask // by name; run's own
+	alerts  map[string]*alertTask // by name; run's own
+	running sync.Map              // *notify.Lane to the name of its alert
 }
 
 // alertTask is an alert that this node is responsible for.
@@ -267,11 +268,25 @@ func (t *notifier) lane(a *alertTask, c *catalog.Snapshot, r *internalv1.Receive
 	a.all.Go(func() {
 		defer close(task.done)
 		defer task.stop()
+		t.running.Store(lane, name)
+		defer t.running.Delete(lane)
 		if lane.Run(ctx); ctx.Err() == nil {
 			t.configure(nil) // it has nothing left to say
 		}
 	})
 	return task
+}
+
+// failures lists the alerts of this node that a receiver has not accepted.
+func (t *notifier) failures() (out []*internalv1.DeliveryFailure) {
+	t.running.Range(func(key, alert any) bool {
+		lane := key.(*notify.Lane)
+		if text := lane.Failure(); text != "" {
+			out = append(out, &internalv1.DeliveryFailure{Receiver: lane.Endpoint.Name, Alert: alert.(string), Error: text})
+		}
+		return true
+	})
+	return out
 }
 
 // report counts what became of a request.
@@ -284,7 +299,7 @@ func (t *notifier) report(r notify.Result) {
 		}
 	case notify.Refused:
 		result = "refused"
-		t.n.log.Warn("a receiver of alerts refuses a message, which isn't sent again", "receiver", r.Endpoint.Name, "err", r.Answer.Text)
+		t.n.log.Warn("a receiver of alerts refused a notification; retrying", "receiver", r.Endpoint.Name, "err", r.Answer.Text)
 	case notify.Away, notify.Unknown:
 		result = "failed"
 		t.n.log.Info("a receiver of alerts can't be told; trying again", "receiver", r.Endpoint.Name, "err", r.Answer.Text)

@@ -86,6 +86,14 @@ func (tr triage) facts(ctx context.Context) health.Facts {
 	for i := range f.Nodes {
 		f.Nodes[i].NoRoom = slices.Contains(full, f.Nodes[i].Name)
 	}
+	for _, u := range c.Unauthorized() {
+		f.Unauthorized = append(f.Unauthorized, health.Unauthorized{Kind: u.Kind, Name: u.Name, Refusal: u.Refusal.Error()})
+	}
+	for _, h := range told {
+		for _, d := range h.GetDeliveryFailures() {
+			f.Deliveries = append(f.Deliveries, health.Delivery{Receiver: d.Receiver, Alert: d.Alert, Error: d.Error})
+		}
+	}
 	f.Partitions = partitionFacts(c, overview)
 	f.Streams = tr.streamFacts(c, told)
 	for _, s := range coordinator.SuspendedStreams(c.State) {
@@ -164,6 +172,7 @@ func nodeFacts(c *catalog.Snapshot, o *internalv1.ClusterOverview, told []*inter
 		if told != nil && told[i] != nil {
 			h := told[i]
 			node.DiskFree, node.DiskReserve, node.DiskShort = h.DiskFreeBytes, h.DiskReserveBytes, h.DiskShort
+			node.Exposed, node.RequiresTLS = len(h.Exposed) > 0, h.Tls.GetRequired()
 			if t := h.Tls; t != nil {
 				node.Unprotected, node.Unusable, node.Expiring, node.Expires = !t.Required, t.Problem, t.Expiring, time.UnixMicro(t.ExpiresUs)
 			}
@@ -311,7 +320,7 @@ func (tr triage) healthHere(req *internalv1.HealthRequest) (*internalv1.HealthRe
 	c := tr.n.catalog()
 	disk := tr.n.logStore.Metrics()
 	out := &internalv1.HealthResponse{DiskFreeBytes: disk.DiskFreeBytes, DiskReserveBytes: disk.DiskReserveBytes, DiskShort: tr.n.logStore.Short()}
-	out.Tls = tr.n.tlsHealth()
+	out.Tls, out.Exposed, out.DeliveryFailures = tr.n.tlsHealth(), tr.n.addresses().exposed(), tr.n.notifier.failures()
 	last, _ := tr.n.coord.LastTick()
 	out.Views = tr.n.runtime.Troubled(last - ids.Tick(min(req.BehindUs, uint64(last))))
 	before, taken, dead := tr.n.recent.start(), tr.n.host.Taken(), tr.n.dead.fresh.all()

@@ -22,7 +22,7 @@ import (
 
 const (
 	problemTable = "_problems"
-	builtInAlert = "cluster"
+	builtInAlert = catalog.BuiltInAlert
 
 	problemDefinition = `CREATE TABLE ` + problemTable + ` (problem TEXT, object TEXT, severity TEXT, text TEXT, advice TEXT, PRIMARY KEY (problem, object))`
 	// The severity is a label, so that receivers can go by it.

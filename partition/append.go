@@ -164,6 +164,10 @@ func (r *replica) admit(now time.Duration, q *appendReq) {
 		r.refuse(q, fault.New(fault.Conflict, "partition %d: stream %d has records above tick %d", r.id, q.stream, q.since).WithReason(ReasonChanged))
 		return
 	}
+	if err := r.checkReservations(q); err != nil {
+		r.refuse(q, err)
+		return
+	}
 	if err := r.contest(q); err != nil {
 		r.refuse(q, err)
 		return
@@ -181,6 +185,7 @@ func (r *replica) admit(now time.Duration, q *appendReq) {
 	}
 	e.wait(waiter{done: q.done})
 	r.enter(now, e, q.wall)
+	r.notePending(q, e)
 	r.noteChange(q, e.tick)
 }
 

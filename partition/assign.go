@@ -52,6 +52,7 @@ func makeCatalog(st *internalv1.ClusterState) *catalog {
 		c.streams[ids.StreamID(s.Stream.Id)] = s
 		c.next = max(c.next, ids.StreamID(s.Stream.Id)+1)
 	}
+	c.insertOnly = insertOnlyTables(st)
 	return c
 }
 

@@ -17,11 +17,12 @@ const maxKeys = 1 << 16
 type changes struct {
 	known      ids.Tick // changes up to here aren't told apart by key
 	young, old map[uint64]ids.Tick
-	oldest     ids.Tick              // the highest in old
-	newest     ids.Tick              // the highest in young
-	locks      map[uint64]uint64     // keys that a transaction has changed that hasn't ended: its id
-	claims     map[uint64]*claimants // by fact; see Claims
-	all        uint64                // a transaction that has changed, or claims, more than maxKeys; 0: none
+	oldest     ids.Tick                // the highest in old
+	newest     ids.Tick                // the highest in young
+	locks      map[uint64]uint64       // keys that a transaction has changed that hasn't ended: its id
+	claims     map[uint64]*claimants   // by fact; see Claims
+	pending    map[uint64]*pendingKeys // of open Kafka transactions, by producer
+	all        uint64                  // a transaction that has changed, or claims, more than maxKeys; 0: none
 }
 
 // lockedKey is a key that a transaction holds; all: the whole log.

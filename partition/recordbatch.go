@@ -17,6 +17,9 @@ type RecordBatch struct {
 	Body      []byte // from its attributes on; recordbatch.Check has passed it
 	CRC       uint32 // of Body, CRC-32C, compared by whoever took it
 	Unpacked  int    // bytes of its records, if they are compressed
+	// UnchangedSince and Keys are as in AppendRequest. In a transaction, the condition holds until the commit; see reserve.go.
+	UnchangedSince ids.Tick
+	Keys           []uint64
 	// Wait is how long AppendRecords may block for room; 0: Config.AppendWait.
 	Wait time.Duration
 	Gone <-chan struct{} // ends that wait when it is closed; nil: nothing does
@@ -48,7 +51,7 @@ func (h *Host) AppendRecords(b RecordBatch, done func(AppendResult, error)) {
 		if !head.flags.has(flagControl) {
 			done = h.counts.counted(b.Stream, len(b.Body), done)
 		}
-		return &appendReq{header: head, payload: b.Body, unpacked: int64(max(b.Unpacked, len(b.Body))), done: done}, nil
+		return &appendReq{header: head, payload: b.Body, unpacked: int64(max(b.Unpacked, len(b.Body))), since: b.UnchangedSince, keys: b.Keys, done: done}, nil
 	})
 }
 

@@ -80,6 +80,8 @@ type catalog struct {
 	streams map[ids.StreamID]*internalv1.StreamDef
 	next    ids.StreamID // ids from here on may exist already, without this node knowing
 	target  int          // replicas a partition should have
+
+	insertOnly map[ids.StreamID]bool // see insertOnlyTables
 }
 
 // dropped tells whether a stream existed and doesn't any more. Ids are never reused.

@@ -29,7 +29,7 @@ func insertPrivileges(s *syntax.Insert) access.Privilege {
 	if s.OnConflict == syntax.ConflictUpdate {
 		want |= access.Update
 	}
-	if s.OnConflict == syntax.ConflictUpdate || len(s.Conflict) > 0 || len(s.Returning) > 0 {
+	if s.OnConflict == syntax.ConflictUpdate || len(s.Conflict) > 0 || s.Constraint != "" || len(s.Returning) > 0 {
 		want |= access.Select
 	}
 	return want

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/access"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
@@ -20,6 +21,9 @@ func ExpandLike(t *syntax.CreateTable, c Catalog) (*syntax.CreateTable, error) {
 		o, ok := findRelation(t.Src, c, d.At, d.Relation)
 		if !ok {
 			return nil, t.Src.Fail(d.At, syntax.StateNoRelation, syntax.Suggest(d.Relation, c.Names()), "relation %q does not exist", d.Relation)
+		}
+		if err := allow(c, o, access.Select, nil); err != nil { // defaults and constraints are part of the definition
+			return nil, err
 		}
 		text.WriteString(t.Src.Text[at:d.Text.From])
 		text.WriteString(strings.Join(likeItems(&d, o), ", "))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node"
@@ -88,7 +89,7 @@ func addresses(given []string) ([]string, error) {
 
 // logIn returns the options of a client that logs in as the flags say, or else the environment. asks tells that there is a name and no password yet.
 func (t target) logIn() (opts []client.Option, asks bool, err error) {
-	certs, user, password := orEnv(t.certs, certsEnv), orEnv(t.user, userEnv), orEnv(t.password, passwordEnv)
+	dir, user, password := orEnv(t.certs, certsEnv), orEnv(t.user, userEnv), orEnv(t.password, passwordEnv)
 	token := os.Getenv(tokenEnv)
 	if t.user != "" || t.passwordFile != "" {
 		token = "" // flags are nearer than the environment
@@ -98,8 +99,8 @@ func (t target) logIn() (opts []client.Option, asks bool, err error) {
 		return nil, false, usagef("give --token-file, or --user and its password, not both")
 	case t.passwordFile != "" && user == "":
 		return nil, false, usagef("--password-file: whose password is it? Give --user too")
-	case certs != "":
-		opts = append(opts, client.WithCertificatesOf(certs, user))
+	case dir != "":
+		opts = append(opts, client.WithCertificatesOf(dir, user))
 	}
 	if t.insecure {
 		opts = append(opts, client.WithPlaintextLogin())
@@ -164,7 +165,11 @@ func connectFolder(ctx context.Context, t target) (*client.Client, error) {
 	}
 	opts := []client.Option{client.WithToken(admin.Token), client.WithoutDiscovery()}
 	if admin.Certs != "" {
-		opts = append(opts, client.WithCertificates(admin.Certs))
+		config, err := certs.Local(admin.Certs)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, client.WithTLS(config))
 	}
 	return client.Dial(ctx, []string{admin.GRPC}, opts...)
 }

@@ -15,9 +15,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/metadata"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -98,7 +100,7 @@ func parseAgo(s string) (time.Duration, bool) {
 }
 
 func (a *app) read(ctx context.Context, cl *client.Client, stream string, options []client.ReadOption, p *recordPrinter, follow bool) error {
-	info, err := cl.Stream(ctx, stream)
+	info, err := cl.Stream(metadata.AppendToOutgoingContext(ctx, access.PurposeHeader, access.PurposeRead), stream)
 	if err != nil {
 		return err
 	}

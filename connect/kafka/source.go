@@ -23,9 +23,6 @@ var source = []connect.Option{
 	{Name: "start", Aliases: append(names("auto.offset.reset"), "scan.startup.mode"), Default: "earliest", Help: "where to begin: earliest, latest, or a time such as 2026-05-01 12:00:00"},
 	{Name: "envelope", Choices: []string{"none", "debezium"}, Default: "none", Help: "debezium: the records are changes of a table's rows"},
 	{Name: "on_gap", Choices: []string{"stop", "skip"}, Default: "stop", Help: "what to do when records were removed from the topic before they were read"},
-	{Name: "registry", Aliases: []string{"schema.registry.url", "properties.schema.registry.url", "schema.registry"}, Help: "the schema registry of records in Avro: registry = 'http://127.0.0.1:7080'"},
-	{Name: "registry_user", Aliases: []string{"schema.registry.username"}, Help: "the name to log in with there"},
-	{Name: "registry_password", Aliases: []string{"schema.registry.password"}, Secret: true, Help: "the password there"},
 	{Name: "group", Aliases: names("group.id"), Help: "a consumer group that is told how far the stream has come, for tools that watch it there"},
 }
 

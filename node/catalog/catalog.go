@@ -108,7 +108,7 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 	for _, v := range st.PlainViews {
 		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql}
 	}
-	c.setPolicy(prev)
+	c.setPolicy(nil)
 	c.remember()
 	c.rememberCalls()
 	return c, nil
@@ -134,7 +134,7 @@ func (c *Snapshot) setPolicy(prev *Snapshot) {
 		c.Policy = prev.Policy
 		return
 	}
-	c.Policy = access.NewPolicy(c.State.Access, c.State.Schemas...).By(c.Time)
+	c.Policy = access.NewPolicy(c.State.Access, c.State.Schemas...).By(c.Time).Deriving(c.derived())
 }
 
 // remember tells views what the names in their texts mean that mean something else by now.

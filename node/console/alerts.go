@@ -25,7 +25,7 @@ type alertsPage struct {
 	Alerts   []alertLine
 	Firing   int // alerts that fire, of however many rows; without those that are silenced
 	Silences []silence
-	History  []episode
+	History  []Episode
 }
 
 // Yours tells whether there is an alert besides the cluster's own.
@@ -69,13 +69,14 @@ type silence struct {
 	Until                         time.Time
 }
 
-type episode struct {
+// Episode is a period during which an instance of an alert fired.
+type Episode struct {
 	Alert, Severity, Summary string
 	Fired, Resolved          time.Time // Resolved zero: it still fires
 }
 
 // Lasted is how long it fired; 0: it still does.
-func (e episode) Lasted() time.Duration { return max(0, e.Resolved.Sub(e.Fired)) }
+func (e Episode) Lasted() time.Duration { return max(0, e.Resolved.Sub(e.Fired)) }
 
 // firingTimeout is how long the first page waits for word of alerts: without a leader there is none, and that is said there anyway.
 const firingTimeout = time.Second
@@ -141,7 +142,8 @@ func (s *Server) askAlerts(ctx context.Context) (*alertsPage, error) {
 	if err := s.silences(ctx, p); err != nil {
 		return nil, err
 	}
-	return p, s.episodes(ctx, p)
+	p.History, err = s.backend.Episodes(ctx, shownEpisodes)
+	return p, err
 }
 
 // instances reads the rows of an alert that fire or may soon, those that fire first.
@@ -184,21 +186,6 @@ func (s *Server) silences(ctx context.Context, p *alertsPage) error {
 	for i := range got.Rows {
 		p.Silences = append(p.Silences, silence{ID: got.at(i, "id"), Alert: got.at(i, "alert"), Condition: got.at(i, "condition"),
 			Comment: got.at(i, "comment"), Until: timeOf(got.at(i, "until"))})
-	}
-	return nil
-}
-
-// episodes reads the history, which is there once something has fired.
-func (s *Server) episodes(ctx context.Context, p *alertsPage) error {
-	got, err := s.query(ctx, fmt.Sprintf("SELECT alert, severity, summary, fired_at, resolved_at FROM _alert_history ORDER BY fired_at DESC LIMIT %d", shownEpisodes), shownEpisodes)
-	if fault.KindOf(err) == fault.NotFound {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	for i := range got.Rows {
-		p.History = append(p.History, episode{Alert: got.at(i, "alert"), Severity: got.at(i, "severity"), Summary: got.at(i, "summary"),
-			Fired: timeOf(got.at(i, "fired_at")), Resolved: timeOf(got.at(i, "resolved_at"))})
 	}
 	return nil
 }

@@ -39,6 +39,8 @@ type Watcher interface {
 	Problems(context.Context) ([]health.Problem, error)
 	// Figures is what streams, tables and views hold, and how fresh these are.
 	Figures(context.Context) (*Figures, error)
+	// Episodes returns the latest history of the alerts that the client may read, newest first.
+	Episodes(ctx context.Context, limit int) ([]Episode, error)
 	// History is the figures of the time since then, at most the last hour's.
 	History(ctx context.Context, since time.Time) ([]Series, error)
 }

@@ -32,6 +32,8 @@ func (f *fakeNode) Logout(*http.Request) *http.Cookie { return &http.Cookie{Name
 func (f *fakeNode) Who(context.Context) (access.Identity, error) {
 	return access.Identity{Name: "ann", How: access.Unasked}, nil
 }
+func (f *fakeNode) Episodes(context.Context, int) ([]Episode, error) { return nil, nil }
+
 func (f *fakeNode) Sees(context.Context, string) bool { return true }
 
 func TestLogin(t *testing.T) {

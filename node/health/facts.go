@@ -15,6 +15,10 @@ type Facts struct {
 	Streams    []Stream
 	Suspended  []Suspended
 	Connectors []Connector
+
+	Unauthorized []Unauthorized
+	Deliveries   []Delivery // that have failed
+
 }
 
 // Connector is a source or sink that cannot do its work now, or that has set rows aside.
@@ -44,6 +48,8 @@ type Node struct {
 
 	Held []uint32 // partitions whose copy here has acknowledged records that the primary's log lacks
 
+	Exposed     bool // other machines can reach its client ports
+	RequiresTLS bool
 	Unprotected bool      // its ports take connections without TLS
 	Unusable    string    // why its newest certificates aren't used
 	Expiring    string    // the file with the certificate that has to be renewed

@@ -61,6 +61,7 @@ func Find(f Facts) []Problem {
 	out = append(out, leadership(f)...)
 	out = append(out, partitions(f)...)
 	out = append(out, protection(f)...)
+	out = append(out, accessProblems(f)...)
 	for _, n := range f.Nodes {
 		out = append(out, node(n)...)
 	}
@@ -86,7 +87,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, RecordsDead, RetentionSuspended, TLSMissing}
+var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DiskLow, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, RecordsDead, RetentionSuspended, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)

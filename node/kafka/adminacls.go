@@ -140,7 +140,7 @@ func (s *Server) createACLs(ctx context.Context, _ *client, req *kmsg.CreateACLs
 			a, err := parseACL(&req.Creations[i])
 			statement := ""
 			if err == nil {
-				statement, err = a.statement(false)
+				statement, err = a.statement(s.topics(), false)
 			}
 			if (err == nil && statement == "") != along {
 				continue
@@ -173,7 +173,7 @@ func (s *Server) deleteACLs(ctx context.Context, _ *client, req *kmsg.DeleteACLs
 			}
 			m := kmsg.NewDeleteACLsResponseResultMatchingACL()
 			m.ResourceType, m.ResourceName, m.Principal, m.Host, m.Operation, m.PermissionType = a.kind, a.name, userPrefix+a.role, anyHost, a.operation, kmsg.ACLPermissionTypeAllow
-			statement, failed := a.statement(true)
+			statement, failed := a.statement(s.topics(), true)
 			if failed == nil {
 				failed = s.SQL(ctx, statement)
 			}
@@ -213,7 +213,7 @@ func parseACL(q *kmsg.CreateACLsRequestCreation) (a acl, err error) {
 }
 
 // statement is what grants or revokes the rule; empty: what it allows goes along with other rights.
-func (a acl) statement(revoke bool) (string, error) {
+func (a acl) statement(known *topics, revoke bool) (string, error) {
 	verb, to, role := "GRANT", "TO", quoted(a.role)
 	if revoke {
 		verb, to = "REVOKE", "FROM"
@@ -235,6 +235,9 @@ func (a acl) statement(revoke bool) (string, error) {
 	case key{kmsg.ACLResourceTypeTopic, kmsg.ACLOperationWrite}:
 		if a.name == everyTopic {
 			return say("pg_write_all_data")
+		}
+		if t := known.byName[a.name]; t != nil && t.table { // in Kafka, Write also allows overwriting and deleting keys
+			return say("INSERT, UPDATE, DELETE ON " + quoted(a.name))
 		}
 		return say("INSERT ON " + quoted(a.name))
 	case key{kmsg.ACLResourceTypeCluster, kmsg.ACLOperationCreate}:

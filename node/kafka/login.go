@@ -124,9 +124,7 @@ func (c *conn) scramLogin(m access.Mechanism) func(context.Context, string) (str
 	var talk *access.Conversation
 	return func(ctx context.Context, message string) (answer string, who *access.Identity, err error) {
 		if talk == nil {
-			if talk, err = c.srv.Logins.ConverseKafka(c.socket.RemoteAddr().String(), m); err != nil {
-				return "", nil, err
-			}
+			talk = c.srv.Logins.ConverseKafka(c.socket.RemoteAddr().String(), m)
 		}
 		answer, done, err := talk.Step(ctx, message)
 		if err != nil || !done {

@@ -210,6 +210,10 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 	}
 	at, stream := t.place(int(part.index))
 	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, CRC: crc, Unpacked: head.Unpacked, Wait: p.wait, Gone: ctx.Done()}
+	rows, err := p.inspectRows(part, &batch)
+	if err != nil {
+		return err
+	}
 	if head.Transactional() {
 		leave, err := p.s.joinTransaction(ctx, p.version, p.transactional, t, part.index, head)
 		if err != nil {
@@ -226,7 +230,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 		recordbatch.SetMaxTimestamp(body, head.MaxTimestamp, t.appendTime)
 		batch.CRC = recordbatch.Checksum(body)
 	}
-	p.s.Logs.AppendRecords(batch, func(res partition.AppendResult, err error) {
+	done := func(res partition.AppendResult, err error) {
 		part.err, part.base = err, int64(res.BaseOffset)
 		if err == nil {
 			if end, err := p.s.Logs.End(at, stream); err == nil {
@@ -234,7 +238,12 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 			}
 		}
 		p.answered()
-	})
+	}
+	if rows != nil {
+		done(p.insertRows(ctx, t, rows, batch, head.ProducerID >= 0))
+	} else {
+		p.s.Logs.AppendRecords(batch, done)
+	}
 	return nil
 }
 

@@ -47,7 +47,7 @@ func relation(name string) access.Object {
 func (c *client) checkTopic(t *topic, name string) error {
 	p := c.srv.Policy()
 	switch {
-	case t == nil && (name == "" || p.Check(c.is.Identity, access.Create, access.Public) == nil):
+	case t == nil && (name == "" || p.MayCreate(c.is.Identity, name) == nil):
 		return nil
 	case t != nil && t.groupOffsets && c.rule.topics&^access.Select == 0 && !c.rule.owner:
 		err := p.Monitor(c.is.Identity, "reading "+offsetsTopic)
@@ -114,7 +114,7 @@ func (c *client) checkCluster(what string) error {
 
 // checkCreate refuses a client that may not make topics.
 func (c *client) checkCreate(name string) error {
-	err := c.srv.Policy().Check(c.is.Identity, access.Create, access.Public)
+	err := c.srv.Policy().MayCreate(c.is.Identity, name)
 	if err != nil {
 		c.srv.noteRefusal(c, name, err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/node/kafka/group"
 	"github.com/millrace/millrace/node/kafka/journal"
 	"github.com/millrace/millrace/node/kafka/txn"
+	"github.com/millrace/millrace/node/rowguard"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -81,6 +82,8 @@ type Deps struct {
 	RowKey func(*millracev1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
 	// AdmitAvro returns a table's definition with the Avro schemas of records that are about to be appended; see registry.Pinner.
 	AdmitAvro func(context.Context, *millracev1.Stream, iter.Seq[[]byte]) (*millracev1.Stream, error)
+	// Rows appends to tables for clients that lack UPDATE.
+	Rows rowguard.Guard
 	// ViewTopic returns the id of the view of a name, whose changes can be a topic; 0: there is no such view.
 	ViewTopic func(name string) (uint64, error)
 	// AwaitChanges returns when the log of a view's changes, which was just made, has the view's rows, or after a moment.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -72,6 +74,9 @@ type Lane struct {
 	pause   time.Duration
 	repeat  time.Time  // when what fires is said again
 	random  *rand.Rand // of jitter, by the owner's name
+
+	rejected rejections
+	failure  failure
 }
 
 // Run tells the endpoint of the alert until ctx ends, or until the alert has ended and nothing is left to say.
@@ -120,6 +125,9 @@ func (l *Lane) step(ctx context.Context, a *Alert) (next time.Time, done bool) {
 	}
 	edges := l.told.edges(a, clock, l.Endpoint.repeats())
 	if len(edges) == 0 {
+		l.failure.settle()
+	}
+	if edges = l.rejected.due(edges, now); len(edges) == 0 {
 		l.since = time.Time{}
 		if l.dirty && !l.save(ctx) {
 			return l.after, false
@@ -128,6 +136,9 @@ func (l *Lane) step(ctx context.Context, a *Alert) (next time.Time, done bool) {
 			return l.forget(ctx)
 		}
 		next = l.repeatWhenDue(ctx, a, now)
+		if len(l.rejected.edges) > 0 {
+			next = earlier(next, l.rejected.retry)
+		}
 		if until := l.told.unsilenced(a, clock); !until.IsZero() {
 			next = earlier(next, now.Add(until.Sub(clock)))
 		}
@@ -214,24 +225,35 @@ func (l *Lane) send(ctx context.Context, a *Alert) {
 	}
 	m, claimed := l.told.Sending, time.Time{}
 	notice := l.told.notice(l.Name, m, a, time.Now())
+	refused := map[string]Answer{} // by Endpoint.scope
 	for _, r := range l.Endpoint.Requests(notice) {
 		if l.taken[r.Key] {
 			continue
 		}
 		// A claim is younger to whoever finds it than by this clock. So the request has ended when another node begins with the message.
 		if time.Until(claimed.Add(claimLasts)) < leastOfClaim {
-			if !claimed.IsZero() && r.Key != "" {
+			if !claimed.IsZero() && r.Key != "" && len(refused) == 0 {
 				return // the rest of the message is made anew, of what is true by now
 			}
 			if claimed = time.Now(); !l.save(ctx) {
 				return
 			}
 		}
-		if !l.post(ctx, r, claimed.Add(claimLasts), notice.ticks()) {
+		switch answer := l.post(ctx, r, claimed.Add(claimLasts), notice.ticks()); answer.Outcome {
+		case Refused:
+			refused[l.Endpoint.scope(r)] = answer
+		case Away, Unknown:
 			return
 		}
 	}
-	l.told.apply(m)
+	if len(refused) > 0 {
+		l.reject(notice, refused)
+	} else {
+		l.told.apply(m)
+		if slices.ContainsFunc(slices.Collect(maps.Keys(l.rejected.edges)), func(id edgeID) bool { return !m.has(id) }) {
+			l.failed(l.rejected.text) // this success does not make up for the other changes
+		}
+	}
 	l.doubt, l.taken, l.since, l.pause = false, nil, time.Time{}, 0
 	if l.save(ctx) && l.Endpoint.repeats() && l.repeat.IsZero() {
 		l.repeat = time.Now().Add(repeatEvery)
@@ -254,19 +276,22 @@ func lingering(ctx context.Context) (out context.Context, finish func()) {
 	}
 }
 
-// post sends a request of a claimed message, and tells whether the message can go on.
-func (l *Lane) post(ctx context.Context, r Request, end time.Time, ticks []uint64) bool {
+// post sends a request of a claimed message. After Away or Unknown the rest of the message must wait.
+func (l *Lane) post(ctx context.Context, r Request, end time.Time, ticks []uint64) Answer {
 	answer := l.try(ctx, r, end, ticks)
 	if l.doubt && answer.Status == httpUnprocessable {
 		answer.Outcome = Taken // it knows the key, from when the message had more in it
+		l.failed("")
 	}
 	switch answer.Outcome {
-	case Taken, Refused:
+	case Refused:
+		return answer
+	case Taken:
 		if l.taken == nil {
 			l.taken = map[string]bool{}
 		}
 		l.taken[r.Key] = r.Key != ""
-		return true
+		return answer
 	case Unknown:
 		l.doubt = true
 	case Away:
@@ -275,7 +300,7 @@ func (l *Lane) post(ctx context.Context, r Request, end time.Time, ticks []uint6
 		}
 	}
 	l.backOff(answer.After)
-	return false
+	return answer
 }
 
 // httpUnprocessable is how receivers answer a key that they know when the rest isn't what it was.
@@ -287,9 +312,7 @@ func (l *Lane) try(ctx context.Context, r Request, end time.Time, ticks []uint64
 	defer cancel()
 	answer := l.Poster.Post(ctx, r)
 	l.told.Tried = time.Now().UnixMicro()
-	if l.told.Error != answer.Text {
-		l.told.Error, l.dirty = answer.Text, true
-	}
+	l.failed(answer.Text)
 	if l.Report != nil {
 		l.Report(Result{Endpoint: &l.Endpoint, Answer: answer, Begun: begun, Ticks: ticks})
 	}
@@ -298,12 +321,17 @@ func (l *Lane) try(ctx context.Context, r Request, end time.Time, ticks []uint64
 
 // backOff waits longer after each failure.
 func (l *Lane) backOff(atLeast time.Duration) {
+	l.pause = l.longer(l.pause)
+	l.after = time.Now().Add(max(l.jitter(l.pause), atLeast))
+}
+
+// longer returns the pause that follows pause.
+func (l *Lane) longer(pause time.Duration) time.Duration {
 	longest := retryAtMost
 	if l.Endpoint.repeats() {
 		longest = retryRepeats
 	}
-	l.pause = min(max(2*l.pause, retryFirst), longest)
-	l.after = time.Now().Add(max(l.jitter(l.pause), atLeast))
+	return min(max(2*pause, retryFirst), longest)
 }
 
 // jitter is d, give or take a fifth, so that not all come back at once.
@@ -339,6 +367,9 @@ func (l *Lane) repeatWhenDue(ctx context.Context, a *Alert, now time.Time) time.
 			l.backOff(answer.After)
 			return l.after
 		}
+	}
+	if len(l.rejected.edges) > 0 {
+		l.failed(l.rejected.text)
 	}
 	l.pause = 0
 	l.repeat = now.Add(repeatEvery)

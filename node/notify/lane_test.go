@@ -181,12 +181,6 @@ func TestLane(t *testing.T) {
 			s.host("b", Firing)
 		}, "5s a firing", "1m5s b firing")
 	})
-	t.Run("what is refused isn't said again", func(t *testing.T) {
-		play(t, func(s *script) {
-			s.answer = func(Request) Answer { return Answer{Outcome: Refused, Status: 400} }
-			s.host("a", Firing)
-		}, "5s a firing")
-	})
 	t.Run("no news is no good news", func(t *testing.T) {
 		play(t, func(s *script) {
 			s.host("a", Firing)

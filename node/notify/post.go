@@ -21,7 +21,7 @@ type Outcome int
 // The outcomes.
 const (
 	Taken   Outcome = iota
-	Refused         // the receiver will never take it
+	Refused         // the receiver has rejected it, with a 4xx status
 	Away            // the receiver hasn't taken it, but may later
 	Unknown         // it may have taken it, or not
 )
@@ -117,7 +117,7 @@ func failed(err error) Answer {
 	return a
 }
 
-// answered judges an answer. Only what says that the same can never succeed is final.
+// answered classifies a response.
 func answered(resp *http.Response, text string) Answer {
 	a := Answer{Status: resp.StatusCode, After: retryAfter(resp.Header.Get("Retry-After"), time.Now())}
 	a.Text = fmt.Sprintf("HTTP %d", resp.StatusCode)

@@ -262,14 +262,14 @@ func (c *conn) deallocate(st *syntax.Deallocate) (string, error) {
 	return "DEALLOCATE", nil
 }
 
-func (c *conn) discard(st *syntax.Discard) (string, error) {
+func (c *conn) discard(ctx context.Context, st *syntax.Discard) (string, error) {
 	if st.What != "all" {
-		return "DISCARD " + strings.ToUpper(st.What), nil
+		return "DISCARD " + strings.ToUpper(st.What), c.sess.Discard(ctx, st.What)
 	}
 	if c.sess.Status() != 'I' {
 		return "", fault.SQL(fault.Conflict, "25001", "DISCARD ALL cannot run inside a transaction block")
 	}
 	c.closeAll()
 	clear(c.statements)
-	return "DISCARD ALL", c.sess.Reset()
+	return "DISCARD ALL", c.sess.Discard(ctx, st.What)
 }

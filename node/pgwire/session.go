@@ -86,8 +86,8 @@ type State interface {
 	Locale() *record.Locale
 	// IdleTimeout is how long a client may leave a transaction open without a word; 0: for ever.
 	IdleTimeout() time.Duration
-	// Reset is DISCARD ALL's part of the session.
-	Reset() error
+	// Discard is the session's part of DISCARD; what is syntax.Discard.What.
+	Discard(ctx context.Context, what string) error
 	// CatalogVersion returns a value that is equal to one it has returned before as long as no relation has changed since.
 	CatalogVersion() any
 	// Parse splits a text into statements, which nobody may change. runs says that they are run as they are: they may have values for parameters that the text

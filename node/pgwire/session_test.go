@@ -183,12 +183,12 @@ func (s *memorySession) Fail() {
 func (s *memorySession) Setting(name string) (string, bool) { v, ok := s.settings[name]; return v, ok }
 func (s *memorySession) Locale() *record.Locale             { return nil }
 
-func (s *memorySession) IdleTimeout() time.Duration { return 0 }
-func (s *memorySession) Reset() error               { return nil }
-func (s *memorySession) CatalogVersion() any        { return nil }
-func (s *memorySession) Meaning() syntax.Names      { return nil }
-func (s *memorySession) Notified() []Notification   { return nil }
-func (s *memorySession) Listens() bool              { return false }
+func (s *memorySession) IdleTimeout() time.Duration            { return 0 }
+func (s *memorySession) Discard(context.Context, string) error { return nil }
+func (s *memorySession) CatalogVersion() any                   { return nil }
+func (s *memorySession) Meaning() syntax.Names                 { return nil }
+func (s *memorySession) Notified() []Notification              { return nil }
+func (s *memorySession) Listens() bool                         { return false }
 func (s *memorySession) Parse(text string, _ bool, cut func(name, left string)) ([]syntax.Statement, error) {
 	return (&syntax.Parser{Database: "d", Cut: cut}).Parse(text)
 }

@@ -199,7 +199,7 @@ func (c *conn) runOwn(ctx context.Context, b *binding, tell bool) (string, error
 	case *syntax.Deallocate:
 		return c.deallocate(st)
 	}
-	return c.discard(b.st.(*syntax.Discard))
+	return c.discard(ctx, b.st.(*syntax.Discard))
 }
 
 // timed lets the session know how long a statement took that it doesn't run as a whole. Subscriptions take as long as their clients

@@ -37,7 +37,17 @@ func (b *bound) given(name string) string {
 
 // bound finds what a statement connects with. of is the name of what it makes; own returns the options of a connector for that, besides the connection's.
 func (s *Session) bound(ctx context.Context, of string, said *syntax.Connector, own func(*connect.Connector) []connect.Option) (*bound, error) {
-	return planned(ctx, s.n, func(c sql.Catalog) (*bound, error) { return s.n.boundIn(c.(*catalog.Snapshot), of, said, own) })
+	return planned(ctx, s.n, func(c sql.Catalog) (*bound, error) {
+		// Privileges come first: a role that may not set an option must not be advised on how to write it.
+		named := &bound{said: said, def: &internalv1.Connector{}}
+		if err := s.n.findConnector(c.(*catalog.Snapshot), named); err != nil {
+			return nil, err
+		}
+		if err := s.mayChoose(named.connector, said); err != nil {
+			return nil, err
+		}
+		return s.n.boundIn(c.(*catalog.Snapshot), of, said, own)
+	})
 }
 
 func (n *Server) boundIn(c *catalog.Snapshot, of string, said *syntax.Connector, own func(*connect.Connector) []connect.Option) (*bound, error) {

@@ -2,7 +2,9 @@ package session
 
 import (
 	"context"
+	"slices"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/node/pgcatalog"
@@ -15,10 +17,19 @@ import (
 // tableLocks is the first number of such locks, the second is the table's.
 const tableLocks = 0x7461626c
 
+// mayLock requires, as PostgreSQL does, a privilege to change existing rows for a lock that makes others wait. The other modes need any privilege.
 func (s *Session) mayLock(st *syntax.LockTable) error {
+	oneOf := []access.Privilege{access.Update, access.Delete, access.Truncate}
+	if st.Mode == syntax.LockNothing {
+		oneOf = append([]access.Privilege{access.Select, access.Insert}, oneOf...)
+	}
 	for _, name := range st.Names {
-		if err := s.mayRead(name); err != nil {
+		on, err := s.relation(name)
+		if err != nil {
 			return err
+		}
+		if !slices.ContainsFunc(oneOf, func(p access.Privilege) bool { return s.check(p, on) == nil }) {
+			return s.check(oneOf[0], on)
 		}
 	}
 	return nil

@@ -256,10 +256,19 @@ func (p *pgSession) Locale() *record.Locale { return p.locale }
 // IdleTimeout implements pgwire.State.
 func (p *pgSession) IdleTimeout() time.Duration { return p.idleTimeout }
 
-// Reset implements pgwire.State.
-func (p *pgSession) Reset() error {
-	p.unlisten()
-	return cmp.Or(p.UnlockAll(), p.reset("all"))
+// Discard implements pgwire.State.
+func (p *pgSession) Discard(ctx context.Context, what string) error {
+	switch what {
+	case "temp":
+		return p.discardTemporary(ctx)
+	case "sequences":
+		p.given.forget()
+	case "all":
+		p.unlisten()
+		p.given.forget()
+		return cmp.Or(p.UnlockAll(), p.reset("session_authorization"), p.reset("role"), p.reset("all"), p.discardTemporary(ctx))
+	}
+	return nil
 }
 
 // CatalogVersion implements pgwire.State.

@@ -14,7 +14,9 @@ import (
 func (s *Session) Propose(ctx context.Context, c *internalv1.Command) (*internalv1.CommandResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.n.Limits.StatementTimeout)
 	defer cancel()
-	s.n.Attribute(c, s.Asker())
+	if err := s.n.Attribute(c, s.Asker()); err != nil {
+		return nil, err
+	}
 	if !s.n.Coord.Knows(coordinator.AllValuesVersion) {
 		withoutLaterValues(c)
 	}

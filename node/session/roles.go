@@ -444,9 +444,11 @@ func (s *Session) createToken(ctx context.Context, st *syntax.CreateToken, out o
 		if err := c.mayHaveTokens(st.For); err != nil {
 			return err
 		}
-		c.add(&internalv1.AccessChange{What: &internalv1.AccessChange_CreateToken{CreateToken: &internalv1.CreateToken{
-			Role: st.For, Def: &internalv1.TokenDef{Name: st.Name, Sha256: sum, ValidUntilUs: st.ValidUntil},
-		}}})
+		def := &internalv1.TokenDef{Name: st.Name, Sha256: sum, ValidUntilUs: st.ValidUntil}
+		if st.For == c.who.Name || st.For == s.who.Name {
+			def.Creator, def.Parent = c.who.Lineage()
+		}
+		c.add(&internalv1.AccessChange{What: &internalv1.AccessChange_CreateToken{CreateToken: &internalv1.CreateToken{Role: st.For, Def: def}}})
 		return nil
 	})
 	if err != nil {

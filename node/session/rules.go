@@ -49,14 +49,17 @@ var rules = map[reflect.Type]rule{
 		return cmp.Or(s.mayCreate(st.Name, false), s.mayConnect(st.Connector))
 	}),
 	reflect.TypeFor[*syntax.CreateTable](): statementRule(func(s *Session, st *syntax.CreateTable) error {
+		if st.Connector == nil {
+			return s.mayCreateTemporary(st.Name, false)
+		}
 		return cmp.Or(s.mayCreate(st.Name, false), s.mayConnect(st.Connector))
 	}),
 	reflect.TypeFor[*syntax.CreateSink](): statementRule(func(s *Session, st *syntax.CreateSink) error {
 		return cmp.Or(s.mayCreate(st.Name, false), s.mayRead(st.Reads), s.mayConnect(st.Connector))
 	}),
-	reflect.TypeFor[*syntax.CreateTableAs]():   statementRule(func(s *Session, st *syntax.CreateTableAs) error { return s.mayCreate(st.Name, false) }),
+	reflect.TypeFor[*syntax.CreateTableAs]():   statementRule(func(s *Session, st *syntax.CreateTableAs) error { return s.mayCreateTemporary(st.Name, false) }),
 	reflect.TypeFor[*syntax.CreateView]():      statementRule(func(s *Session, st *syntax.CreateView) error { return s.mayCreate(st.Name, st.Replace) }),
-	reflect.TypeFor[*syntax.CreatePlainView](): statementRule(func(s *Session, st *syntax.CreatePlainView) error { return s.mayCreate(st.Name, st.Replace) }),
+	reflect.TypeFor[*syntax.CreatePlainView](): statementRule(func(s *Session, st *syntax.CreatePlainView) error { return s.mayCreateTemporary(st.Name, st.Replace) }),
 	reflect.TypeFor[*syntax.CreateAlert]():     statementRule(func(s *Session, st *syntax.CreateAlert) error { return s.mayCreate(st.Name, st.Replace) }),
 	reflect.TypeFor[*syntax.CreateSchema]():    statementRule(func(s *Session, _ *syntax.CreateSchema) error { return s.mayCreate("", false) }),
 	reflect.TypeFor[*syntax.DropSchema]():      statementRule(func(s *Session, st *syntax.DropSchema) error { return s.ownsSchema(st.Names...) }),
@@ -72,7 +75,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.CreateIndex]():     statementRule(func(s *Session, st *syntax.CreateIndex) error { return s.owns(st.On) }),
 
 	reflect.TypeFor[*syntax.AlterAlert]():       statementRule(func(s *Session, st *syntax.AlterAlert) error { return s.owns(st.Name) }),
-	reflect.TypeFor[*syntax.AlterConnector]():   statementRule(func(s *Session, st *syntax.AlterConnector) error { return s.owns(st.Name) }),
+	reflect.TypeFor[*syntax.AlterConnector]():   statementRule((*Session).mayResume),
 	reflect.TypeFor[*syntax.AlterColumns]():     statementRule(func(s *Session, st *syntax.AlterColumns) error { return s.owns(st.Name) }),
 	reflect.TypeFor[*syntax.RenameConstraint](): statementRule(func(s *Session, st *syntax.RenameConstraint) error { return s.owns(st.Table) }),
 	reflect.TypeFor[*syntax.AlterSequence]():    statementRule(func(s *Session, st *syntax.AlterSequence) error { return s.owns(st.Name) }),
@@ -212,35 +215,24 @@ func (s *Session) check(want access.Privilege, on access.Object) error {
 	return err
 }
 
-// mayCreate refuses who may make nothing, or may not replace what there is.
+// mayCreate refuses a role that lacks CREATE on the schema of a permanent object, or may not replace the object of that name.
 func (s *Session) mayCreate(name string, replace bool) error {
 	schema, _ := s.n.catalog().Split(name)
-	if s.isTemporary(name) {
-		return nil
+	if strings.HasPrefix(schema, catalog.TemporaryPrefix) {
+		return catalog.ErrNotTemporary
 	}
 	if err := s.n.policy().Check(s.Asker(), access.Create, schemaObject(schema)); err != nil || !replace {
 		return err
 	}
-	err := s.owns(name)
-	if c := s.n.catalog(); err != nil && c.ByName[name] != nil && c.Views[ids.StreamID(c.ByName[name].ID)].GetAlert().GetBuiltIn() {
-		return nil // it gives way
-	}
-	return err
+	return s.owns(name)
 }
 
-// mayConnect refuses who would choose where the cluster connects to: superusers make connections, and others use those that they were granted.
-func (s *Session) mayConnect(c *syntax.Connector) error {
-	p, who := s.n.policy(), s.Asker()
-	switch {
-	case c == nil || p.IsSuperuser(who):
+// mayCreateTemporary is mayCreate for a table or plain view, which every role may create in its session's temporary schema.
+func (s *Session) mayCreateTemporary(name string, replace bool) error {
+	if s.isTemporary(name) {
 		return nil
-	case c.Connection == "":
-		return p.Superuser(who, "a connector without a connection (CREATE CONNECTION, and GRANT USAGE ON FOREIGN SERVER name TO "+syntax.Quoted(who.Name)+")")
 	}
-	if len(c.Secrets) > 0 {
-		return p.Superuser(who, "a secret in the options of a connector")
-	}
-	return p.Check(who, access.Usage, access.Object{Class: access.Connection, Name: c.Connection})
+	return s.mayCreate(name, replace)
 }
 
 func (s *Session) mayDrop(st *syntax.Drop) error {
@@ -300,6 +292,9 @@ func (s *Session) mayDescribe(st *syntax.Describe) error {
 	case st.Kind == syntax.ObjectConnection:
 		return s.n.policy().Check(s.Asker(), access.Usage, access.Object{Class: access.Connection, Name: st.Name})
 	case st.Create:
+		if s.owns(st.Name) == nil { // even if the owner has lost its privileges on the sources
+			return nil
+		}
 		return s.mayRead(st.Name)
 	}
 	return nil
@@ -316,7 +311,7 @@ func (s *Session) errorAbout(relation, text string) string {
 	return unreadable
 }
 
-// valuesOf returns the text of an error of a view or table, which may repeat values of what it reads, to who may read all that.
+// valuesOf returns the text of a view's or table's error if the session's role may read the relation and its inputs, whose values the text may quote.
 func (s *Session) valuesOf(c *catalog.Snapshot, d *internalv1.ViewDef, text string) string {
 	for _, id := range append([]uint64{d.Id}, d.DependsOn...) {
 		if name := c.NameOf(id); name != "" {
@@ -324,6 +319,14 @@ func (s *Session) valuesOf(c *catalog.Snapshot, d *internalv1.ViewDef, text stri
 		}
 	}
 	return text
+}
+
+// Redact is valuesOf for a client without a session.
+func (n *Server) Redact(who access.Identity, c *catalog.Snapshot, d *internalv1.ViewDef, text string) string {
+	if text == "" {
+		return ""
+	}
+	return New(n, who).valuesOf(c, d, text)
 }
 
 // guarded is the catalog for what a session plans: it refuses what who asks may not do.

@@ -96,8 +96,11 @@ type sessionNames struct{ s *Session }
 // HasSchema implements syntax.Names.
 func (n sessionNames) HasSchema(name string) bool {
 	c := n.s.n.catalog()
-	return c.HasSchema(name) || name == n.s.temporary.schema && name != ""
+	return c.HasSchema(name) || name == n.s.temporary.schema && name != "" || strings.HasPrefix(name, catalog.TemporaryPrefix) && n.superuser()
 }
+
+// superuser reports whether the session may name the temporary objects of other sessions, in order to drop them.
+func (n sessionNames) superuser() bool { return n.s.n.policy().IsSuperuser(n.s.Asker()) }
 
 // Existing implements syntax.Names.
 func (n sessionNames) Existing(name string) string {
@@ -106,6 +109,9 @@ func (n sessionNames) Existing(name string) string {
 		return syntax.StoredName(t, name)
 	}
 	if strings.HasPrefix(name, catalog.TemporaryPrefix) && !n.s.isTemporary(name) { // another session's
+		if n.superuser() {
+			return name
+		}
 		return syntax.StoredName("pg_catalog", name)
 	}
 	path := n.s.searchPath(c)

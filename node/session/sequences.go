@@ -24,6 +24,13 @@ type givenNumbers struct {
 	any  bool
 }
 
+// forget is DISCARD SEQUENCES.
+func (g *givenNumbers) forget() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.of, g.last, g.any = nil, 0, false
+}
+
 func (g *givenNumbers) give(of uint64, n int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

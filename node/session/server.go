@@ -75,7 +75,7 @@ type Deps struct {
 	Allow     func(context.Context, access.Privilege, access.Object) error
 	Relation  func(name string) access.Object
 	Refused   func(who access.Identity, action, object string, err error)
-	Attribute func(*internalv1.Command, access.Identity)
+	Attribute func(*internalv1.Command, access.Identity) error
 	Observe   func(protocol, kind string, began time.Time, err error)
 
 	// Appends: where records belong, and how they get there. Charge and Admit are what a role may append.

@@ -230,6 +230,9 @@ func unknownSetting(name string) error {
 func (s *Session) reset(name string) error {
 	if name == "all" {
 		for name := range maps.Clone(s.values) {
+			if name == "role" || name == "session_authorization" { // as in PostgreSQL: RESET ALL must not restore privileges
+				continue
+			}
 			if err := s.reset(name); err != nil {
 				return err
 			}

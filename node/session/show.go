@@ -113,6 +113,7 @@ func (s *Session) show(ctx context.Context, st *syntax.Show, out output) (string
 	if err != nil {
 		return "", err
 	}
+	s.hideRows(st.What, t)
 	return "SHOW", t.write(out)
 }
 
@@ -217,7 +218,7 @@ func (s *Session) showStreams(ctx context.Context, out output) (*table, error) {
 	}
 	t := newTable(showFields("streams")...)
 	for _, d := range s.n.catalog().State.Streams {
-		if len(d.Stream.PrimaryKey) > 0 || catalog.IsLane(d) || d.Internal {
+		if len(d.Stream.PrimaryKey) > 0 || catalog.IsLane(d) || d.Internal || !s.sees(d.Stream.Name) {
 			continue
 		}
 		x := sums[d.Stream.Id]
@@ -241,7 +242,7 @@ func (s *Session) showTables(ctx context.Context, out output) (*table, error) {
 	c := s.n.catalog()
 	t := newTable(showFields("tables")...)
 	for _, d := range c.State.Views {
-		if d.Table == 0 || catalog.Hidden(d) || c.Streams[ids.StreamID(d.Table)].Internal {
+		if d.Table == 0 || catalog.Hidden(d) || c.Streams[ids.StreamID(d.Table)].Internal || !s.sees(d.Name) {
 			continue
 		}
 		log, x := c.Streams[ids.StreamID(d.Table)].Stream, logs[d.Table]

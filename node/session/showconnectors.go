@@ -199,7 +199,10 @@ func (s *Session) showConnections(ctx context.Context) (*table, error) {
 	c := s.n.catalog()
 	t := newTable(connectionsFields...)
 	for _, x := range c.State.Connections {
-		users := usedBy(c, func(by *internalv1.Connector) bool { return by.Connection == x.Name })
+		if !s.n.policy().Sees(s.Asker(), access.Object{Class: access.Connection, Name: x.Name}) {
+			continue
+		}
+		users := s.visible(usedBy(c, func(by *internalv1.Connector) bool { return by.Connection == x.Name }))
 		options := syntax.OptionsText(x.Options, x.Secrets)
 		if s.n.policy().Check(s.Asker(), access.Usage, access.Object{Class: access.Connection, Name: x.Name}) != nil {
 			options = "" // where other systems are is told to who connects there

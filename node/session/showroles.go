@@ -39,6 +39,9 @@ func (s *Session) showRoles() *table {
 	p := s.n.policy()
 	t := newTable(rolesFields...)
 	for _, r := range p.Roles() {
+		if !s.seesRole(r.Id) {
+			continue
+		}
 		var of, set []string
 		for _, m := range r.MemberOf {
 			of = append(of, roleName(p, m.Role))
@@ -62,7 +65,11 @@ func (s *Session) showTokens() *table {
 			continue
 		}
 		for _, k := range r.Tokens {
-			t.add(k.Name, r.Name, zeroAsNull(k.CreatedUs), zeroAsNull(k.ValidUntilUs))
+			until, valid := p.TokenExpiry(r.Id, k.Id)
+			if !valid { // the credentials that created it are gone
+				until = k.CreatedUs
+			}
+			t.add(k.Name, r.Name, zeroAsNull(k.CreatedUs), zeroAsNull(until))
 		}
 	}
 	return t
@@ -92,10 +99,10 @@ func (s *Session) showGrants(st *syntax.Show) (*table, error) {
 		}
 		about = func(o access.Object) bool { return o.Class == class && o.Name == st.Name }
 	}
-	t := newTable(grantsFields...)
+	t, who := newTable(grantsFields...), s.Asker()
 	for _, o := range p.Objects() {
 		on := access.Object{Class: o.Class, Name: o.Name}
-		if !about(on) {
+		if !about(on) || !p.Sees(who, on) {
 			continue
 		}
 		kind := on.Noun()
@@ -106,7 +113,8 @@ func (s *Session) showGrants(st *syntax.Show) (*table, error) {
 			t.add(o.Name, kind, roleName(p, o.Owner), "OWNER", "", "")
 		}
 		for _, g := range o.Grants {
-			if role == nil || role[g.Role] {
+			concerns := g.Role == 0 || s.seesRole(g.Role) || g.Grantor != 0 && p.Member(who.Role, g.Grantor) || p.Owns(who, on) == nil
+			if concerns && (role == nil || role[g.Role]) {
 				t.add(o.Name, kind, roleName(p, g.Role), access.Privilege(g.Privileges).String(), access.Privilege(g.Grantable).String(), grantorName(p, o, g))
 			}
 		}

@@ -3,14 +3,17 @@ package session
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node/catalog"
 	"github.com/millrace/millrace/node/pgcatalog"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -86,15 +89,50 @@ func (s *Session) committedTemporary(ctx context.Context) error {
 	}
 	if len(empty) > 0 { // in one statement, as they may refer to each other
 		slices.Sort(empty)
-		err := s.apart(func() error {
-			_, err := s.runText(ctx, "TRUNCATE "+strings.Join(empty, ", "))
-			return err
-		})
-		if err != nil {
+		if err := s.apart(func() error { return s.runOnTemporary(ctx, "TRUNCATE "+strings.Join(empty, ", ")) }); err != nil {
 			return err
 		}
 	}
 	return s.dropTemporary(ctx, drop)
+}
+
+// runOnTemporary runs a statement about the session's own temporary objects without checking privileges: after SET ROLE, the current role may not own them.
+func (s *Session) runOnTemporary(ctx context.Context, text string) error {
+	list, err := syntax.Parse(text)
+	if err != nil {
+		return err
+	}
+	acting, node := s.acting, access.Node
+	s.acting = &node
+	defer func() { s.acting = acting }()
+	_, err = s.run(ctx, list[0], Rows(func(*record.Delta) {}))
+	return err
+}
+
+// discardTemporary is DISCARD TEMP. In a transaction it takes effect at COMMIT, as DROP does.
+func (s *Session) discardTemporary(ctx context.Context) error {
+	names := slices.Sorted(maps.Keys(s.temporary.onCommit))
+	if s.tx.status == txIdle {
+		return s.dropTemporary(ctx, names)
+	}
+	for _, name := range names {
+		kind := "TABLE"
+		if o := s.n.catalog().ByName[name]; o != nil && o.Kind == syntax.ObjectPlainView {
+			kind = "VIEW"
+		}
+		if err := s.runOnTemporary(ctx, "DROP "+kind+" IF EXISTS "+quotedName(name)+" CASCADE"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// renameTemporary follows a temporary table or view to its new name, so that it is still dropped with the session.
+func (s *Session) renameTemporary(name, to string) {
+	if onCommit, ok := s.temporary.onCommit[name]; ok {
+		delete(s.temporary.onCommit, name)
+		s.temporary.onCommit[to] = onCommit
+	}
 }
 
 // refersToKept refuses a foreign key to a temporary table that loses its rows at each COMMIT, where those of the table that has it stay.

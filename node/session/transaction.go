@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -282,6 +283,7 @@ func (s *Session) hold(size int) error {
 
 // AppendRecords appends in pieces that are small enough for a message, one after the other, so that they stay in order.
 func (s *Session) AppendRecords(ctx context.Context, stream string, records []*millracev1.Record) error {
+	ctx = access.ForClient(ctx, s.Asker()) // the caller has checked INSERT, but not the records' effect on a table
 	for len(records) > 0 {
 		n, size := 0, 0
 		for n < len(records) && n < appendRows && (n == 0 || size < appendBytes) {

@@ -198,6 +198,9 @@ func (s *Session) rename(ctx context.Context, st *syntax.Rename, out output) (st
 	if c := s.n.catalog(); st.Schema != "" && st.Schema != syntax.PublicSchema && c.Schemas[st.Schema] == nil {
 		return "", noSchema(st.Schema)
 	}
+	if st.Schema != "" && s.isTemporary(st.Name) {
+		return "", fault.SQL(fault.Unsupported, "0A000", "cannot move objects into or out of temporary schemas")
+	}
 	if err := s.settle(ctx); err != nil {
 		return "", err
 	}
@@ -213,5 +216,6 @@ func (s *Session) rename(ctx context.Context, st *syntax.Rename, out output) (st
 	if res.Notice != "" {
 		return tag, out.notice("42P01", res.Notice)
 	}
+	s.renameTemporary(st.Name, st.To)
 	return tag, s.atOnce(tag, out)
 }

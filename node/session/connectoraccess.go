@@ -1,0 +1,64 @@
+package session
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// mayConnect refuses a connector unless a superuser chooses its destination: other roles must use a connection on which they have USAGE, and may set
+// only the options of the source or sink itself. Otherwise they could send the connection's secrets to any address.
+func (s *Session) mayConnect(c *syntax.Connector) error {
+	p, who := s.n.policy(), s.Asker()
+	switch {
+	case c == nil || p.IsSuperuser(who):
+		return nil
+	case c.Connection == "":
+		return p.Superuser(who, "a connector without a connection (CREATE CONNECTION, and GRANT USAGE ON FOREIGN SERVER name TO "+syntax.Quoted(who.Name)+")")
+	case len(c.Secrets) > 0:
+		return p.Superuser(who, "a secret in the options of a connector")
+	}
+	return p.Check(who, access.Usage, access.Object{Class: access.Connection, Name: c.Connection})
+}
+
+// mayChoose is the part of mayConnect that needs the connector. Every option of Connector.Connection is protected, so a connector's new options are too.
+func (s *Session) mayChoose(connector *connect.Connector, said *syntax.Connector) error {
+	if err := s.mayConnect(said); err != nil || s.n.policy().IsSuperuser(s.Asker()) {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(said.Options)) {
+		if connect.OptionNamed(connector.Connection, name) != nil {
+			return fault.New(fault.Denied, "permission denied to set option %q: it belongs to connection %s, and only a superuser can override it; "+
+				"leave the option out, or ask a superuser for a connection that has it", name, syntax.Quoted(said.Connection))
+		}
+		if leavesDirectory(said.Options[name]) {
+			return fault.New(fault.Denied, `permission denied to use ".." in option %q: only a superuser can leave the location of connection %s; name the path without ".."`,
+				name, syntax.Quoted(said.Connection))
+		}
+	}
+	return nil
+}
+
+// leavesDirectory reports whether a value, used as a path or as part of a URL, could refer to a parent directory.
+func leavesDirectory(value string) bool {
+	value = strings.NewReplacer("%2e", ".", "%2f", "/", "%5c", "/", `\`, "/").Replace(strings.ToLower(strings.TrimSpace(value)))
+	return slices.Contains(strings.Split(value, "/"), "..")
+}
+
+// mayResume refuses to resume a source or sink whose owner lacks the privileges for it.
+func (s *Session) mayResume(st *syntax.AlterConnector) error {
+	if err := s.owns(st.Name); err != nil || st.Paused {
+		return err
+	}
+	for _, u := range s.n.catalog().Unauthorized() {
+		if u.Name == st.Name {
+			return u.Refusal
+		}
+	}
+	return nil
+}
