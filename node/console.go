@@ -60,7 +60,7 @@ func (b consoleBackend) monitors(ctx context.Context, what string) error {
 
 // Drain implements console.Cluster.
 func (b consoleBackend) Drain(ctx context.Context, req *millracev1.DrainRequest) (*millracev1.DrainResponse, error) {
-	if err := b.superuser(ctx, "draining a node"); err != nil {
+	if err := b.superuser(ctx, "DRAIN NODE", req.Node); err != nil {
 		return nil, err
 	}
 	return b.clusterService.Drain(ctx, req)
@@ -68,18 +68,20 @@ func (b consoleBackend) Drain(ctx context.Context, req *millracev1.DrainRequest)
 
 // Remove implements console.Cluster.
 func (b consoleBackend) Remove(ctx context.Context, req *millracev1.RemoveRequest) (*millracev1.RemoveResponse, error) {
-	if err := b.superuser(ctx, "removing a node"); err != nil {
+	if err := b.superuser(ctx, "REMOVE NODE", req.Node); err != nil {
 		return nil, err
 	}
 	return b.clusterService.Remove(ctx, req)
 }
 
-func (b consoleBackend) superuser(ctx context.Context, what string) error {
+func (b consoleBackend) superuser(ctx context.Context, action, node string) error {
 	who, err := b.n.door.who(ctx)
 	if err != nil {
 		return err
 	}
-	return b.n.policy().Superuser(who, what)
+	err = b.n.policy().Superuser(who, action)
+	b.n.auditor.refused(who, action, node, err)
+	return err
 }
 
 // Problems implements console.Watcher.

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"context"
+	"encoding/json"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -9,6 +10,16 @@ import (
 	"testing/synctest"
 	"time"
 )
+
+// remembering is a store without faults that returns what was saved.
+type remembering struct{ sure }
+
+func (s remembering) Load(context.Context) (told *Told, version int64, err error) {
+	if s.store.version > 0 {
+		err = json.Unmarshal(s.store.text, &told)
+	}
+	return told, s.store.version, err
+}
 
 // rejecting runs a lane to a receiver that refuses the requests for which rejects returns true. accepted reports whether an accepted request had a text.
 func rejecting(t *testing.T, kind string, rejects func(body string) bool, do func(s *script, l *Lane, accepted func(string) bool)) {
@@ -23,7 +34,7 @@ func rejecting(t *testing.T, kind string, rejects func(body string) bool, do fun
 			bodies += string(r.Body)
 			return Answer{Status: 200}
 		}
-		lane := &Lane{Name: "test", Owner: "one", Endpoint: Endpoint{Receiver: Receiver{Name: "ops", Type: kind}}, Rows: s, Store: sure{s.world}, Poster: s}
+		lane := &Lane{Name: "test", Owner: "one", Endpoint: Endpoint{Receiver: Receiver{Name: "ops", Type: kind}}, Rows: s, Store: remembering{sure{s.world}}, Poster: s}
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { lane.Run(ctx) })

@@ -11,6 +11,7 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -159,6 +160,28 @@ func TestFallbackPortIsLogged(t *testing.T) {
 	for _, flag := range []string{"--kafka", "--pg"} {
 		if !regexp.MustCompile(`set ` + flag + ` to choose.*address=127\.0\.0\.1:\d+`).MatchString(n.Log()) {
 			t.Errorf("the log does not name the port of %s", flag)
+		}
+	}
+}
+
+// TestSystemReachableNodeWarns listens on all addresses of a network namespace of its own. It needs unshare and ip, and unprivileged user namespaces.
+func TestSystemReachableNodeWarns(t *testing.T) {
+	systems.RequireAll(t)
+	const script = `ip link set lo up
+serve="$0 serve --data data --pg 0.0.0.0:7432 --advertise 127.0.0.1"
+$serve && exit 1
+mkfifo ready
+$serve --insecure >ready &
+read line <ready
+"$0" sql -c 'SHOW PROBLEMS'
+kill $!
+wait`
+	cmd := exec.CommandContext(t.Context(), "unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", script, process.Binary(t))
+	cmd.Dir = t.TempDir()
+	out, err := cmd.CombinedOutput()
+	for _, want := range []string{"--insecure", "authentication is off, and other machines can reach this node", "authentication_off"} {
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Fatalf("want %q: %v\n%s", want, err, out)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -152,7 +153,8 @@ var routes = []route{
 		return kafkaProduce(u, r)
 	}},
 	{"Kafka transaction", true, nil, func(u *user, op operation, key int) error {
-		cl := u.kafka(kgo.TransactionalID(fmt.Sprint("txn", lastKey.Add(1))))
+		id := fmt.Sprint("txn", lastKey.Add(1))
+		cl := u.kafka(kgo.TransactionalID(id))
 		defer cl.Close()
 		if err := cl.BeginTransaction(); err != nil {
 			return err
@@ -161,7 +163,17 @@ var routes = []route{
 		if err := cl.ProduceSync(u.context(), &kgo.Record{Topic: "acc", Key: r.Key, Value: r.Value}).FirstErr(); err != nil {
 			return err
 		}
-		return cl.EndTransaction(u.context(), kgo.TryCommit)
+		// As in Kafka, the commit is acknowledged before its records take effect.
+		for err := cl.EndTransaction(u.context(), kgo.TryCommit); ; {
+			if err != nil {
+				return err
+			}
+			var described kadm.DescribedTransactions
+			if described, err = kadm.NewClient(cl).DescribeTransactions(u.context(), id); described[id].State == "CompleteCommit" {
+				return nil
+			}
+			err = cmp.Or(err, described[id].Err)
+		}
 	}},
 }
 
@@ -194,7 +206,7 @@ func pageError(status int, body string) error {
 		return errors.New(body[at:min(len(body), at+300)])
 	}
 	if status/100 != 2 {
-		return fmt.Errorf("HTTP %d: %.300s", status, body)
+		return fmt.Errorf("HTTP %d: %s", status, body[max(0, strings.Index(body, "<main")):])
 	}
 	return nil
 }
