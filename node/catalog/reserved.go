@@ -16,6 +16,7 @@ const BuiltInAlert = "cluster"
 // systemNames are the names of the cluster's own tables and streams. Most of them are created at their first use, so their names must be kept free.
 var systemNames = []string{
 	"_alert_history", "_audit", "_claims", "_commits", "_ends", "_kafka_state", "_notifications", "_notified", "_problems", "_registry", "_sink_dead", "_sinks",
+	"_source_positions", "__consumer_offsets",
 }
 
 // CheckNames refuses a client's command if it would take a name that is not the client's to take. Every protocol that creates objects passes through

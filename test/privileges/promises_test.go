@@ -111,7 +111,7 @@ func TestRefusalsOfEveryProtocolAreAudited(t *testing.T) {
 	c, _, reader := office(t)
 	const refusals = "SELECT action || ' ' || coalesce(object, '') FROM _audit WHERE role = 'reader' AND outcome <> 'ok'"
 	reader.refused("42501", "", "DROP STREAM clicks")
-	for path, body := range map[string]string{"/metrics": "", "/ingest/clicks": `{"ms":1}`, "/subjects/clicks-value/versions": "", "/cluster": "", "/cluster/drain": ""} {
+	for path, body := range map[string]string{"/metrics": "", "/ingest/clicks": `{"ms":1}`, "/subjects/clicks-value/versions": "", "/cluster": "", "/cluster/drain": "node=n1&typed=n1"} {
 		if status, _ := reader.http(path, body); status != http.StatusForbidden {
 			t.Errorf("%s: status %d", path, status)
 		}
