@@ -33,6 +33,9 @@ func (s *ingest) tableWriter(ctx context.Context, def *millracev1.Stream) (acces
 	}
 	who = access.Client(ctx, who)
 	c := s.n.catalog()
+	if def.Avro != nil { // the caller has just pinned the records' schemas
+		def = c.LogOf(def)
+	}
 	return who, rowguard.For(c.Policy, who, def, c.Partitions()), nil
 }
 
@@ -127,6 +130,12 @@ func (s *ingest) inspectRecords(w *rowguard.Writer, def *millracev1.Stream, reco
 
 // appendRecords appends a client's records to a stream or table. done is called once.
 func (s *ingest) appendRecords(ctx context.Context, def *millracev1.Stream, records []*millracev1.Record, seen ids.Tick, done func([]*millracev1.Appended, error)) {
+	if def.Avro != nil && len(def.PrimaryKey) > 0 {
+		if _, err := s.batcher.place(def, records); err != nil { // pins the records' schemas
+			done(nil, err)
+			return
+		}
+	}
 	who, w, err := s.tableWriter(ctx, def)
 	var appended []*millracev1.Appended
 	if w.InsertOnly() {

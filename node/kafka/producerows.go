@@ -16,11 +16,15 @@ func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch)
 	if p.who.inside {
 		return nil, nil
 	}
-	w := rowguard.For(p.s.Policy(), p.who.is.Identity, t.def.Stream, t.partitions)
+	def := t.def.Stream
+	if now := p.s.topics().byID[t.id]; def.Avro != nil && now != nil { // check has just pinned the batch's schemas
+		def = now.def.Stream
+	}
+	w := rowguard.For(p.s.Policy(), p.who.is.Identity, def, t.partitions)
 	if w == nil {
 		return nil, nil
 	}
-	rows, err := w.Inspect(batch.Body, record.Meta{Partition: ids.PartitionID(part.index), Schema: t.def.Stream.Schema, Kafka: true})
+	rows, err := w.Inspect(batch.Body, record.Meta{Partition: ids.PartitionID(part.index), Schema: def.Schema, Kafka: true})
 	if err != nil {
 		return nil, p.refusedRows(t, err)
 	}

@@ -1,6 +1,7 @@
 package rowguard
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/access"
@@ -22,7 +23,7 @@ type Writer struct {
 
 // For returns the Writer that must inspect a client's batches, or nil if they need no inspection. Batches of fully privileged clients are inspected
 // only for their keys, and only if the table has insert-only roles: a batch without keys conflicts with every conditional append, so a steady writer
-// would starve those roles.
+// would starve those roles. The definition of an Avro table must already include the records' schemas.
 func For(p *access.Policy, who access.Identity, table *millracev1.Stream, partitions int) *Writer {
 	if len(table.PrimaryKey) == 0 {
 		return nil
@@ -48,6 +49,10 @@ type Batch struct {
 	fresh  *record.Delta // the primary keys that must not exist
 }
 
+// afterEveryGap is the tick at which Avro records are inspected. A schema ID that was unregistered so far may be registered before the table reads the
+// record, so such a record must not pass as a dead letter.
+const afterEveryGap ids.Tick = 1 << 62
+
 // Inspect decodes a batch as the table will, and refuses what is forbidden whichever rows exist. raw and m are as for record.Decoder.Decode.
 // Records that do not decode become dead letters and change no row.
 func (w *Writer) Inspect(raw []byte, m record.Meta) (*Batch, error) {
@@ -57,7 +62,15 @@ func (w *Writer) Inspect(raw []byte, m record.Meta) (*Batch, error) {
 		return nil, err
 	}
 	rows := record.NewDelta(decoder.Schema(), 0)
-	if err := decoder.Decode(raw, m, rows, nil); err != nil {
+	if w.table.Avro != nil {
+		m.Tick = afterEveryGap
+	}
+	switch err := decoder.Decode(raw, m, rows, nil); {
+	case fault.HasReason(err, record.ReasonNewSchema) && w.noUpdate == nil && w.noDelete == nil:
+		return &Batch{writer: w}, nil // no keys: the batch conflicts with every condition
+	case fault.HasReason(err, record.ReasonNewSchema):
+		return nil, w.refusal(cmp.Or(w.noUpdate, w.noDelete), "a record's Avro schema is not registered, so its effect is unknown")
+	case err != nil:
 		return nil, err
 	}
 	b := &Batch{writer: w, fresh: record.NewDelta(decoder.Schema()[:width], 0)}

@@ -179,7 +179,7 @@ func (u *user) kafka(options ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// http sends a request and returns the status and the body. A body that starts with "{" is sent as JSON lines, any other as a form.
+// http sends a request and returns the status and the body. A body that starts with "{" is sent as JSON, any other as a form.
 func (u *user) http(path, body string) (int, string) {
 	u.t.Helper()
 	method := http.MethodGet
@@ -190,7 +190,7 @@ func (u *user) http(path, body string) (int, string) {
 	must(u.t, err)
 	req.SetBasicAuth(u.name, u.password)
 	if req.Header.Set("Content-Type", "application/x-www-form-urlencoded"); strings.HasPrefix(body, "{") {
-		req.Header.Set("Content-Type", "application/x-ndjson")
+		req.Header.Set("Content-Type", "application/json")
 	}
 	return send(u.t, http.DefaultClient, req)
 }

@@ -122,6 +122,21 @@ func TestInsertOnly(t *testing.T) {
 			t.Errorf("the same key in another spelling: %v", err)
 		}
 	})
+	t.Run("Avro records are inspected with the schema that they bring", func(t *testing.T) {
+		const schema = `{"schema":"{\"type\":\"record\",\"name\":\"r\",\"fields\":[{\"name\":\"id\",\"type\":\"long\"},{\"name\":\"v\",\"type\":\"long\"}]}"}`
+		c.admin.do("CREATE TABLE typed (id BIGINT PRIMARY KEY, v BIGINT) WITH (format = 'avro'); GRANT INSERT ON typed TO app")
+		if status, text := c.admin.http("/subjects/typed-value/versions", schema); !strings.Contains(text, `"id":1`) {
+			t.Fatal(status, text)
+		}
+		send := func(schemaID, id, v byte) error {
+			return app.kafka().ProduceSync(app.context(), &kgo.Record{Topic: "typed", Key: fmt.Append(nil, id), Value: []byte{0, 0, 0, 0, schemaID, id << 1, v << 1}}).FirstErr()
+		}
+		must(t, send(1, 1, 1))
+		if overwrite, unregistered := send(1, 1, 2), send(2, 1, 3); !denied(overwrite) || !denied(unregistered) {
+			t.Errorf("an overwrite: %v; with an unregistered schema: %v", overwrite, unregistered)
+		}
+		c.admin.awaits("SELECT id, v FROM typed", "1|1", true)
+	})
 	t.Run("a steady privileged writer does not starve the role", func(t *testing.T) {
 		stop, admin := make(chan struct{}), c.as("admin")
 		var writer sync.WaitGroup
