@@ -63,7 +63,7 @@ func (s *scan) admit(c *candidate) {
 		return
 	}
 	t := &tracked{key: fileKeyPrefix + rand.Text()}
-	t.Path, t.Origin, t.ID, t.Born, t.Modified = log.path, log.origin, c.id, birthTime(c.path), c.info.ModTime().UnixNano()
+	t.Path, t.Origin, t.ID, t.Born, t.Modified = log.path, log.origin, c.id, birthTime(c), c.info.ModTime().UnixNano()
 	if c.selected() {
 		if t.Path = c.names[0]; style != suffixed {
 			t.Origin = c.path
@@ -86,7 +86,7 @@ func (s *scan) admit(c *candidate) {
 	case !s.place(t, c, src, v, style):
 		src.close()
 		return
-	case t.Finished:
+	case t.finished():
 		src.close()
 	default:
 		s.resume(t, c, src)
@@ -120,12 +120,10 @@ func (s *scan) judgeAge(c *candidate, t *tracked) verdict {
 // together with a line, and did not record their first scan.
 func (s *scan) missedByEarlierRelease(c *candidate, t *tracked) bool {
 	var input, log int64 // the earliest Since of the input, and of this log
-	for _, other := range s.tracked {
-		if other.legacy {
-			input = min(cmp.Or(input, other.Since), other.Since)
-			if other.Path == t.Path {
-				log = min(cmp.Or(log, other.Since), other.Since)
-			}
+	for _, other := range s.legacy {
+		input = min(cmp.Or(input, other.Since), other.Since)
+		if other.Path == t.Path {
+			log = min(cmp.Or(log, other.Since), other.Since)
 		}
 	}
 	written := t.Modified
@@ -158,7 +156,10 @@ func (s *scan) place(t *tracked, c *candidate, src *content, v verdict, style ro
 		return false
 	}
 	tail, err := src.before(size)
-	t.Offset, t.Tail, t.Finished, t.Copy = size, markOf(tail), src.gzip != nil, v == skipCopy && (style != notRotated || !c.selected())
+	t.Offset, t.Tail, t.Copy = size, markOf(tail), v == skipCopy && (style != notRotated || !c.selected())
+	if src.gzip != nil {
+		t.FinalSize = c.info.Size()
+	}
 	return !s.fail(c, err)
 }
 
@@ -207,7 +208,7 @@ func (s *scan) compareWithPosition(c *candidate, src *content, t *tracked) (verd
 	if shared, err := t.sharedPrefix(src); err != nil || shared == 0 {
 		return readAll, err
 	}
-	if !t.orphaned() && !t.Finished {
+	if !t.orphaned() && !t.finished() {
 		return undecided, nil
 	}
 	size, err := src.size()
@@ -221,7 +222,7 @@ func (s *scan) compareWithPosition(c *candidate, src *content, t *tracked) (verd
 		return skipCopy, nil
 	}
 	lag := copyLag
-	if c.path == t.Origin || t.Finished {
+	if c.path == t.Origin || t.finished() {
 		lag = -clockLag // a new generation with the same header is more likely than a copy
 	}
 	if c.info.ModTime().UnixNano() > t.Modified+int64(lag) {
@@ -233,7 +234,7 @@ func (s *scan) compareWithPosition(c *candidate, src *content, t *tracked) (verd
 // compareWithFile judges c against the file of t. An uncompressed copy stays undecided while its original exists: it may still be growing, and t moves to it
 // if the original is truncated.
 func (s *scan) compareWithFile(c *candidate, src *content, t *tracked) (verdict, error) {
-	style, _ := rotationOf(t.Origin, c.path)
+	style, label := rotationOf(t.Origin, c.path)
 	if !(nearby(c, t) && (style != notRotated || isGzip(c.path)) || t.deleted && s.mayHold(c, t)) {
 		return readAll, nil
 	}
@@ -260,7 +261,7 @@ func (s *scan) compareWithFile(c *candidate, src *content, t *tracked) (verdict,
 		common = min(size, length) // t moves to a longer copy when it has read its own file
 	}
 	same, err := sameBefore(src, original, common)
-	independent := style == infixed && c.selected() && !t.deleted && s.began.Sub(c.info.ModTime()) > independentAfter
+	independent := style == infixed && !datedLabel.MatchString(label) && c.selected() && !t.deleted && s.began.Sub(c.info.ModTime()) > independentAfter
 	switch {
 	case err != nil:
 		return undecided, err

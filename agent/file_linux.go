@@ -3,14 +3,17 @@ package agent
 import (
 	"os"
 	"strconv"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// birthTime returns a file's creation time in Unix nanoseconds, or 0 if the file system does not record it. It distinguishes files that reuse an inode.
-func birthTime(path string) int64 {
+// birthTime returns a file's creation time in Unix nanoseconds, which distinguishes files that reuse an inode. It returns 0 if the file system does not
+// record it, or if the path has come to refer to another file.
+func birthTime(c *candidate) int64 {
 	var st unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME, &st) != nil || st.Mask&unix.STATX_BTIME == 0 {
+	listed, ok := c.info.Sys().(*syscall.Stat_t)
+	if !ok || unix.Statx(unix.AT_FDCWD, c.path, 0, unix.STATX_BTIME|unix.STATX_INO, &st) != nil || st.Mask&unix.STATX_BTIME == 0 || st.Ino != listed.Ino {
 		return 0
 	}
 	return st.Btime.Sec*1e9 + int64(st.Btime.Nsec)

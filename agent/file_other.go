@@ -6,7 +6,7 @@ import "os"
 
 // These functions are documented in file_linux.go. Elsewhere the agent relies on names and content alone.
 
-func birthTime(string) int64 { return 0 }
+func birthTime(*candidate) int64 { return 0 }
 
 func currentPath(*os.File) string { return "" }
 

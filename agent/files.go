@@ -172,8 +172,6 @@ func (in *files) follow(ctx context.Context, t *tracked) (int, error) {
 	switch {
 	case t.src.gzip != nil:
 		in.emit(ctx, t, (*cutter).finish)
-		t.Finished = true
-		in.touch(t)
 		in.closeAtEnd(t)
 	case idle > rotatedIdle && !t.live:
 		in.emit(ctx, t, (*cutter).finish)
@@ -301,7 +299,11 @@ func (in *files) close(t *tracked) {
 
 // closeAtEnd closes the file until it changes, provided that all of it has been queued.
 func (in *files) closeAtEnd(t *tracked) {
-	if info, err := t.src.f.Stat(); err == nil && (t.Finished || info.Size() == t.Offset) {
+	if info, err := t.src.f.Stat(); err == nil && (t.src.gzip != nil || info.Size() == t.Offset) {
+		if t.src.gzip != nil && t.identified() {
+			t.FinalSize = info.Size()
+			in.touch(t)
+		}
 		in.close(t)
 		t.stamp = stampOf(info)
 	}

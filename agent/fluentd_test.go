@@ -202,3 +202,10 @@ func TestReadKey(t *testing.T) {
 		}
 	}
 }
+
+func TestFluentdRecordThatIsNoMap(t *testing.T) {
+	fields, err := newUnpacker(bytes.NewReader(msgp.AppendString(nil, "text"))).fields()
+	if err != nil || len(fields) != 1 || fields[0].name != "message" || string(fields[0].value) != `"text"` {
+		t.Errorf("got %q, %v", fields, err)
+	}
+}

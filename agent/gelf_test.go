@@ -3,6 +3,7 @@ package agent
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,5 +55,18 @@ func TestGELFChunks(t *testing.T) {
 	}
 	if len(c.begun) > maxChunked {
 		t.Errorf("%d messages wait for their rest", len(c.begun))
+	}
+}
+
+func TestGELFLossesAreCounted(t *testing.T) {
+	var c chunks
+	now := time.Now()
+	c.add([]byte("\x1e\x0fmessage1\x00\x02a"), "here", now)
+	if c.add([]byte("\x1e\x0fmessage2\x00\x02b"), "here", now.Add(2*chunkWait)); c.lost != 1 {
+		t.Errorf("%d incomplete messages were counted", c.lost)
+	}
+	message := `{"short_message":"m","_nul":"\u0000","_large":"` + strings.Repeat("x", maxEvent) + `"}`
+	if got := string(gelfEvent([]byte(message), "here", now).record(formatText)); !strings.HasSuffix(got, `{"nul":"\ufffd","dropped_fields":1}}`) {
+		t.Errorf("got %.200s", got)
 	}
 }

@@ -33,12 +33,13 @@ type logKey struct{ dir, family string }
 type listing struct {
 	byID       map[string]*candidate
 	logs       map[logKey][]logName
+	added      map[logName]bool  // the elements of logs
 	unreadable map[string]bool   // the directories that exist but could not be listed
 	dirs       map[string]string // a cache of resolve
 }
 
 func newListing() listing {
-	return listing{byID: map[string]*candidate{}, logs: map[logKey][]logName{}, unreadable: map[string]bool{}, dirs: map[string]string{}}
+	return listing{byID: map[string]*candidate{}, logs: map[logKey][]logName{}, added: map[logName]bool{}, unreadable: map[string]bool{}, dirs: map[string]string{}}
 }
 
 // resolve returns the absolute path without symbolic links. The file need not exist, because rotation leaves links dangling for a while.
@@ -97,9 +98,9 @@ func (l *listing) add(path string) *candidate {
 }
 
 func (l *listing) addLog(origin, path string) {
-	key, name := logKey{filepath.Dir(origin), family(origin)}, logName{origin, path}
-	if !slices.Contains(l.logs[key], name) {
-		l.logs[key] = append(l.logs[key], name)
+	if name := (logName{origin, path}); !l.added[name] {
+		key := logKey{filepath.Dir(origin), family(origin)}
+		l.logs[key], l.added[name] = append(l.logs[key], name), true
 	}
 }
 

@@ -21,6 +21,7 @@ type modelLog struct {
 	flags   int
 	header  string // the first line of every generation, if any
 	dated   bool   // rotated files are named by date rather than by number
+	infix   bool   // the date precedes the extension
 	f       *os.File
 	moved   string // the name of f's file if that has been rotated
 	rest    string // the unwritten part of the current line
@@ -49,6 +50,7 @@ func (m *model) next() int {
 
 func (m *model) addLog(name, link string, wanted bool) *modelLog {
 	l := &modelLog{name: name, link: link, wanted: wanted, flags: os.O_APPEND * m.rand.IntN(2), dated: m.rand.IntN(3) == 0}
+	l.infix = l.dated && m.rand.IntN(2) == 0 && wanted && filepath.Base(name) != "app-2.log"
 	if m.rand.IntN(3) == 0 {
 		l.header = "the same header"
 	}
@@ -108,7 +110,9 @@ func (m *model) nextRotatedName(l *modelLog) string {
 		m.reopen(l)
 	}
 	name := l.name + ".1"
-	if l.dated {
+	if l.infix {
+		name = fmt.Sprintf("%s-2026-12-26T%06d.log", strings.TrimSuffix(l.name, ".log"), m.next())
+	} else if l.dated {
 		name = fmt.Sprintf("%s-20261226-%06d", l.name, m.next())
 	}
 	for i := 0; i < len(l.rotated) && !l.dated; i++ {

@@ -36,8 +36,8 @@ type filePosition struct {
 	Tail     mark   `json:"tail"`               // of the bytes before Offset
 	Modified int64  `json:"modified,omitempty"` // the file's modification time at the last read, in Unix nanoseconds
 
-	Copy     bool `json:"copy,omitempty"`     // the file duplicates lines that were read from another file
-	Finished bool `json:"finished,omitempty"` // the file is compressed and has been read to its end
+	Copy      bool  `json:"copy,omitempty"`       // the file duplicates lines that were read from another file
+	FinalSize int64 `json:"final_size,omitempty"` // the size on disk of a compressed file that has been read to its end
 
 	// Earlier releases wrote these fields and no Origin, and used the file's ID as the key.
 	Head  mark  `json:"head,omitzero"`   // of the file's first bytes
@@ -52,6 +52,8 @@ type mark struct {
 }
 
 func markOf(b []byte) mark { return mark{len(b), record.Checksum(b)} }
+
+func (p *filePosition) finished() bool { return p.FinalSize > 0 }
 
 // identified reports whether anything is known about the content.
 func (p *filePosition) identified() bool { return len(p.Prefix) > 0 || p.Head.Size > 0 }

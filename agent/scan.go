@@ -26,6 +26,7 @@ type scan struct {
 	began     time.Time
 	owners    map[string]*tracked   // by file ID
 	kin       map[string][]*tracked // by the family of Origin
+	legacy    []*tracked            // the positions of an earlier release
 	uncertain map[*tracked]bool     // the orphans that an unreadable file may continue
 }
 
@@ -39,6 +40,9 @@ func (in *files) scan(ctx context.Context) {
 	s.list(all)
 	for _, t := range all {
 		s.kin[family(t.Origin)] = append(s.kin[family(t.Origin)], t)
+		if t.legacy {
+			s.legacy = append(s.legacy, t)
+		}
 		if !t.Detached {
 			s.locate(t)
 		}
@@ -63,7 +67,7 @@ func (in *files) scan(ctx context.Context) {
 		s.expire(t)
 	}
 	maps.DeleteFunc(in.warned, func(id, _ string) bool { return s.byID[id] == nil })
-	s.commit(ctx, all)
+	s.commit(ctx)
 }
 
 func (s *scan) list(all []*tracked) {
@@ -124,18 +128,21 @@ func (s *scan) locate(t *tracked) {
 	case t.src == nil && t.stamp != stampOf(c.info) && !s.reopen(t, c):
 		s.detach(t)
 		return
+	case c.failed: // it may be another file with a reused inode, so t must not adopt its names
+		s.owners[c.id], t.missed, t.missing = t, 0, time.Time{}
+		return
 	}
 	s.own(t, c)
 }
 
 // reopen opens the closed file of t. It returns false if the file has other content, because it was truncated or its inode was reused.
 func (s *scan) reopen(t *tracked, c *candidate) bool {
-	born := birthTime(c.path)
+	born := birthTime(c)
 	switch {
 	case t.Born != 0 && born != 0 && born != t.Born:
 		return false
-	case t.Finished:
-		return isGzip(c.path) && c.info.ModTime().UnixNano() == t.Modified
+	case t.finished() && (!isGzip(c.path) || c.info.Size() != t.FinalSize):
+		return false
 	case !t.identified() && !c.selected() && (t.Born == 0 || isGzip(c.path)):
 		return false // nothing shows that this is the same file
 	case t.legacy && s.adoptedByMistake(t, c):
@@ -144,6 +151,14 @@ func (s *scan) reopen(t *tracked, c *candidate) bool {
 	src := s.openCandidate(c)
 	if src == nil {
 		return true // a later scan decides
+	}
+	if t.finished() { // checking the end would decompress the whole file at every start
+		defer src.close()
+		shared, err := t.sharedPrefix(src)
+		if err == nil && shared > 0 {
+			t.stamp = stampOf(c.info)
+		}
+		return s.fail(c, err) || shared > 0
 	}
 	intact, err := t.intactIn(src)
 	if err != nil || !intact {
@@ -232,7 +247,7 @@ func (s *scan) findCopy(t *tracked, unknown []*candidate) {
 
 // mayHold reports whether the name of c allows it to hold the content of t.
 func (s *scan) mayHold(c *candidate, t *tracked) bool {
-	if c.id == t.ID && birthTime(c.path) == t.Born {
+	if c.id == t.ID && cmp.Or(birthTime(c), t.Born) == t.Born {
 		return false // this is the file that was truncated
 	}
 	if c.path == t.Location || slices.Contains(c.names, t.Path) {
@@ -274,7 +289,7 @@ func (s *scan) moveTo(t *tracked, c *candidate) bool {
 		return false
 	}
 	t.Prefix = t.Prefix[:min(shared, len(t.Prefix))]
-	t.ID, t.Born, t.Detached, t.Finished, t.Modified = c.id, birthTime(c.path), false, false, max(t.Modified, c.info.ModTime().UnixNano())
+	t.ID, t.Born, t.Detached, t.FinalSize, t.Modified = c.id, birthTime(c), false, 0, max(t.Modified, c.info.ModTime().UnixNano())
 	s.attach(t, src)
 	s.own(t, c)
 	s.touch(t)
@@ -334,7 +349,7 @@ func unmounted(t *tracked) bool {
 }
 
 // commit saves the results. The first scan of a pattern is saved in the same entry as the positions that it assigned.
-func (s *scan) commit(ctx context.Context, all []*tracked) {
+func (s *scan) commit(ctx context.Context) {
 	var urgent func()
 	for _, pattern := range s.Paths {
 		if _, ok := s.patterns[pattern]; !ok {
@@ -343,8 +358,8 @@ func (s *scan) commit(ctx context.Context, all []*tracked) {
 			urgent = func() {} // the queue writes at once when somebody waits; a repeated first scan would skip more lines
 		}
 	}
-	for _, t := range all {
-		if t.legacy && s.tracked[t.key] != nil {
+	for _, t := range s.legacy {
+		if s.tracked[t.key] != nil {
 			t.legacy, t.Since, t.Done = false, 0, false
 			s.touch(t)
 		}

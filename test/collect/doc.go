@@ -1,0 +1,2 @@
+// Package collect tests the agent and the ingest endpoints of the real binary, with real senders where they are available.
+package collect
