@@ -126,6 +126,11 @@ func TestQueueIsBounded(t *testing.T) {
 	if size := q.waiting(); size < leastBuffer || size > leastBuffer+2<<20 {
 		t.Errorf("%d bytes wait, of at most about %d", size, leastBuffer)
 	}
+	var log bytes.Buffer
+	(&output{q: q, log: slog.New(slog.NewTextHandler(&log, nil))}).put(t.Context(), [][]byte{noise, noise}, nil)
+	if !strings.Contains(log.String(), "dropped=2") {
+		t.Errorf("an input that cannot wait logged %q", &log)
+	}
 	waited := make(chan error, 1)
 	go func() { waited <- q.put(t.Context(), [][]byte{[]byte("last")}, nil, true, nil) }()
 	got := entries(t, q)

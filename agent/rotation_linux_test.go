@@ -281,3 +281,31 @@ func TestOverlappingInputsOfOneStream(t *testing.T) {
 	in.step(t.Context())
 	w.expect("a", "b", "a again")
 }
+
+func TestLongLineIsSplitBetweenCharacters(t *testing.T) {
+	w := newWorld(t, FileInput{Paths: []string{"logs/*.log"}, Multiline: "off"})
+	line := "x" + strings.Repeat("é", maxRecord)
+	w.write("logs/a.log", line+"\n")
+	w.settle()
+	if got := w.queue.messages(); len(got) < 2 || strings.Join(got, "") != line {
+		t.Errorf("the line arrived as %d different parts", len(got))
+	}
+}
+
+func TestRotationWhileStopped(t *testing.T) {
+	for _, names := range [][2]string{{"old/a.log.2", "old/a.log.1"}, {"a.2.log", "a.1.log"}, {"a.log.old", "a-2026-12-26.log"}} {
+		w := newWorld(t, FileInput{Paths: []string{"logs/a.log"}, Exclude: []string{"*.old"}})
+		w.write("logs/a.log", "1\n")
+		w.expect("1")
+		for i, name := range names {
+			w.write("logs/a.log", fmt.Sprintln(i+2))
+			w.rename("logs/a.log", "logs/"+name)
+		}
+		w.write("logs/a.log", "4\n")
+		w.settle()
+		// A subdirectory is searched for unseen generations from the second scan on, so only the set of lines is checked.
+		if got := slices.Sorted(slices.Values(w.queue.messages())); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
+			t.Errorf("%s: got %q", names, got)
+		}
+	}
+}

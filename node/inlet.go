@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/node/inlet"
 	"github.com/millrace/millrace/node/session"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -50,7 +49,7 @@ func (b inletBackend) Stream(ctx context.Context, name string) (*millracev1.Stre
 // Streams implements inlet.Backend.
 func (b inletBackend) Streams() (n int) {
 	for _, o := range b.n.catalog().ByName {
-		if o.Stream != nil && o.Stream.Format != record.FormatRaw {
+		if inlet.CountsTowardLimit(o.Stream) {
 			n++
 		}
 	}

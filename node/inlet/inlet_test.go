@@ -36,7 +36,15 @@ type fakeNode struct {
 
 func (f *fakeNode) Lookup(name string) (*sql.Object, bool) { o, ok := f.objects[name]; return o, ok }
 func (f *fakeNode) Names() []string                        { return slices.Sorted(maps.Keys(f.objects)) }
-func (f *fakeNode) Streams() int                           { return len(f.objects) }
+
+func (f *fakeNode) Streams() (n int) {
+	for _, o := range f.objects {
+		if CountsTowardLimit(o.Stream) {
+			n++
+		}
+	}
+	return n
+}
 
 func (f *fakeNode) Stream(_ context.Context, name string) (*millracev1.Stream, error) {
 	if o := f.objects[name]; o != nil {

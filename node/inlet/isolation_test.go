@@ -138,7 +138,16 @@ func TestLimits(t *testing.T) {
 	if _, done := post("/ingest/a", wide+"}"); len(f.objects["a"].Stream.Columns) != maxColumns || !strings.Contains(done, `"extra":{"c99":99,"c100":100}`) {
 		t.Errorf("too many fields: %s", done)
 	}
-	for i := 1; i < maxStreams; i++ {
+	if err := f.Execute(t.Context(), "CREATE STREAM topic WITH (format = 'raw')"); err != nil {
+		t.Fatal(err)
+	}
+	for i := range maxStreams {
+		f.objects[fmt.Sprint("topic", i)] = f.objects["topic"]
+	}
+	if status, done := post("/ingest/beside_topics", `{"a":1}`); status != 200 {
+		t.Errorf("many topics: %d %s", status, done)
+	}
+	for i := 2; i < maxStreams; i++ {
 		f.objects[fmt.Sprint("s", i)] = f.objects["a"]
 	}
 	if status, done := post("/ingest/b", `{"a":1}`); status != 400 || done != "" {

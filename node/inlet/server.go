@@ -19,7 +19,7 @@ import (
 type Backend interface {
 	// Stream returns the definition of a stream or table. NotFound: there is none of the name.
 	Stream(ctx context.Context, name string) (*millracev1.Stream, error)
-	// Streams returns the number of streams and tables, not counting Kafka topics and other raw streams.
+	// Streams returns the number of objects for which CountsTowardLimit is true.
 	Streams() int
 	// Execute runs a statement that defines something.
 	Execute(ctx context.Context, statement string) error

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/fault"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -18,6 +19,9 @@ const (
 	// lateness is how far out of order rows may come in the streams that inlets make: agents send every 10 seconds or so.
 	lateness = "1 minute"
 )
+
+// CountsTowardLimit reports whether an object counts toward maxStreams. Views, whose definition is nil, and Kafka topics do not: no sender can have caused them.
+func CountsTowardLimit(def *millracev1.Stream) bool { return def != nil && def.Format != record.FormatRaw }
 
 // column is one of a stream that is to be made.
 type column struct {

@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -76,4 +77,32 @@ func TestTopicNamedLogsAndBadRecordsOverGRPC(t *testing.T) {
 		t.Errorf("the partial success is %q", got)
 	}
 	await(t, n, "SELECT message FROM app_logs ORDER BY message", "a; caf\ufffd; from Loki")
+}
+
+func TestShipperWithToken(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t)
+	post(t, n, "/ingest/shared", `{"a":1}`, 200, "")
+	created := n.Show("CREATE ROLE shipper LOGIN; GRANT CREATE ON SCHEMA public TO shipper; GRANT INSERT ON shared TO shipper; CREATE TOKEN web1 FOR shipper")
+	var token string
+	for _, value := range created[0] {
+		if strings.HasPrefix(value, "mrt_") {
+			token = value
+		}
+	}
+	n.SQL("CREATE ROLE root LOGIN SUPERUSER PASSWORD 'secret'")
+	post(t, n, "/write", "own a=1", 401, "")
+	for _, line := range []string{"own a=1", "own b=2", "shared b=2"} {
+		post(t, n, "/write?u=shipper&p="+token, line, 204, "")
+	}
+	startDaemon(t, n.Program, "agent", "--config", tempFile(t, "agent.toml", fmt.Sprintf(
+		"addr = [%q]\ndata = %q\ntoken_file = %q\n[[command]]\nrun = 'echo from the agent'", n.GRPC, t.TempDir(), tempFile(t, "token", token))))
+	process.Eventually(t, func() error {
+		rows, err := process.Query("postgres://root:secret@"+n.PG+"/millrace?sslmode=disable",
+			"SELECT (SELECT max(b) FROM own), (SELECT max(extra->>'b') FROM shared), (SELECT max(message) FROM logs), (SELECT count(*) > 1 FROM logs)")
+		if got := fmt.Sprint(rows); got != "[[2 2 from the agent t]]" { // the command is restarted when it exits
+			return fmt.Errorf("got %s (error: %v)", got, err)
+		}
+		return nil
+	})
 }
