@@ -209,10 +209,7 @@ func (s *sender) make(ctx context.Context, c *client.Client, e *entry) error {
 		if err != nil {
 			return err
 		}
-		const samples = 100
-		if statement, err = inlet.CreateFor(s.q.stream, records[:min(len(records), samples)]); err != nil {
-			return err
-		}
+		statement = inlet.CreateFor(s.q.stream, records)
 	}
 	return execute(ctx, c, statement)
 }
@@ -251,7 +248,7 @@ func (s *sender) fit(ctx context.Context, c *client.Client, e *entry) error {
 	}
 	fitted, widen := inlet.Fit(s.stream.Stream, records)
 	if widen != "" && time.Since(s.denied) > deniedFor {
-		if err = execute(ctx, c, widen); fault.KindOf(err) == fault.Denied { // the column for the rest has what comes
+		if err = execute(ctx, c, widen); inlet.CannotWiden(err) {
 			s.denied, err = time.Now(), nil
 		}
 		if err != nil {

@@ -4,25 +4,23 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
 
 // What agents do for records that are JSON already, so that it makes no difference whether they or a request to /ingest brought them.
 
-// CreateFor returns the statement that makes a stream for records of which it is shown some. Those that aren't JSON are passed over.
-func CreateFor(name string, records [][]byte) (string, error) {
-	rows := make([]row, 0, len(records))
-	for _, r := range records {
-		if one, ok := rowOf(r); ok {
+// CreateFor returns the statement that creates a stream for the first JSON objects among records. Without any, the stream starts with only the extra
+// column, so that invalid records cannot hold up the valid ones after them.
+func CreateFor(name string, records [][]byte) string {
+	const samples = 100
+	var rows []row
+	for i := 0; i < len(records) && len(rows) < samples; i++ {
+		if one, ok := rowOf(records[i]); ok {
 			rows = append(rows, one)
 		}
 	}
-	if len(rows) == 0 {
-		return "", fault.New(fault.NotFound, "no stream %q, and its first records don't tell what it is like; use CREATE STREAM", name)
-	}
-	return createStream(name, anyShape, rows), nil
+	return createStream(name, anyShape, rows)
 }
 
 // Fit maps the fields of records to a stream's columns as /ingest does. Records that are not JSON objects stay as they are. widen is the statement that adds

@@ -15,11 +15,7 @@ func TestFit(t *testing.T) {
 		return out
 	}
 	first := records(`{"@timestamp":"2026-12-20T10:00:00Z","user.id":7}`, `no JSON`)
-	create, err := CreateFor("events", first)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := f.Execute(t.Context(), create); err != nil {
+	if err := f.Execute(t.Context(), CreateFor("events", first)); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -52,7 +48,7 @@ func TestFit(t *testing.T) {
 	if fitted, widen := Fit(f.objects["own"].Stream, first); &fitted[0] != &first[0] || widen != "" {
 		t.Errorf("a stream without the column extra: %s, %s", fitted, widen)
 	}
-	if _, err := CreateFor("none", records("no JSON")); err == nil {
-		t.Error("a stream was made without knowing what it is like")
+	if err := f.Execute(t.Context(), CreateFor("none", records("no JSON"))); err != nil {
+		t.Errorf("invalid first records: %v", err)
 	}
 }

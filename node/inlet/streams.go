@@ -3,6 +3,7 @@ package inlet
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -21,7 +22,9 @@ const (
 )
 
 // CountsTowardLimit reports whether an object counts toward maxStreams. Views, whose definition is nil, and Kafka topics do not: no sender can have caused them.
-func CountsTowardLimit(def *millracev1.Stream) bool { return def != nil && def.Format != record.FormatRaw }
+func CountsTowardLimit(def *millracev1.Stream) bool {
+	return def != nil && def.Format != record.FormatRaw
+}
 
 // column is one of a stream that is to be made.
 type column struct {
@@ -66,8 +69,8 @@ func (s *streams) open(ctx context.Context, name string, sh *shape, rows []row) 
 		err = s.backend.Execute(ctx, createStream(plainName(name), sh, rows))
 	} else if err == nil && sh.open && t.extra >= 0 {
 		if added := missing(t, rows); len(added) > 0 {
-			if err = s.backend.Execute(ctx, addColumns(t, added)); fault.KindOf(err) == fault.Denied {
-				return t, nil // its owner alone gives it columns; the extra one has what comes
+			if err = s.backend.Execute(ctx, addColumns(t, added)); CannotWiden(err) {
+				return t, nil
 			}
 		}
 	}
@@ -75,6 +78,12 @@ func (s *streams) open(ctx context.Context, name string, sh *shape, rows []row) 
 		return nil, err
 	}
 	return s.find(ctx, name)
+}
+
+// CannotWiden reports whether an error of ALTER means that a stream cannot get columns, for example because the role does not own it or because it reads a
+// topic. New fields then go to its extra column.
+func CannotWiden(err error) bool {
+	return err != nil && slices.Contains([]fault.Kind{fault.Denied, fault.Invalid, fault.Unsupported}, fault.KindOf(err))
 }
 
 func (s *streams) find(ctx context.Context, name string) (*target, error) {

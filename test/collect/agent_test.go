@@ -18,6 +18,15 @@ func TestAgentIsolatesBadRecords(t *testing.T) {
 	a := startAgent(t, n, "[[file]]\npaths = [%q]\n[[file]]\npaths = [%q]\nformat = 'json'", text, events)
 	await(t, n, "SELECT message, attributes->>'user' FROM logs ORDER BY message", "after <NULL>; before <NULL>; nul \ufffd 7")
 	a.awaitOutput("--max-record")
+
+	// An invalid first line does not hold up the stream's creation, and a field that a declared stream does not show is reported.
+	n.SQL("CREATE STREAM declared (a BIGINT)")
+	late := tempFile(t, "late.json", "not JSON\n")
+	b := startAgent(t, n, "[[file]]\npaths = [%[1]q]\nformat = 'json'\nstream = 'late'\n[[file]]\npaths = [%[2]q]\nformat = 'json'\nstream = 'declared'", late, events)
+	await(t, n, "SELECT count(*) FROM dead_letters('late')", "1")
+	appendTo(t, late, `{"n":1}`+"\n")
+	await(t, n, "SELECT n FROM late", "1")
+	b.awaitOutput("a field has no column")
 }
 
 func TestAgentBuffersWhileClusterIsDown(t *testing.T) {

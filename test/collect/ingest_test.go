@@ -36,6 +36,11 @@ func TestIngestKeepsFields(t *testing.T) {
 	await(t, n, "SELECT id, more FROM wider ORDER BY id", "1 10; 2 20")
 	await(t, n, "SELECT count(*) FROM dead_letters('own')", "1")
 
+	// A stream over a topic cannot get columns, so new fields go to extra.
+	n.SQL("CREATE STREAM topic WITH (format = 'raw'); CREATE STREAM fixed (id BIGINT, extra JSONB) WITH (topic = 'topic', format = 'json')")
+	post(t, n, "/ingest/fixed", `{"id":1,"more":10}`, 200, "")
+	await(t, n, "SELECT id, extra FROM fixed", `1 {"more": 10}`)
+
 	// A table cannot keep them. Each remedy that the error names works.
 	n.SQL("CREATE TABLE t (id BIGINT PRIMARY KEY)")
 	post(t, n, "/ingest/t", `{"id":1}{"id":2,"more":2}`, 400, "unknown_fields=ignore")
@@ -83,14 +88,14 @@ func TestShipperWithToken(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t)
 	post(t, n, "/ingest/shared", `{"a":1}`, 200, "")
-	created := n.Show("CREATE ROLE shipper LOGIN; GRANT CREATE ON SCHEMA public TO shipper; GRANT INSERT ON shared TO shipper; CREATE TOKEN web1 FOR shipper")
+	created := n.Show("CREATE ROLE root LOGIN SUPERUSER PASSWORD 'secret'; CREATE ROLE shipper LOGIN; " +
+		"GRANT CREATE ON SCHEMA public TO shipper; GRANT INSERT ON shared TO shipper; CREATE TOKEN web1 FOR shipper")
 	var token string
 	for _, value := range created[0] {
 		if strings.HasPrefix(value, "mrt_") {
 			token = value
 		}
 	}
-	n.SQL("CREATE ROLE root LOGIN SUPERUSER PASSWORD 'secret'")
 	post(t, n, "/write", "own a=1", 401, "")
 	for _, line := range []string{"own a=1", "own b=2", "shared b=2"} {
 		post(t, n, "/write?u=shipper&p="+token, line, 204, "")
