@@ -1,187 +1,187 @@
 package mysql
 
 import (
+	"bytes"
+	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-	"math"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
 )
 
-// cell reads the values of one column, for one of the stream's. A value is a text, nil for NULL, and the same one whether a SELECT or the log has told it.
+// invalidValue is the reason why a value cannot be represented exactly. Its row becomes a dead letter.
+type invalidValue string
+
+func (v invalidValue) Error() string { return string(v) }
+
+// cell converts the values of one upstream column to the input syntax of one Millrace column. A value from a SELECT and the same value from the binary log
+// yield the same text. Nil is NULL.
 type cell struct {
-	origin
-	to     record.Type
-	decode decoder
+	*origin
+	ordinal int // among the upstream columns
+	to      record.Field
+	key     bool
+	charset *charset // nil unless the column has text
+	labels  *labels  // nil unless the column is an ENUM or SET
 }
 
-// expression is what a SELECT says for the column: FLOAT by itself comes with six digits, BIT as bytes.
-func (c *cell) expression() string {
-	switch c.typ {
-	case "float":
-		return quote(c.name) + " + 0e0"
+// expression selects a column without loss. FLOAT alone would be printed with six digits, and BIT as bytes.
+func (o *origin) expression() string {
+	switch o.Type {
+	case "float", "double":
+		return quote(o.Name) + " * 1e0"
 	case "bit":
-		return quote(c.name) + " + 0"
+		return "CAST(" + quote(o.Name) + " AS UNSIGNED)"
 	}
-	return quote(c.name)
+	return quote(o.Name)
 }
 
-// logged makes the text that a SELECT gives of a value in the log.
-func (c *cell) logged(v any) []byte {
-	switch v := v.(type) {
+// selected converts a value of the column's expression.
+func (c *cell) selected(ctx context.Context, v []byte) ([]byte, error) {
+	if v == nil {
+		return nil, nil
+	}
+	if c.charset != nil {
+		var err error
+		if v, err = c.charset.decode(ctx, v, c.key); err != nil {
+			return v, err
+		}
+	}
+	return c.text(v), nil
+}
+
+// logged converts a value of a row event.
+func (c *cell) logged(ctx context.Context, value any) ([]byte, error) {
+	switch v := value.(type) {
+	case nil:
+		return nil, nil
 	case int8:
-		return c.integer(int64(v), math.MaxUint8)
+		return c.integer(ctx, int64(v))
 	case int16:
-		return c.integer(int64(v), math.MaxUint16)
+		return c.integer(ctx, int64(v))
 	case int32:
-		if c.typ == "mediumint" {
-			return c.integer(int64(v), 1<<24-1)
-		}
-		return c.integer(int64(v), math.MaxUint32)
+		return c.integer(ctx, int64(v))
 	case int64:
-		return c.integer(v, math.MaxUint64)
+		return c.integer(ctx, v)
 	case int:
-		return strconv.AppendInt(nil, int64(v), 10)
-	case uint8:
-		return strconv.AppendUint(nil, uint64(v), 10)
-	case uint16:
-		return strconv.AppendUint(nil, uint64(v), 10)
-	case uint32:
-		return strconv.AppendUint(nil, uint64(v), 10)
-	case uint64:
-		return strconv.AppendUint(nil, v, 10)
+		return c.integer(ctx, int64(v))
 	case float32:
-		return strconv.AppendFloat(nil, float64(v), 'g', -1, 64)
+		return c.text(doubleText(float64(v))), nil
 	case float64:
-		return strconv.AppendFloat(nil, v, 'g', -1, 64)
+		return c.text(doubleText(v)), nil
 	case string:
-		return c.characters([]byte(v))
+		return c.bytes(ctx, []byte(v))
 	case []byte:
-		return c.characters(v)
+		return c.bytes(ctx, v)
 	}
-	return nil
+	return nil, invalidValue(fmt.Sprintf("the binary log has a value of the unknown type %T", value))
 }
 
-// integer writes a number. Where the log doesn't say that a column is UNSIGNED, its values have come as signed ones; of an enum or set it is which value.
-func (c *cell) integer(v int64, mask uint64) []byte {
-	switch {
-	case c.typ == "enum":
-		if v < 1 || int(v) > len(c.values) {
-			return []byte{} // what the server keeps where it was given none of the values
+// integer converts a number that was decoded as signed.
+func (c *cell) integer(ctx context.Context, v int64) ([]byte, error) {
+	switch bits := integerBits(c.Type); {
+	case c.labels != nil:
+		return c.labels.text(ctx, uint64(v))
+	case c.Type == "bit":
+		return c.text(strconv.AppendUint(nil, uint64(v), 10)), nil
+	case c.Unsigned && bits > 0:
+		return c.text(strconv.AppendUint(nil, uint64(v)<<(64-bits)>>(64-bits), 10)), nil
+	}
+	return c.text(strconv.AppendInt(nil, v, 10)), nil
+}
+
+func (c *cell) bytes(ctx context.Context, v []byte) ([]byte, error) {
+	// The log omits the trailing zeros of fixed-length values.
+	padded := func(size int) []byte { return append(slices.Clip(v), make([]byte, max(0, size-len(v)))...) }
+	switch c.Type {
+	case "binary":
+		v = padded(c.Size)
+	case "uuid":
+		v = uuidText(padded(16))
+	case "inet4":
+		v = netip.AddrFrom4([4]byte(padded(4))).AppendTo(nil)
+	case "inet6":
+		v = inet6Text([16]byte(padded(16)))
+	case "time":
+		if c.Size > 0 && !bytes.Contains(v, []byte(".")) {
+			v = append(v, ".000000"[:1+min(c.Size, 6)]...)
 		}
-		return []byte(c.values[v-1])
-	case c.typ == "set":
-		var set []string
-		for i, name := range c.values {
-			if v>>i&1 == 1 {
-				set = append(set, name)
+	case "json":
+		if c.Charset == "" { // MariaDB stores text instead
+			var err error
+			if v, err = jsonText(v); err != nil {
+				return nil, err
 			}
 		}
-		return []byte(strings.Join(set, ","))
-	case c.unsigned || c.typ == "bit":
-		return strconv.AppendUint(nil, uint64(v)&mask, 10)
 	}
-	return strconv.AppendInt(nil, v, 10)
+	return c.selected(ctx, v)
 }
 
-func (c *cell) characters(text []byte) []byte {
-	size := map[string]int{"binary": c.size, "uuid": 16, "inet6": 16, "inet4": 4}[c.typ]
-	if missing := size - len(text); missing > 0 { // the log leaves zeros at the end out
-		text = append(text[:len(text):len(text)], make([]byte, missing)...)
-	}
-	switch c.typ {
-	case "uuid":
-		return uuidOf(text)
-	case "inet4", "inet6":
-		a, _ := netip.AddrFromSlice(text)
-		return []byte(a.String())
-	}
-	if c.decode != nil {
-		return c.decode(text)
-	}
-	return text
-}
-
-// text makes what a column of ours reads of the text that a SELECT gives, which isn't kept.
+// text converts the server's text for a value, in UTF-8.
 func (c *cell) text(v []byte) []byte {
-	if v == nil {
-		return nil
-	}
-	switch c.typ {
+	switch c.Type {
 	case "date", "datetime", "timestamp":
-		if len(v) < 10 || string(v[5:7]) == "00" || string(v[8:10]) == "00" { // 0000-00-00: no such day
+		if len(bytes.Trim(v, "0-:. ")) == 0 { // the zero date
 			return nil
 		}
-		if v = append([]byte{}, v...); c.typ == "timestamp" { // sessions are in UTC
-			v = append(v, "+00"...)
+		if c.Type == "timestamp" {
+			return append(slices.Clip(v), "+00"...)
 		}
-		return v
 	case "binary", "varbinary", "blob", "geometry", "vector":
-		if c.to == record.UUID {
-			return hex.AppendEncode(nil, v)
+		if c.to.Type == record.UUID {
+			return hex.AppendEncode([]byte{}, v)
 		}
 		return hex.AppendEncode([]byte(`\x`), v)
-	}
-	switch {
-	case c.typ == "float": // as short as it is the same number with 32 bits
-		if f, err := strconv.ParseFloat(string(v), 64); err == nil {
+	case "float", "double":
+		f, err := strconv.ParseFloat(string(v), 64)
+		if err == nil && c.Type == "float" {
 			return strconv.AppendFloat(nil, f, 'g', -1, 32)
+		} else if err == nil {
+			return doubleText(f)
 		}
-	case c.to == record.Boolean:
-		return []byte(strconv.FormatBool(string(v) != "0"))
+	case "tinyint", "smallint", "mediumint", "int", "bigint", "year", "bit", "decimal":
+		if v = trimZeros(v); c.to.Type == record.Boolean {
+			return strconv.AppendBool(nil, string(v) != "0")
+		}
 	}
-	return append([]byte{}, v...)
+	return v
 }
 
-// uuidOf writes a UUID of MariaDB's. So that those with a time are in its order, it has their parts the other way round, which the variant's bit tells.
-func uuidOf(b []byte) []byte {
-	if b[6]&0x80 != 0 {
-		b = slices.Concat(b[12:16], b[10:12], b[8:10], b[6:8], b[:6])
+// trimZeros removes leading zeros, which ZEROFILL adds and JSON forbids.
+func trimZeros(number []byte) []byte {
+	for len(number) > 1 && number[0] == '0' && number[1] != '.' {
+		number = number[1:]
 	}
+	return number
+}
+
+// uuidText formats a UUID of MariaDB.
+func uuidText(b []byte) []byte {
 	return fmt.Appendf(nil, "%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// appendRow appends a row as a JSON object; nil is NULL.
-func appendRow(dst []byte, names [][]byte, columns record.Schema, row [][]byte) []byte {
-	dst = append(dst, '{')
-	for i, text := range row {
-		if text == nil { // what isn't there is NULL
-			continue
-		}
-		if dst[len(dst)-1] != '{' {
-			dst = append(dst, ',')
-		}
-		dst = append(append(dst, names[i]...), ':')
-		switch columns[i].Type {
-		case record.BigInt, record.Double, record.Numeric:
-			dst = append(dst, number(text)...)
-		case record.Boolean, record.JSONB:
-			dst = append(dst, text...)
-		default:
-			dst = record.AppendJSONValue(dst, record.Value{Type: record.Text, Bytes: text})
+// inet6Text formats an address as MariaDB does. Unlike RFC 5952, it abbreviates a single zero group and prints IPv4-compatible addresses with periods.
+func inet6Text(address [16]byte) []byte {
+	groups := make([]string, 8)
+	start, length, run := 0, 0, 0
+	for i := range groups {
+		groups[i] = strconv.FormatUint(uint64(binary.BigEndian.Uint16(address[2*i:])), 16)
+		if run++; groups[i] != "0" {
+			run = 0
+		} else if run > length {
+			start, length = i+1-run, run
 		}
 	}
-	return append(dst, '}')
-}
-
-// number is a number's text without the zeros that ZEROFILL and YEAR have before it, and JSON hasn't.
-func number(text []byte) []byte {
-	for len(text) > 1 && text[0] == '0' && text[1] >= '0' && text[1] <= '9' {
-		text = text[1:]
+	if start == 0 && (length == 6 || length == 5 && groups[5] == "ffff") {
+		groups = append(groups[:6], netip.AddrFrom4([4]byte(address[12:])).String())
 	}
-	return text
-}
-
-// jsonNames are the columns' names as JSON has them.
-func jsonNames(columns record.Schema) [][]byte {
-	out := make([][]byte, len(columns))
-	for i, f := range columns {
-		out[i] = connect.AppendJSONText(nil, f.Name)
+	if length == 0 {
+		return []byte(strings.Join(groups, ":"))
 	}
-	return out
+	return []byte(strings.Join(groups[:start], ":") + "::" + strings.Join(groups[start+length:], ":"))
 }

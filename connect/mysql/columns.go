@@ -1,9 +1,7 @@
 package mysql
 
 import (
-	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,70 +9,110 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// origin is a column of the captured table, as the server's dictionary or its log has it.
+// origin is an upstream column. It is stored in a table's state.
 type origin struct {
-	name     string
-	typ      string // "int", "decimal", "text" for all sizes of it, "geometry" for all shapes
-	size     int    // of a decimal its digits, of others what stands in (): bits, bytes, digits behind the second
-	scale    int
-	unsigned bool
-	charset  string
-	values   []string // of an enum or set
-	virtual  bool     // it is computed whenever it is read
-	hidden   bool     // SELECT * leaves it out
+	Name       string   `json:"name"`
+	Type       string   `json:"type"`           // "text" and "blob" stand for all sizes, and "geometry" for all shapes
+	Size       int      `json:"size,omitempty"` // the length, the precision, or the digits of a second
+	Scale      int      `json:"scale,omitempty"`
+	Unsigned   bool     `json:"unsigned,omitempty"`
+	Nullable   bool     `json:"nullable,omitempty"`
+	Charset    string   `json:"charset,omitempty"`
+	Collation  string   `json:"collation,omitempty"`
+	Labels     []string `json:"labels,omitempty"`     // of an ENUM or SET
+	Expression string   `json:"expression,omitempty"` // of a generated column
+	Serial     bool     `json:"serial,omitempty"`     // AUTO_INCREMENT
+	Virtual    bool     `json:"virtual,omitempty"`
+	Invisible  bool     `json:"invisible,omitempty"`
 }
 
-// parseType reads a type as information_schema has it in COLUMN_TYPE.
+// integerBits returns the width of an integer type, and 0 for other types.
+func integerBits(typ string) int {
+	switch typ {
+	case "tinyint":
+		return 8
+	case "smallint":
+		return 16
+	case "mediumint":
+		return 24
+	case "int":
+		return 32
+	case "bigint":
+		return 64
+	}
+	return 0
+}
+
+// parseType reads a COLUMN_TYPE of information_schema.
 func parseType(text string) (o origin) {
-	o.typ, _, _ = strings.Cut(text, "(")
-	o.typ, _, _ = strings.Cut(o.typ, " ")
-	o.unsigned = strings.Contains(text, " unsigned")
-	switch o.typ {
-	case "enum", "set":
-		for t := (&tokens{rest: text[len(o.typ):]}); !t.peek().end(); {
-			if v := t.next(); v.isText() {
-				o.values = append(o.values, v.text)
+	o.Type, _, _ = strings.Cut(text, "(")
+	o.Type, _, _ = strings.Cut(o.Type, " ")
+	if o.Type == "enum" || o.Type == "set" {
+		for t := (tokens{rest: text[len(o.Type):]}); !t.peek().end(); {
+			if label := t.next(); label.quote != 0 {
+				o.Labels = append(o.Labels, label.text)
 			}
 		}
 		return o
-	case "tinytext", "mediumtext", "longtext":
-		o.typ = "text"
-	case "tinyblob", "mediumblob", "longblob":
-		o.typ = "blob"
-	case "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection":
-		o.typ = "geometry"
 	}
-	if _, numbers, ok := strings.Cut(text, "("); ok {
+	o.Unsigned = strings.Contains(text, " unsigned")
+	if _, numbers, ok := strings.Cut(text, "("); ok && integerBits(o.Type) == 0 && o.Type != "year" { // a display width is irrelevant
 		numbers, _, _ = strings.Cut(numbers, ")")
 		size, scale, _ := strings.Cut(numbers, ",")
-		o.size, _ = strconv.Atoi(size) // the server's
-		o.scale, _ = strconv.Atoi(scale)
+		o.Size, _ = strconv.Atoi(size)
+		o.Scale, _ = strconv.Atoi(scale) // 0 if absent
+	}
+	for _, kind := range []string{"text", "blob"} {
+		if prefix, ok := strings.CutSuffix(o.Type, kind); ok {
+			o.Type, o.Size = kind, map[string]int{"tiny": 1<<8 - 1, "": 1<<16 - 1, "medium": 1<<24 - 1, "long": 1<<31 - 1}[prefix]
+		}
+	}
+	switch o.Type {
+	case "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection":
+		o.Type = "geometry"
 	}
 	return o
 }
 
-// field is the column that holds all values. Names are written in lower case, so that they need no quotes here: there they mean the same in any case.
+// typeText describes the type for messages.
+func (o *origin) typeText() string {
+	text := o.Type
+	switch {
+	case o.Labels != nil:
+		text += fmt.Sprintf("(%.200s)", strings.Join(o.Labels, ", "))
+	case o.Scale > 0:
+		text += fmt.Sprintf("(%d,%d)", o.Size, o.Scale)
+	case o.Size > 0:
+		text += fmt.Sprintf("(%d)", o.Size)
+	}
+	if o.Unsigned {
+		text += " unsigned"
+	}
+	return strings.TrimSpace(text + " " + o.Charset)
+}
+
+// field returns the Millrace column that holds all values. Upstream names are case-insensitive, so the name is lower-cased and needs no quotes.
 func (o *origin) field() record.Field {
-	f := record.Field{Name: strings.ToLower(o.name), Type: record.Text}
+	f := record.Field{Name: strings.ToLower(o.Name), Type: record.Text}
 	typ := ""
-	switch o.typ {
+	switch o.Type {
 	case "tinyint", "year":
 		typ = "smallint"
 	case "smallint":
-		typ = map[bool]string{false: "smallint", true: "integer"}[o.unsigned]
+		typ = map[bool]string{false: "smallint", true: "integer"}[o.Unsigned]
 	case "mediumint":
 		typ = "integer"
 	case "int":
-		typ = map[bool]string{false: "integer", true: "bigint"}[o.unsigned]
+		typ = map[bool]string{false: "integer", true: "bigint"}[o.Unsigned]
 	case "bigint":
-		typ = map[bool]string{false: "bigint", true: "numeric(20,0)"}[o.unsigned]
+		typ = map[bool]string{false: "bigint", true: "numeric(20,0)"}[o.Unsigned]
 	case "decimal":
-		typ = fmt.Sprintf("numeric(%d,%d)", o.size, o.scale)
+		typ = fmt.Sprintf("numeric(%d,%d)", o.Size, o.Scale)
 	case "bit":
 		switch {
-		case o.size <= 1:
+		case o.Size <= 1:
 			typ = "boolean"
-		case o.size < 64:
+		case o.Size < 64:
 			typ = "bigint"
 		default:
 			typ = "numeric(20,0)"
@@ -87,10 +125,10 @@ func (o *origin) field() record.Field {
 		typ = "timestamp"
 	case "timestamp":
 		typ = "timestamptz"
-	case "time": // from -838 hours to 838
+	case "time": // ranges from -838 to 838 hours
 		typ = "interval"
 	case "date", "uuid":
-		typ = o.typ
+		typ = o.Type
 	case "json":
 		typ = "jsonb"
 	case "binary", "varbinary", "blob", "geometry", "vector":
@@ -104,18 +142,18 @@ func (o *origin) field() record.Field {
 	return f
 }
 
-// read tells whether a column of ours reads the values of this one.
-func (o *origin) read(f record.Field) bool {
+// convertsTo reports whether a Millrace column can receive this column's values. Values outside its range become dead letters.
+func (o *origin) convertsTo(f record.Field) bool {
 	from := o.field()
 	number := func(t record.Type) bool { return t == record.BigInt || t == record.Double || t == record.Numeric }
 	switch {
-	case f.Type == record.Numeric && from.Type == record.Numeric && f.Declared.Kind == record.DeclaredNumeric:
-		return f.Declared.Scale >= from.Declared.Scale // else digits would go
+	case o.isRoundedBy(f):
+		return false
 	case f.Type == from.Type, f.Type == record.Text:
 		return true
 	case f.Type == record.Boolean:
 		return from.Type == record.BigInt
-	case f.Type == record.BigInt: // what is too large for it becomes a dead letter
+	case f.Type == record.BigInt:
 		return from.Type == record.Boolean || from.Type == record.Numeric && from.Declared.Scale == 0
 	case number(f.Type):
 		return number(from.Type) || from.Type == record.Boolean
@@ -129,90 +167,108 @@ func (o *origin) read(f record.Field) bool {
 	return f.Type.IsInstant() && (from.Type.IsInstant() || from.Type == record.Date)
 }
 
-// captured is a table whose changes are read.
-type captured struct {
-	schema, name string
-	columns      []origin
-	keys         [][]string // of the indexes that tell all rows apart, the primary key first
+// isRoundedBy reports whether a Millrace column is declared with less precision than this column has.
+func (o *origin) isRoundedBy(f record.Field) bool {
+	switch f.Declared.Kind {
+	case record.DeclaredNumeric:
+		return o.Type == "decimal" && int(f.Declared.Scale) < o.Scale
+	case record.DeclaredReal:
+		return o.Type == "double"
+	case record.DeclaredTimestamp, record.DeclaredTimestampTZ, record.DeclaredTime, record.DeclaredInterval:
+		return o.isTemporal() && int(f.Declared.Size) < o.Size
+	}
+	return false
 }
 
-func (t *captured) sql() string { return quote(t.schema) + "." + quote(t.name) }
-
-// column finds a column by its name in any case.
-func (t *captured) column(name string) *origin { return originNamed(t.columns, name) }
-
-func originNamed(columns []origin, name string) *origin {
-	i := slices.IndexFunc(columns, func(o origin) bool { return strings.EqualFold(o.name, name) })
-	if i < 0 {
-		return nil
-	}
-	return &columns[i]
+// keepsKeysApart reports whether different values remain different in a Millrace column.
+func (o *origin) keepsKeysApart(f record.Field) bool {
+	return f.Type == o.field().Type || f.Type != record.Boolean && f.Type != record.Double && f.Type != record.JSONB
 }
 
-var checksJSON = regexp.MustCompile("^json_valid\\(`(.*)`\\)$")
+func (o *origin) isTemporal() bool {
+	return o.Type == "datetime" || o.Type == "timestamp" || o.Type == "time"
+}
 
-// capture looks a table up that the source reads; nil: there is none, or the user has no right on it.
-func (c *conn) capture(ctx context.Context, schema, name string, mariadb bool) (*captured, error) {
-	found, err := c.lookUp(ctx, schema, name)
-	if err != nil || found == nil {
-		return nil, err
+// hasUncertainLabel reports whether information_schema may have mangled a label. It replaces characters outside the Basic Multilingual Plane with "?".
+func (o *origin) hasUncertainLabel(i int) bool {
+	switch o.Charset {
+	case "binary":
+		return true
+	case "utf8mb4", "utf16", "utf16le", "utf32", "gb18030":
+		return strings.Contains(o.Labels[i], "?")
 	}
-	t := &captured{schema: found.schema, name: found.name}
-	rows, err := c.query(ctx, `SELECT COLUMN_NAME, COLUMN_TYPE, COALESCE(CHARACTER_SET_NAME, ''), EXTRA FROM information_schema.COLUMNS
-WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.schema, t.name)
-	if err != nil {
-		return nil, explain(err, "the columns of %s can't be looked up", t.sql())
-	}
-	for _, r := range rows {
-		o := parseType(r[1])
-		extra := strings.ToUpper(r[3])
-		o.name, o.charset, o.virtual, o.hidden = r[0], r[2], strings.Contains(extra, "VIRTUAL"), strings.Contains(extra, "INVISIBLE")
-		t.columns = append(t.columns, o)
-	}
-	if mariadb { // its JSON is a text with a check
-		if rows, err = c.query(ctx, "SELECT CHECK_CLAUSE FROM information_schema.CHECK_CONSTRAINTS WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ?", t.schema, t.name); err != nil {
-			return nil, explain(err, "the constraints of %s can't be looked up", t.sql())
+	return false
+}
+
+func (o *origin) hasUncertainLabels() bool {
+	for i := range o.Labels {
+		if o.hasUncertainLabel(i) {
+			return true
 		}
-		for _, r := range rows {
-			if m := checksJSON.FindStringSubmatch(r[0]); m != nil && t.column(m[1]) != nil {
-				t.column(m[1]).typ = "json"
+	}
+	return false
+}
+
+// evolution classifies a change of a column by its effect on the stored values.
+type evolution int
+
+const (
+	preserving   evolution = iota // all values are unchanged
+	rewriting                     // the column is at least as wide, but values may have changed
+	incompatible                  // the column is narrower or of another kind
+)
+
+// evolve compares two definitions of a column.
+func evolve(was, now *origin) evolution {
+	e := evolveType(was, now)
+	if was.Charset != now.Charset && (was.Charset == "binary" || now.Charset != "utf8mb4") {
+		return incompatible
+	}
+	// These changes can replace NULL or 0, or recompute every value.
+	if was.Nullable && !now.Nullable || !was.Serial && now.Serial || now.Expression != "" && was.Expression != now.Expression {
+		return max(e, rewriting)
+	}
+	return e
+}
+
+func evolveType(was, now *origin) evolution {
+	both := func(types ...string) bool {
+		return slices.Contains(types, was.Type) && slices.Contains(types, now.Type)
+	}
+	wider, result := was.Type == now.Type && now.Size >= was.Size, preserving
+	switch from, to := integerBits(was.Type), integerBits(now.Type); {
+	case from > 0 && to > 0:
+		wider = was.Unsigned == now.Unsigned && to >= from || was.Unsigned && to > from
+	case both("decimal"):
+		wider = now.Scale >= was.Scale && now.Size-now.Scale >= was.Size-was.Scale && (was.Unsigned || !now.Unsigned)
+	case both("float", "double"):
+		wider = (was.Type == "float" || now.Type == "double") && (was.Unsigned || !now.Unsigned) && (now.Size == 0 || now.Size >= was.Size && now.Scale >= was.Scale)
+		if was.Type != now.Type || was.Scale != now.Scale { // the float 0.1 becomes the double 0.10000000149011612
+			result = rewriting
+		}
+	case both("char", "varchar", "text"):
+		wider = now.Size >= was.Size && (now.Type != "char" || was.Type == "char")
+	case both("binary", "varbinary", "blob"):
+		wider = now.Size >= was.Size
+		if now.Type == "binary" && (was.Type != "binary" || was.Size != now.Size) { // values are padded
+			result = rewriting
+		}
+	case both("enum"), both("set"):
+		last := -1
+		for _, label := range was.Labels {
+			i := slices.Index(now.Labels, label)
+			if wider = wider && i >= 0; i < last && now.Type == "set" { // a set lists its members in the order of the definition
+				result = rewriting
 			}
+			last = i
 		}
+	case both("json", "text") && was.Charset != "" && now.Charset != "": // in MariaDB, JSON is LONGTEXT with a constraint
+		wider = now.Size >= was.Size
+	case both("bit"):
+		wider = wider && (was.Size > 1 || now.Size == 1) // a boolean cannot become a number
 	}
-	rows, err = c.query(ctx, `SELECT INDEX_NAME, COALESCE(COLUMN_NAME, ''), NULLABLE = 'YES' FROM information_schema.STATISTICS
-WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX`, t.schema, t.name)
-	if err != nil {
-		return nil, explain(err, "the indexes of %s can't be looked up", t.sql())
+	if !wider {
+		return incompatible
 	}
-	for i, last := 0, ""; i < len(rows); i++ {
-		if rows[i][0] != last {
-			last = rows[i][0]
-			t.keys = append(t.keys, nil)
-		}
-		key := &t.keys[len(t.keys)-1]
-		if *key = append(*key, rows[i][1]); rows[i][1] == "" || rows[i][2] == "1" { // an expression, or it may be NULL
-			*key = append(*key, "")
-		}
-	}
-	t.keys = slices.DeleteFunc(t.keys, func(key []string) bool { return slices.Contains(key, "") })
-	return t, nil
-}
-
-// keyOf returns the columns of an index that tells rows apart by exactly these, in its order; nil: there is none.
-func (t *captured) keyOf(names []string) []string {
-	for _, key := range t.keys {
-		if len(key) == len(names) && !slices.ContainsFunc(key, func(k string) bool {
-			return !slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, k) })
-		}) {
-			return key
-		}
-	}
-	return nil
-}
-
-// cascades tells whether a table has a foreign key that deletes or changes its rows when another table's are.
-func (c *conn) cascades(ctx context.Context, t *captured) (bool, error) {
-	rows, err := c.query(ctx, `SELECT 1 FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ?
-AND (DELETE_RULE IN ('CASCADE', 'SET NULL', 'SET DEFAULT') OR UPDATE_RULE IN ('CASCADE', 'SET NULL', 'SET DEFAULT')) LIMIT 1`, t.schema, t.name)
-	return len(rows) > 0, explain(err, "the foreign keys of %s can't be looked up", t.sql())
+	return result
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"database/sql"
 	"errors"
+	"maps"
 	"net"
 	"net/url"
 	"strconv"
@@ -22,8 +23,19 @@ import (
 
 const dialTimeout = 10 * time.Second
 
-// session is set so that a value which doesn't fit is an error and not cut, and so that times are UTC.
-var session = map[string]string{"time_zone": "'+00:00'", "sql_mode": "'STRICT_ALL_TABLES,NO_ZERO_DATE,NO_ZERO_IN_DATE,ERROR_FOR_DIVISION_BY_ZERO'", "innodb_lock_wait_timeout": "30"}
+// session overrides the server's defaults.
+var session = map[string]string{
+	"time_zone": "'+00:00'",
+	// A value that does not fit is an error, and a key of 0 is stored as 0.
+	"sql_mode":                 "'STRICT_ALL_TABLES,NO_ZERO_DATE,NO_ZERO_IN_DATE,ERROR_FOR_DIVISION_BY_ZERO,NO_AUTO_VALUE_ON_ZERO'",
+	"innodb_lock_wait_timeout": "30",
+	"autocommit":               "1", // an idle session must hold no locks
+	"completion_type":          "'NO_CHAIN'",
+	"sql_select_limit":         "18446744073709551615",
+	"sql_big_selects":          "1",
+	"sql_safe_updates":         "0",
+	"sql_auto_is_null":         "0",
+}
 
 func config(o connect.Options) (*mysql.Config, error) {
 	text := strings.TrimPrefix(o.Text("url"), "jdbc:")
@@ -54,7 +66,7 @@ func config(o connect.Options) (*mysql.Config, error) {
 	if cfg.User == "" {
 		return nil, &connect.OptionError{Option: "user", Message: "the option user is missing", Hint: "write user = '...', or url = 'mysql://user@host:3306/database'"}
 	}
-	cfg.Params, cfg.Timeout, cfg.Logger = session, dialTimeout, &mysql.NopLogger{}
+	cfg.Params, cfg.Timeout, cfg.Logger = maps.Clone(session), dialTimeout, &mysql.NopLogger{}
 	cfg.InterpolateParams, cfg.ClientFoundRows, cfg.MaxAllowedPacket = true, true, 0 // the server's own
 	cfg.DialFunc = silence.Dialer(connect.Silence).DialContext
 	cfg.TLSConfig = "preferred"
@@ -69,7 +81,8 @@ func config(o connect.Options) (*mysql.Config, error) {
 			return nil, &connect.OptionError{Option: "ca", Message: "option ca: it has no certificate as PEM", Hint: "it begins with -----BEGIN CERTIFICATE-----"}
 		}
 	}
-	return cfg, nil
+	// SET NAMES also works on a server that ignores the character set of the handshake.
+	return cfg, cfg.Apply(mysql.Charset("utf8mb4", "utf8mb4_general_ci"))
 }
 
 // conn is one session.
@@ -83,6 +96,10 @@ func dial(ctx context.Context, o connect.Options) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return dialConfig(ctx, cfg)
+}
+
+func dialConfig(ctx context.Context, cfg *mysql.Config) (*conn, error) {
 	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
 		return nil, &connect.OptionError{Option: "url", Message: "the options of the connection can't be used: " + err.Error()}
@@ -147,7 +164,7 @@ func explain(err error, format string, args ...any) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &known), errors.As(err, &option), errors.Is(err, context.Canceled), errors.Is(err, connect.ErrCantReplace):
+	case errors.As(err, &known), errors.As(err, &option), errors.Is(err, context.Canceled), errors.Is(err, connect.ErrCantReplace), errors.Is(err, connect.ErrRestart):
 		return err
 	case code == 0, passes(code):
 		return connect.Outage(err, format, args...)
@@ -190,4 +207,8 @@ func quoteAll(names []string) string {
 		out[i] = quote(n)
 	}
 	return strings.Join(out, ", ")
+}
+
+func isMissingTable(err error) bool {
+	return codeOf(err) == logged.ER_NO_SUCH_TABLE || codeOf(err) == logged.ER_BAD_DB_ERROR
 }

@@ -8,6 +8,7 @@ import (
 
 // Connector returns the connector of MySQL, and of what speaks its protocol.
 func Connector() *connect.Connector {
+	describing := make(chan struct{}, maxDescribing)
 	return &connect.Connector{
 		Type:    "mysql",
 		Aliases: []string{"mariadb", "mysql-cdc"},
@@ -33,9 +34,12 @@ func Connector() *connect.Connector {
 			}
 			return c.close()
 		},
-		Source:     sourceOptions,
-		OpenSource: func(_ context.Context, spec connect.SourceSpec) (connect.Source, error) { return openSource(spec) },
-		OpenSink:   func(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) { return openSink(spec) },
+		Source:         sourceOptions,
+		CaptureOptions: []string{"server_id"},
+		OpenCapture: func(_ context.Context, spec connect.CaptureSpec) (connect.Capture, error) {
+			return openCapture(spec, describing)
+		},
+		OpenSink: func(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) { return openSink(spec) },
 	}
 }
 

@@ -2,76 +2,97 @@ package mysql
 
 import (
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// positionBytes bounds the text of a place in the log; connect.Positions has the limit, and the last key needs room too.
-const positionBytes = 2000
+// maxGTIDBytes bounds the GTID set in a position, so that the position stays within the node's limit. A longer set is omitted, which only prevents failover.
+const maxGTIDBytes = 1800
 
-// position is how far a source has come. While the table's rows are read for the first time the log is followed beside that: all rows up to a key are there, as
-// of the same place in the log.
-type position struct {
-	At    string   `json:"at"`              // the place: GTIDs as the server writes them, or a spot
-	After []string `json:"after,omitempty"` // the last key that was read; none: no row was
-	Whole bool     `json:"whole,omitempty"` // all were
-	// Prepared are XA transactions whose changes are in, and which may still be rolled back.
-	Prepared []string `json:"prepared,omitempty"`
-}
-
-// String writes the position: of a table that is read to its end just the place.
-func (p position) String() string {
-	if p.Whole && p.At != "" && len(p.Prepared) == 0 {
-		return p.At
-	}
-	text, err := json.Marshal(p)
-	if err != nil {
-		panic(err) // there are only texts
-	}
-	return string(text)
-}
-
-func parsePosition(text string) (p position, err error) {
-	if !strings.HasPrefix(text, "{") {
-		return position{At: text, Whole: true}, nil
-	}
-	if err = json.Unmarshal([]byte(text), &p); err != nil {
-		return p, fault.Wrap(fault.Corrupted, err, "the position %q can't be read", text)
-	}
-	return p, nil
-}
-
-// spot is a place in the files of one server's log.
-type spot struct {
+// coordinates identify a place in one server's binary log.
+type coordinates struct {
 	file   string
 	offset uint64
 }
 
-// before tells whether the log has this spot before another. The number at the end of a file's name grows, by a digit where there is no room.
-func (s spot) before(other spot) bool {
-	if s.file == other.file {
-		return s.offset < other.offset
-	}
-	if len(s.file) != len(other.file) {
-		return len(s.file) < len(other.file)
-	}
-	return s.file < other.file
+// sequence returns the number at the end of the file's name.
+func (c coordinates) sequence() uint64 {
+	n, _ := strconv.ParseUint(c.file[strings.LastIndexByte(c.file, '.')+1:], 10, 64) // 0 for the zero value
+	return n
 }
 
-// on writes the spot with the server whose log it is: others have the same files with other changes.
-func (s spot) on(server string) string {
-	return s.file + ":" + strconv.FormatUint(s.offset, 10) + "@" + server
+func (c coordinates) before(other coordinates) bool {
+	if c.file == other.file {
+		return c.offset < other.offset
+	}
+	return c.sequence() < other.sequence()
 }
 
-// parseSpot reads what on has written; ok is false for GTIDs.
-func parseSpot(text string) (s spot, server string, ok bool) {
-	text, server, ok = strings.Cut(text, "@")
-	i := strings.LastIndexByte(text, ':')
-	if !ok || i < 0 {
-		return spot{}, "", false
+func (c coordinates) String() string { return c.file + ":" + strconv.FormatUint(c.offset, 10) }
+
+// position is a place between two transactions. The coordinates order the positions of one server. The GTIDs find the same place on another server.
+type position struct {
+	coordinates
+	server   string
+	created  uint32 // of the file, in Unix seconds; it detects a log that was reset. 0 if unknown
+	gtids    string
+	hasGTIDs bool     // the empty set is a valid position
+	prepared []string // digests of the XA transactions that were prepared before this place and had not ended
+}
+
+func (p position) String() string {
+	text := fmt.Sprintf("%s@%s created=%d", p.coordinates, p.server, p.created)
+	if p.hasGTIDs && len(p.gtids) <= maxGTIDBytes {
+		text += " gtids=" + p.gtids
 	}
-	offset, err := strconv.ParseUint(text[i+1:], 10, 64)
-	return spot{text[:i], offset}, server, err == nil
+	if len(p.prepared) > 0 {
+		text += " xa=" + strings.Join(p.prepared, ",")
+	}
+	return text
+}
+
+// legacyProgress holds the parts of a position of release bf9dab99 that now belong to a table's state.
+type legacyProgress struct {
+	At       string   `json:"at"`
+	After    []string `json:"after"`    // the last key of an unfinished snapshot
+	Whole    bool     `json:"whole"`    // the snapshot is complete
+	Prepared []string `json:"prepared"` // XA transactions whose changes were applied when they were prepared
+}
+
+// parsePosition also reads the positions of release bf9dab99: a GTID set, "file:offset@server", or a legacyProgress that contains either.
+func parsePosition(text string) (p position, legacy legacyProgress, err error) {
+	legacy = legacyProgress{At: text, Whole: true}
+	if strings.HasPrefix(text, "{") {
+		legacy = legacyProgress{}
+		if err = json.Unmarshal([]byte(text), &legacy); err != nil {
+			return p, legacy, fault.Wrap(fault.Corrupted, err, "position %q is invalid", text)
+		}
+	}
+	place, rest, current := strings.Cut(legacy.At, " created=")
+	at := strings.LastIndexByte(place, '@')
+	if at < 0 {
+		return position{gtids: place, hasGTIDs: true}, legacy, nil
+	}
+	colon := strings.LastIndexByte(place[:at], ':')
+	if p.offset, err = strconv.ParseUint(place[colon+1:at], 10, 64); err != nil || colon < 1 {
+		return p, legacy, fault.New(fault.Corrupted, "position %q is invalid", text)
+	}
+	p.file, p.server = place[:colon], place[at+1:]
+	if !current {
+		return p, legacy, nil
+	}
+	rest, prepared, _ := strings.Cut(rest, " xa=")
+	if prepared != "" {
+		p.prepared = strings.Split(prepared, ",")
+	}
+	rest, p.gtids, p.hasGTIDs = strings.Cut(rest, " gtids=")
+	created, err := strconv.ParseUint(rest, 10, 32)
+	if err != nil {
+		return p, legacy, fault.Wrap(fault.Corrupted, err, "position %q is invalid", text)
+	}
+	p.created = uint32(created)
+	return p, legacy, nil
 }

@@ -1,352 +1,229 @@
 package mysql
 
 import (
+	"bytes"
 	"context"
-	"database/sql"
+	"errors"
 	"fmt"
-	"strconv"
+	"slices"
 	"strings"
-	"time"
 
 	logged "github.com/go-mysql-org/go-mysql/mysql"
+	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// The first reading takes the table's rows in the order of their key, a part at a time, each by a short SELECT: no lock is held for long, and no transaction. A
-// part is as of a moment, whose place in the log isn't known exactly, but between two that are:
-//
-//   - all that the log has told before the SELECT is in the part: snapshot sees to that;
-//   - what is in the part stands before the place where the log ended after the SELECT.
-//
-// So the part is held until the log was followed up to there. A row of it that the log changes meanwhile is left to the log. After that the stream is as of that
-// place, for all keys up to the part's last.
-
-const (
-	// partRows and partBytes are how much of the table is read and held at a time, at most.
-	partRows  = 10_000
-	partBytes = 8 << 20
-	// settleWait is between two looks whether what the log has told can be seen.
-	settleWait = 5 * time.Millisecond
-)
-
-// part is a piece of the table that is held.
-type part struct {
-	rows  [][][]byte     // nil: the log has told something newer
-	keys  map[string]int // which row a key is
-	after []string       // the last key, as bounds takes it
-	end   bool           // there are no rows behind it
-	until spot
+// mapping is an upstream table that the current statement may change, and that matters to at least one table.
+type mapping struct {
+	name        tableName
+	feeds       []*feed // that capture it
+	children    []*feed // to which its changes can cascade
+	undecodable error
 }
 
-// overtake leaves a row to the log.
-func (p *part) overtake(key []byte) {
-	if p == nil {
+func isRows(t replication.EventType) bool {
+	return t >= replication.WRITE_ROWS_EVENTv0 && t <= replication.DELETE_ROWS_EVENTv1 || t >= replication.WRITE_ROWS_EVENTv2 && t <= replication.DELETE_ROWS_EVENTv2 ||
+		t >= replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1 && t <= replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1 || t == replication.PARTIAL_UPDATE_ROWS_EVENT
+}
+
+// applyTableMap handles the event that assigns an ID to a table before the table's row events.
+func (r *reader) applyTableMap(e event) error {
+	name, ok := mappedTable(e.body())
+	if !ok {
+		return fault.New(fault.Corrupted, "cannot decode the table map before %s", r.log.at)
+	}
+	t, m := r.current(), &mapping{name: r.server.fold(name)}
+	for _, f := range r.feeds {
+		if f.phase == following && f.upstream == m.name {
+			m.feeds = append(m.feeds, f)
+		}
+		if f.phase == following && f.parent(m.name) != nil {
+			m.children = append(m.children, f)
+		}
+	}
+	if m.feeds == nil && m.children == nil {
+		delete(t.tables, tableID(e.body()))
+		return nil
+	}
+	if t.tables == nil {
+		t.tables = map[uint64]*mapping{}
+	}
+	t.tables[tableID(e.body())] = m
+	decoded, err := r.log.parse(e)
+	if m.undecodable = err; err != nil {
+		return nil
+	}
+	tableMap := decoded.(*replication.TableMapEvent)
+	for _, f := range m.feeds {
+		if f.codec != nil && !bytes.Equal(f.tableMap, e.body()[8:]) {
+			f.tableMap = bytes.Clone(e.body()[8:])
+			r.checkTableMap(f, tableMap)
+		}
+	}
+	// The parser decodes the following row events with this value. It is to leave signs and JSON documents to the cells.
+	tableMap.SignednessBitmap, tableMap.ColumnType = nil, bytes.ReplaceAll(tableMap.ColumnType, []byte{logged.MYSQL_TYPE_JSON}, []byte{logged.MYSQL_TYPE_BLOB})
+	return nil
+}
+
+// checkTableMap stops a table whose row events do not have the stored definition.
+func (r *reader) checkTableMap(f *feed, m *replication.TableMapEvent) {
+	if difference := tableMapDifference(f.state.Definition, m, r.server.mariadb); difference != "" {
+		f.stop("table %s was altered without a statement in the binary log (sql_log_bin = 0): %s", f.upstream, difference)
 		return
 	}
-	if i, ok := p.keys[string(key)]; ok {
-		p.rows[i] = nil
-		delete(p.keys, string(key))
-	}
-}
-
-// begin returns the position of a source that begins.
-func (s *source) begin(ctx context.Context, to connect.Intake) (p position, err error) {
-	if start := s.spec.Options.Text("start"); start == "latest" || start == "never" {
-		p.Whole = true
-	} else if c, ok := to.(connect.Clearer); ok { // rows of an earlier round
-		if err = c.Clear(ctx); err != nil {
-			return p, err
+	enums, sets := m.EnumStrValueMap(), m.SetStrValueMap()
+	for _, c := range f.codec.cells {
+		if c.labels != nil {
+			c.labels.logged = slices.Concat(enums[c.ordinal], sets[c.ordinal])
 		}
 	}
-	switch {
-	case s.server.mariadb:
-		_, p.At, err = s.snapshotSpot(ctx)
-		_, _ = s.conn.run(ctx, "COMMIT")
-	case s.server.gtids:
-		p.At, err = s.executed(ctx)
-	}
-	if err == nil && (!s.server.gtids || len(p.At) > positionBytes) {
-		var end spot
-		end, err = s.logEnd(ctx)
-		p.At = end.on(s.server.name())
-	}
-	if err == nil && p.Whole {
-		to.Reached(split, p.String())
-	}
-	return p, err
 }
 
-// executed returns the ids of MySQL's transactions that can be seen.
-func (s *source) executed(ctx context.Context) (string, error) {
-	rows, err := s.conn.query(ctx, "SELECT @@GLOBAL.gtid_executed")
-	if err != nil {
-		return "", explain(err, "the server's transactions can't be looked up")
+func tableMapDifference(d *definition, m *replication.TableMapEvent, mariadb bool) string {
+	count := int(m.ColumnCount)
+	// MariaDB appends a hidden hash column for each unique index on long values.
+	for mariadb && count > len(d.Columns) && m.ColumnType[count-1] == logged.MYSQL_TYPE_LONGLONG {
+		count--
 	}
-	return strings.ReplaceAll(rows[0][0], "\n", ""), nil
-}
-
-// snapshotSpot begins a transaction of MariaDB's that sees all up to a place in the log, and nothing behind it.
-func (s *source) snapshotSpot(ctx context.Context) (at spot, ids string, err error) {
-	for _, statement := range []string{"SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"} {
-		if _, err = s.conn.run(ctx, statement); err != nil {
-			return at, "", err
+	if count != len(d.Columns) {
+		return fmt.Sprintf("it has %d columns instead of %d", m.ColumnCount, len(d.Columns))
+	}
+	for i := range d.Columns {
+		o := &d.Columns[i]
+		if i < len(m.ColumnName) && !strings.EqualFold(string(m.ColumnName[i]), o.Name) {
+			return fmt.Sprintf("column %d is %s instead of %s", i+1, quote(string(m.ColumnName[i])), quote(o.Name))
+		}
+		if !o.isLoggedAs(m.ColumnType[i], m.ColumnMeta[i]) {
+			return fmt.Sprintf("column %s is no longer %s", quote(o.Name), o.typeText())
 		}
 	}
-	rows, err := s.conn.query(ctx, "SHOW STATUS LIKE 'binlog_snapshot_%'")
-	if err != nil {
-		return at, "", err
-	}
-	for _, r := range rows {
-		switch strings.ToLower(r[0]) {
-		case "binlog_snapshot_file":
-			at.file = r[1]
-		case "binlog_snapshot_position":
-			at.offset, err = strconv.ParseUint(r[1], 10, 64)
-		}
-	}
-	if err != nil || at.file == "" {
-		return at, "", fault.New(fault.Unsupported, "the server doesn't say where in its log a snapshot is; MariaDB 10.5 and later do")
-	}
-	rows, err = s.conn.query(ctx, "SELECT BINLOG_GTID_POS(?, ?)", at.file, at.offset)
-	if err != nil {
-		return at, "", err
-	}
-	return at, rows[0][0], nil
+	return ""
 }
 
-// hasRead refuses a server that lacks transactions that were read: a replica that has taken over, and hasn't got or never gets the last ones.
-func (s *source) hasRead(ctx context.Context, ids logged.GTIDSet) error {
-	var has string
-	var err error
-	if s.server.mariadb {
-		_, has, err = s.snapshotSpot(ctx)
-		_, _ = s.conn.run(ctx, "COMMIT")
-	} else {
-		has, err = s.executed(ctx)
+// loggedTypes lists the column types that each type code of a table map can stand for.
+var loggedTypes = map[byte][]string{
+	logged.MYSQL_TYPE_TINY: {"tinyint"}, logged.MYSQL_TYPE_SHORT: {"smallint"}, logged.MYSQL_TYPE_INT24: {"mediumint"}, logged.MYSQL_TYPE_LONG: {"int"},
+	logged.MYSQL_TYPE_LONGLONG: {"bigint"}, logged.MYSQL_TYPE_NEWDECIMAL: {"decimal"}, logged.MYSQL_TYPE_FLOAT: {"float"}, logged.MYSQL_TYPE_DOUBLE: {"double"},
+	logged.MYSQL_TYPE_BIT: {"bit"}, logged.MYSQL_TYPE_YEAR: {"year"}, logged.MYSQL_TYPE_DATE: {"date"}, logged.MYSQL_TYPE_TIME2: {"time"},
+	logged.MYSQL_TYPE_TIMESTAMP: {"timestamp"}, logged.MYSQL_TYPE_TIMESTAMP2: {"timestamp"}, logged.MYSQL_TYPE_DATETIME: {"datetime"}, logged.MYSQL_TYPE_DATETIME2: {"datetime"},
+	logged.MYSQL_TYPE_STRING: {"char", "binary", "uuid", "inet4", "inet6"}, logged.MYSQL_TYPE_ENUM: {"enum"}, logged.MYSQL_TYPE_SET: {"set"},
+	logged.MYSQL_TYPE_VARCHAR: {"varchar", "varbinary", "vector"}, logged.MYSQL_TYPE_BLOB: {"text", "blob", "json"}, logged.MYSQL_TYPE_JSON: {"json"},
+	logged.MYSQL_TYPE_GEOMETRY: {"geometry"}, logged.MYSQL_TYPE_VECTOR: {"vector"},
+}
+
+func (o *origin) isLoggedAs(code byte, meta uint16) bool {
+	high, low := byte(meta>>8), byte(meta)
+	switch code {
+	case logged.MYSQL_TYPE_STRING:
+		if high == logged.MYSQL_TYPE_ENUM || high == logged.MYSQL_TYPE_SET {
+			code = high
+		}
+	case logged.MYSQL_TYPE_NEWDECIMAL:
+		return o.Type == "decimal" && o.Size == int(high) && o.Scale == int(low)
+	case logged.MYSQL_TYPE_TIME2, logged.MYSQL_TYPE_DATETIME2, logged.MYSQL_TYPE_TIMESTAMP2:
+		if o.Size != int(meta) {
+			return false
+		}
 	}
-	if err != nil {
-		return explain(err, "the server's transactions can't be looked up")
-	}
-	set, err := logged.ParseGTIDSet(s.flavor(), has)
-	if err != nil {
-		return fault.Wrap(fault.Internal, err, "the server's transactions can't be read")
-	}
-	if set.Contain(ids) {
+	return slices.Contains(loggedTypes[code], o.Type)
+}
+
+func (r *reader) applyRows(ctx context.Context, e event) error {
+	m := r.current().tables[tableID(e.body())]
+	if m == nil {
 		return nil
 	}
-	return fault.New(fault.Unavailable, "the server hasn't got all transactions that were read, up to %s, but those up to %s; if it never gets them, run ALTER TABLE %s RESUME WITH (start = 'earliest')", ids, has, s.spec.Name)
-}
-
-// snapshot begins what a part is read in, so that all is in it that the log has told. lock stands behind the SELECT.
-func (f *follower) snapshot(ctx context.Context) (lock string, until spot, err error) {
-	if f.ids == nil { // rows that the log has, and that can't be seen yet, are locked
-		_, err = f.conn.run(ctx, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
-		return " LOCK IN SHARE MODE", until, err
+	var rows *replication.RowsEvent
+	undecodable := m.undecodable
+	if e.EventType == replication.PARTIAL_UPDATE_ROWS_EVENT {
+		undecodable = errors.New("a session logged a partial JSON update; " + r.server.howToSet("binlog_row_value_options", ""))
+	} else if undecodable == nil {
+		var decoded replication.Event
+		decoded, undecodable = r.log.parse(e)
+		rows, _ = decoded.(*replication.RowsEvent)
 	}
-	for {
-		var has string
-		if f.server.mariadb {
-			until, has, err = f.snapshotSpot(ctx)
-		} else {
-			has, err = f.executed(ctx)
-		}
-		if err != nil {
-			return "", until, err
-		}
-		set, err := logged.ParseGTIDSet(f.flavor(), has)
-		if err != nil || set.Contain(f.ids) {
-			return "", until, err
-		}
-		if _, err = f.conn.run(ctx, "COMMIT"); err != nil {
-			return "", until, err
-		}
-		select {
-		case <-ctx.Done():
-			return "", until, ctx.Err()
-		case <-time.After(settleWait):
+	for _, f := range m.children {
+		if p := f.parent(m.name); rows == nil || f.state.Altered != nil || p.cascades(rows) {
+			r.invalidate(f, "a change of "+m.name.String()+" may have cascaded to it")
 		}
 	}
-}
-
-// readRows reads the rows that are there, from where an earlier reading ended.
-func (f *follower) readRows(ctx context.Context) error {
-	if f.p.Whole {
-		return nil
-	}
-	order, err := f.order(f.spec.Key)
-	if err != nil {
-		return err
-	}
-	key := make([]*cell, len(order))
-	for i, name := range order {
-		key[i] = &cell{origin: *f.table.column(name)}
-	}
-	for limit := partRows; !f.p.Whole; {
-		for len(f.p.Prepared) > 0 { // their changes are in, and can't be seen there before they are committed
-			if err = f.step(ctx); err != nil {
+	for _, f := range m.feeds {
+		switch {
+		case f.phase != following:
+		case f.state.Altered != nil:
+			r.invalidate(f, "rows changed before a later ALTER TABLE, so their columns are unknown")
+		case undecodable != nil:
+			f.stop("cannot read a change of table %s: %v", f.upstream, undecodable)
+		default:
+			if err := r.emitRows(ctx, f, rows); err != nil {
 				return err
 			}
 		}
-		if f.part, err = f.readPart(ctx, key, limit); err != nil {
-			return err
-		}
-		limit = min(partRows, max(1, 2*len(f.part.rows)))
-		for f.inside || f.at.before(f.part.until) {
-			if err = f.step(ctx); err != nil {
-				return err
-			}
-		}
-		p := f.part
-		f.part = nil
-		for _, row := range p.rows {
-			if row == nil {
-				continue
-			}
-			if err = f.out.put(ctx, row); err != nil {
-				return err
-			}
-		}
-		if err = f.out.Flush(ctx); err != nil {
-			return err
-		}
-		if f.p.Whole = p.end; p.end {
-			f.p.After = nil
-		} else {
-			f.p.After = p.after
-		}
-		f.reached()
 	}
 	return nil
 }
 
-// readPart reads the rows behind the last key.
-func (f *follower) readPart(ctx context.Context, key []*cell, limit int) (*part, error) {
-	lock, until, err := f.snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	cells := make([]*cell, len(f.columns))
-	var list []string
-	for i, c := range f.columns {
-		list = append(list, "NULL")
-		if o := f.table.column(c.Name); o != nil { // it may have been dropped
-			cells[i] = &cell{origin: *o, to: c.Type}
-			list[i] = cells[i].expression()
-		}
-	}
-	var order []string
-	for _, k := range key {
-		list, order = append(list, k.bound()), append(order, quote(k.name))
-	}
-	where, args := behind(key, f.p.After)
-	query := fmt.Sprintf("SELECT %s FROM %s%s ORDER BY %s LIMIT %d%s", strings.Join(list, ", "), f.table.sql(), where, strings.Join(order, ", "), limit, lock)
-	rows, err := f.conn.QueryContext(ctx, query, args...)
-	switch codeOf(err) {
-	case 0:
-	case 1054, 1412: // the log hasn't told yet that the table was altered
-		return nil, connect.Outage(err, "table %s was altered while its rows were read", f.table.sql())
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	p := &part{keys: map[string]int{}, until: until}
-	if err = f.fill(p, rows, cells, limit); err != nil {
-		return nil, err
-	}
-	if err = rows.Close(); err != nil {
-		return nil, err
-	}
-	if until.file != "" { // the snapshot's own
-		_, err = f.conn.run(ctx, "COMMIT")
-		return p, err
-	}
-	p.until, err = f.logEnd(ctx)
-	return p, err
-}
-
-// fill takes the rows of a part.
-func (f *follower) fill(p *part, rows *sql.Rows, cells []*cell, limit int) error {
-	names, err := rows.Columns()
-	if err != nil {
+func (r *reader) emitRows(ctx context.Context, f *feed, rows *replication.RowsEvent) error {
+	changes, err := f.codec.changes(ctx, rows)
+	switch {
+	case errors.Is(err, errPartialImage):
+		f.stop("a session logged only some columns of a change of table %s; %s", f.upstream, r.server.howToSet("binlog_row_image", "FULL"))
+	case errors.Is(err, errUnknownLabel):
+		r.invalidate(f, err.Error())
+	case err != nil:
 		return err
 	}
-	values, to := make([]sql.RawBytes, len(names)), make([]any, len(names))
-	for i := range to {
-		to[i] = &values[i]
+	if f.phase != following {
+		return nil
 	}
-	size := 0
-	for rows.Next() {
-		if err = rows.Scan(to...); err != nil {
-			return err
+	return r.emit(ctx, f, changes)
+}
+
+var errPartialImage = errors.New("a row image lacks a captured column")
+
+// changes converts a row event. With errUnknownLabel it also returns the changes of the other rows.
+func (c *codec) changes(ctx context.Context, e *replication.RowsEvent) (changes []change, unknown error) {
+	hasBefore, hasAfter := e.Type() != replication.EnumRowsEventTypeInsert, e.Type() != replication.EnumRowsEventTypeDelete
+	lacks := func(image int, keyOnly bool) bool {
+		return len(e.SkippedColumns[image]) > 0 && slices.ContainsFunc(c.cells, func(cell *cell) bool {
+			return (cell.key || !keyOnly) && slices.Contains(e.SkippedColumns[image], cell.ordinal)
+		})
+	}
+	for i := 0; i < len(e.Rows); {
+		var oldKey []byte
+		var row change
+		var keyErr, rowErr error
+		if hasBefore {
+			if lacks(i, true) {
+				return nil, errPartialImage
+			}
+			oldKey, keyErr = c.loggedKey(ctx, e.Rows[i])
+			i++
 		}
-		row := make([][]byte, len(cells))
-		for i, c := range cells {
-			if c != nil && values[i] != nil {
-				row[i] = c.text(values[i])
-				size += len(row[i])
+		if hasAfter {
+			if lacks(i, false) {
+				return nil, errPartialImage
+			}
+			row, rowErr = c.loggedRow(ctx, e.Rows[i])
+			i++
+		}
+		for _, err := range []error{keyErr, rowErr} {
+			if errors.Is(err, errUnknownLabel) {
+				unknown = errUnknownLabel
+			} else if err != nil {
+				return nil, err
 			}
 		}
-		key, err := f.rowKey(row)
-		if err != nil {
-			return err
+		if rowErr != nil {
+			continue
 		}
-		p.keys[string(key)] = len(p.rows)
-		if p.rows = append(p.rows, row); size >= partBytes || len(p.rows) == limit {
-			for _, v := range values[len(cells):] {
-				p.after = append(p.after, string(v))
-			}
-			return nil
+		if oldKey != nil && (row.Key == nil || !bytes.Equal(oldKey, row.Key)) {
+			changes = append(changes, change{Key: oldKey})
+		}
+		if hasAfter {
+			changes = append(changes, row)
 		}
 	}
-	p.end = true
-	return rows.Err()
-}
-
-// bound is how a SELECT tells a key's value so that literal says the same again.
-func (c *cell) bound() string {
-	switch c.typ {
-	case "enum", "set", "bit":
-		return quote(c.name) + " + 0"
-	case "binary", "varbinary", "blob":
-		return "HEX(" + quote(c.name) + ")"
-	}
-	return c.expression()
-}
-
-// compare writes a comparison with a bound. Enums are in the order of their numbers, and compared by their texts unless one asks for those.
-func (c *cell) compare(operator, bound string) (sql string, args []any) {
-	switch c.typ {
-	case "enum", "set", "bit", "float":
-		return c.bound() + operator + bound, nil
-	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "double", "year":
-		return quote(c.name) + operator + bound, nil
-	case "binary", "varbinary", "blob":
-		return quote(c.name) + operator + "X'" + bound + "'", nil
-	}
-	return quote(c.name) + operator + "?", []any{bound}
-}
-
-// behind is the condition for rows after a key. Servers find them by the index if the first column has a bound of its own, and not by (a, b) > (1, 2).
-func behind(key []*cell, after []string) (where string, args []any) {
-	if len(after) != len(key) {
-		return "", nil
-	}
-	var cases []string
-	add := func(c *cell, operator, bound string) string {
-		sql, more := c.compare(operator, bound)
-		args = append(args, more...)
-		return sql
-	}
-	where = " WHERE " + add(key[0], " >= ", after[0])
-	for i := range key {
-		var all []string
-		for j := range i {
-			all = append(all, add(key[j], " = ", after[j]))
-		}
-		cases = append(cases, strings.Join(append(all, add(key[i], " > ", after[i])), " AND "))
-	}
-	return where + " AND (" + strings.Join(cases, " OR ") + ")", args
+	return changes, unknown
 }
