@@ -1,9 +1,10 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/connect"
@@ -14,13 +15,18 @@ import (
 // progressTable stands in the database of the target, a row for each sink that writes there.
 const progressTable = "_millrace_sinks"
 
+// rebindInterval is the age after which a write reads the target's definition again, because it determines which values are stored exactly.
+const rebindInterval = time.Second
+
 type sink struct {
 	spec         connect.SinkSpec
 	schema, name string   // of the table, as they were given
 	key          []string // the key's columns
 	conn         *conn
-	to           *table // nil until it was found
-	progress     string
+	to           *table    // nil until it was found
+	bindings     []binding // for spec.Columns
+	boundAt      time.Time
+	progress     string // empty until the sink is ready to write
 }
 
 func openSink(spec connect.SinkSpec) (*sink, error) {
@@ -53,33 +59,46 @@ func (s *sink) login(ctx context.Context) (t *table, err error) {
 	return s.conn.findTable(ctx, s.schema, s.name)
 }
 
-// find finds the target. created tells that it wasn't there, and is now.
-func (s *sink) find(ctx context.Context) (created bool, err error) {
+// bind reads the target's definition and checks it against the sink. It reports whether the target exists.
+func (s *sink) bind(ctx context.Context) (found bool, err error) {
 	t, err := s.login(ctx)
+	if err != nil || t == nil {
+		return false, err
+	}
+	if err = t.fits(s.spec.Columns); err != nil {
+		return false, err
+	}
+	if len(s.key) > 0 {
+		if err = s.conn.uniqueKey(ctx, t, s.key, columnNames(s.spec.Columns)); err != nil {
+			return false, err
+		}
+	}
+	s.to, s.bindings, s.boundAt = t, nil, time.Now()
+	for i, f := range s.spec.Columns {
+		s.bindings = append(s.bindings, binding{t.column(f.Name), f, slices.Contains(s.spec.Key, i)})
+	}
+	return true, nil
+}
+
+// find binds the target, and creates it and the progress table if necessary. It reports whether it created the target.
+func (s *sink) find(ctx context.Context) (created bool, err error) {
+	found, err := s.bind(ctx)
 	if err != nil {
 		return false, err
 	}
-	if t == nil {
+	if created = !found; created {
 		if !s.spec.Options.Bool("create") {
 			return false, wrong("create it, or write create = true", "there is no table %s in the database", quote(s.name))
 		}
 		if err = s.conn.createTable(ctx, s.schema, s.name, s.spec.Columns, s.key); err != nil {
 			return false, err
 		}
-		if t, err = s.conn.findTable(ctx, s.schema, s.name); err != nil || t == nil {
-			return false, errors.Join(err, fault.New(fault.Invalid, "table %s was created, and isn't there; the url must name a database", quote(s.name)))
-		}
-		created = true
-	}
-	if err = t.fits(s.spec.Columns); err != nil {
-		return false, err
-	}
-	if len(s.key) > 0 {
-		if err = s.conn.uniqueKey(ctx, t, s.key); err != nil {
-			return false, err
+		if found, err = s.bind(ctx); err != nil || !found {
+			return false, cmp.Or[error](err, fault.New(fault.Invalid, "table %s was created but is not visible; the url must name a database", quote(s.name)))
 		}
 	}
-	s.to, s.progress = t, quote(t.schema)+"."+quote(progressTable)
+	t := s.to
+	s.progress = quote(t.schema) + "." + quote(progressTable)
 	create := fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (sink VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin PRIMARY KEY, name TEXT NOT NULL, epoch BIGINT NOT NULL, tick BIGINT NOT NULL, at DATETIME(6) NOT NULL) ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4", s.progress)
 	if there, err := s.conn.findTable(ctx, t.schema, progressTable); err != nil || there != nil { // the sink's user may lack the right to create it
 		return created, err
@@ -93,6 +112,9 @@ func (s *sink) Position(ctx context.Context) (uint64, bool, error) {
 	created, err := s.find(ctx)
 	if err != nil {
 		return 0, true, err
+	}
+	if err = s.register(ctx); err != nil {
+		return 0, true, explain(err, "cannot register the sink in %s", s.owners())
 	}
 	tick, err := s.takeOver(ctx, created)
 	return tick, true, explain(err, "the sink's progress in %s can't be read", s.progress)
@@ -137,8 +159,12 @@ func (s *sink) fenced() error {
 
 // Write puts a commit and its tick into the target in one transaction.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	if s.to == nil {
+	if s.progress == "" {
 		if _, _, err := s.Position(ctx); err != nil {
+			return err
+		}
+	} else if time.Since(s.boundAt) > rebindInterval || c.Whole {
+		if _, err := s.bind(ctx); err != nil { // a missing table fails the write
 			return err
 		}
 	}
@@ -146,8 +172,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if replace && len(s.key) == 0 {
 		return connect.ErrCantReplace // rows without a key may be anybody's
 	}
-	w := newWriter(s, replace)
-	err := s.write(ctx, c, w)
+	err := s.write(ctx, c, replace)
 	if err != nil {
 		rollback, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
@@ -156,9 +181,9 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	return explain(err, "table %s can't be written", s.to.sql())
 }
 
-func (s *sink) write(ctx context.Context, c *connect.Commit, w *writer) error {
-	if w.replace { // before the transaction, which some statements would end
-		if err := w.keepSeen(ctx); err != nil {
+func (s *sink) write(ctx context.Context, c *connect.Commit, replace bool) error {
+	if replace {
+		if err := s.prepareReplacement(ctx); err != nil {
 			return err
 		}
 	}
@@ -172,27 +197,33 @@ func (s *sink) write(ctx context.Context, c *connect.Commit, w *writer) error {
 	if n == 0 {
 		return s.fenced()
 	}
-	if err = upsert.Write(ctx, w, c); err != nil {
-		return err
-	}
-	if w.replace {
-		if err = w.removeUnseen(ctx); err != nil {
+	if replace { // first, because an obsolete row may hold a unique value that a current row needs
+		if err = s.removeOthers(ctx, c); err != nil {
 			return err
 		}
+	}
+	if err = upsert.Write(ctx, newWriter(s), c); err != nil {
+		return err
 	}
 	_, err = s.conn.run(ctx, "COMMIT")
 	return err
 }
 
-// Drop forgets how far the sink was. The rows are the user's.
-func (s *sink) Drop(ctx context.Context) error {
-	t, err := s.login(ctx)
-	if err != nil || t == nil {
-		return err
+// Drop deletes the sink's bookkeeping. The rows of the target stay.
+func (s *sink) Drop(ctx context.Context) (err error) {
+	if s.conn == nil {
+		if s.conn, err = dial(ctx, s.spec.Options); err != nil {
+			return err
+		}
 	}
-	if there, err := s.conn.findTable(ctx, t.schema, progressTable); err != nil || there == nil {
-		return err
+	for _, name := range []string{progressTable, ownersTable} {
+		t, err := s.conn.findTable(ctx, s.schema, name)
+		if err == nil && t != nil {
+			_, err = s.conn.run(ctx, "DELETE FROM "+t.sql()+" WHERE sink = ?", s.spec.ID)
+		}
+		if err != nil {
+			return explain(err, "cannot delete the sink's row in %s", name)
+		}
 	}
-	_, err = s.conn.run(ctx, "DELETE FROM "+quote(t.schema)+"."+quote(progressTable)+" WHERE sink = ?", s.spec.ID)
-	return explain(err, "the sink's row in %s can't be deleted", progressTable)
+	return nil
 }

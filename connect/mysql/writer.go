@@ -3,75 +3,86 @@ package mysql
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/record"
 )
 
-// How much one statement writes, at most. The server has a limit of its own, max_allowed_packet.
+// One statement has at most this many rows, and exceeds statementBytes by at most one row.
 const (
 	statementRows  = 1000
 	statementBytes = 1 << 20
 )
 
+// overflowGuard starts an expression that fails with error 1690 if 1 is added to it. SQL has no other way to raise an error within a statement.
+const overflowGuard = "18446744073709551615"
+
 // writer applies a commit within a transaction. It implements upsert.Table.
 type writer struct {
 	*sink
-	replace bool // rows that the commit lacks have gone
-	insert  string
-	update  string // behind the values; empty without a key
-	// single is how a row is updated where the table has other unique indexes: there ON DUPLICATE KEY UPDATE would change the row that has the same value in
-	// one of those.
-	single string
-	raw    []bool // the column takes bytes
+	insert      string
+	onDuplicate string // empty without a key
 }
 
-const seenTable = "_millrace_seen"
-
-func newWriter(s *sink, replace bool) *writer {
-	w := &writer{sink: s, replace: replace}
-	var names, set, assign []string
-	for _, f := range s.spec.Columns {
-		names = append(names, f.Name)
-		w.raw = append(w.raw, slices.Contains(binaries, s.to.column(f.Name).typ))
-		if !slices.Contains(s.key, f.Name) {
-			set, assign = append(set, quote(f.Name)+" = VALUES("+quote(f.Name)+")"), append(assign, quote(f.Name)+" = ?")
-		}
-	}
-	w.insert = "INSERT INTO " + s.to.sql() + " (" + quoteAll(names) + ") VALUES "
+func newWriter(s *sink) *writer {
+	w := &writer{sink: s, insert: "INSERT INTO " + s.to.sql() + " (" + quoteAll(columnNames(s.spec.Columns)) + ") VALUES "}
 	if len(s.key) == 0 {
 		return w
 	}
-	if first := quote(s.key[0]); len(set) == 0 { // nothing to change
-		set, assign = []string{first + " = VALUES(" + first + ")"}, nil
+	var same, assignments []string
+	for _, b := range s.bindings {
+		name := quote(b.Name)
+		if b.key {
+			same = append(same, b.exactly(name)+" <=> "+b.exactly("VALUES("+name+")"))
+		} else {
+			assignments = append(assignments, name+" = VALUES("+name+")")
+		}
 	}
-	w.update = " ON DUPLICATE KEY UPDATE " + strings.Join(set, ", ")
-	if s.to.others {
-		w.single = "UPDATE " + s.to.sql() + " SET " + strings.Join(assign, ", ") + " WHERE "
-	}
+	// The duplicate may be a row with another key that the collation considers equal. Overwriting it would merge two rows, so the statement fails instead.
+	guard := fmt.Sprintf("%s = IF(%s + (NOT (%s)), %[1]s, NULL)", quote(s.key[0]), overflowGuard, strings.Join(same, " AND "))
+	w.onDuplicate = " ON DUPLICATE KEY UPDATE " + strings.Join(append([]string{guard}, assignments...), ", ")
 	return w
+}
+
+// isValueError reports whether the server rejected a value as such, regardless of other rows and constraints.
+func isValueError(err error) bool {
+	var e *mysql.MySQLError
+	if !errors.As(err, &e) {
+		return errors.As(err, new(invalidValue)) || errors.Is(err, mysql.ErrPktTooLarge)
+	}
+	switch e.Number {
+	case 1265, 1366, 1525, // truncated or incorrect values
+		1267, 1270, 1271, 3854, 3988: // characters that the column's character set lacks
+		return true
+	}
+	return string(e.SQLState[:2]) == "22"
 }
 
 // Refused implements upsert.Table.
 func (w *writer) Refused(err error) (reason error, others bool) {
-	if errors.Is(err, mysql.ErrPktTooLarge) {
-		return errors.New("the row is larger than the server's max_allowed_packet"), false
-	}
 	var e *mysql.MySQLError
-	if !errors.As(err, &e) {
+	switch {
+	case errors.Is(err, mysql.ErrPktTooLarge):
+		return errors.New("the row is larger than the server's max_allowed_packet"), false
+	case codeOf(err) == 1690 && strings.Contains(err.Error(), overflowGuard):
+		return fmt.Errorf("the collation of table %s makes the key equal to the key of another row; give the key's columns the collation utf8mb4_0900_bin "+
+			"(MariaDB: utf8mb4_nopad_bin), and run ALTER SINK %s RESYNC", w.to.sql(), w.spec.Name), true
+	case isValueError(err):
+		return err, false
+	case !errors.As(err, &e):
 		return nil, false
 	}
-	others = e.Number == 1062 || e.Number == 1451 || e.Number == 1452 // unique, foreign keys
+	others = e.Number == 1062 || e.Number == 1451 || e.Number == 1452 // unique and foreign keys
 	switch string(e.SQLState[:2]) {
-	case "21", "22", "23", "45":
+	case "21", "23", "45":
 		return e, others
 	}
 	switch e.Number {
-	case 1265, 1364, 1366, 1526, 3819, 3140, 1118, 1690, 4025: // values, partitions, checks, JSON
+	case 1364, 1526, 3819, 1118, 4025: // defaults, partitions, checks, the row size
 		return e, others
 	}
 	return nil, false
@@ -79,94 +90,62 @@ func (w *writer) Refused(err error) (reason error, others bool) {
 
 // Try implements upsert.Table.
 func (w *writer) Try(ctx context.Context, changes []connect.Change) error {
+	var removed, rows []string
+	var written []*connect.Change
+	for i := range changes {
+		c := &changes[i]
+		// No unique index finds a NULL, so such a row is deleted first.
+		if c.Delete || slices.ContainsFunc(w.spec.Key, func(k int) bool { return c.Row[k].Null }) {
+			if condition, ok := w.where(c); ok {
+				removed = append(removed, condition)
+			}
+		}
+		if !c.Delete {
+			literals, err := w.literals(c)
+			if err != nil {
+				return err
+			}
+			rows, written = append(rows, "("+strings.Join(literals, ",")+")"), append(written, c)
+		}
+	}
 	if _, err := w.conn.run(ctx, "SAVEPOINT batch"); err != nil {
 		return err
 	}
-	err := w.try(ctx, changes)
+	err := w.withKeys(removed, func(condition string) error {
+		_, err := w.conn.run(ctx, "DELETE FROM "+w.to.sql()+" WHERE "+condition)
+		return err
+	})
+	if err == nil && w.to.others {
+		err = w.oneByOne(ctx, written)
+	} else if err == nil {
+		err = inStatements(rows, func(some []string) error {
+			_, err := w.conn.run(ctx, w.insert+strings.Join(some, ",")+w.onDuplicate)
+			return err
+		})
+	}
 	if reason, _ := w.Refused(err); reason != nil {
-		if _, back := w.conn.run(ctx, "ROLLBACK TO SAVEPOINT batch"); back != nil {
-			return back
+		if _, rollbackErr := w.conn.run(ctx, "ROLLBACK TO SAVEPOINT batch"); rollbackErr != nil {
+			return rollbackErr
 		}
 	}
 	return err
 }
 
-func (w *writer) try(ctx context.Context, changes []connect.Change) error {
-	var gone, there []connect.Change
+// oneByOne is for a table with further unique indexes, where ON DUPLICATE KEY UPDATE may choose the wrong row.
+func (w *writer) oneByOne(ctx context.Context, changes []*connect.Change) error {
 	for _, c := range changes {
-		// No unique index finds a NULL: such a row is deleted first.
-		if c.Delete || w.update != "" && slices.ContainsFunc(w.spec.Key, func(k int) bool { return c.Row[k].Null }) {
-			gone = append(gone, c)
-		}
-		if !c.Delete {
-			there = append(there, c)
-		}
-	}
-	if err := w.remove(ctx, gone); err != nil {
-		return err
-	}
-	if w.replace {
-		if err := w.see(ctx, there); err != nil {
+		literals, err := w.literals(c)
+		if err != nil {
 			return err
 		}
-	}
-	if w.single != "" {
-		return w.oneByOne(ctx, there)
-	}
-	return w.values(ctx, there, w.insert, w.update, w.row)
-}
-
-// values runs a statement for the changes, some rows at a time.
-func (w *writer) values(ctx context.Context, changes []connect.Change, before, behind string, of func(*connect.Change) []any) error {
-	var args []any
-	n, size := 0, 0
-	flush := func() error {
-		if n == 0 {
-			return nil
+		assignments := make([]string, len(literals))
+		for i, literal := range literals {
+			assignments[i] = quote(w.bindings[i].Name) + " = " + literal
 		}
-		row := "(" + strings.TrimSuffix(strings.Repeat("?,", len(args)/n), ",") + ")"
-		_, err := w.conn.run(ctx, before+strings.TrimSuffix(strings.Repeat(row+",", n), ",")+behind, args...)
-		args, n, size = args[:0], 0, 0
-		return err
-	}
-	for i := range changes {
-		row := of(&changes[i])
-		for _, v := range row {
-			switch v := v.(type) {
-			case string:
-				size += len(v)
-			case []byte:
-				size += len(v)
-			}
-		}
-		args = append(args, row...)
-		if n++; n == statementRows || size >= statementBytes {
-			if err := flush(); err != nil {
-				return err
-			}
-		}
-	}
-	return flush()
-}
-
-// oneByOne updates each row, or inserts it where there was none.
-func (w *writer) oneByOne(ctx context.Context, changes []connect.Change) error {
-	for i := range changes {
-		c := &changes[i]
-		var args []any
-		for k, v := range w.row(c) {
-			if !slices.Contains(w.spec.Key, k) {
-				args = append(args, v)
-			}
-		}
-		where, key := w.where(c)
-		sql := w.single + where
-		if len(args) == 0 { // all is key
-			sql = "UPDATE " + w.to.sql() + " SET " + quote(w.key[0]) + " = " + quote(w.key[0]) + " WHERE " + where
-		}
-		n, err := w.conn.run(ctx, sql, append(args, key...)...)
+		condition, _ := w.where(c) // literals has checked the key
+		n, err := w.conn.run(ctx, "UPDATE "+w.to.sql()+" SET "+strings.Join(assignments, ", ")+" WHERE "+condition)
 		if err == nil && n == 0 {
-			err = w.values(ctx, changes[i:i+1], w.insert, "", w.row)
+			_, err = w.conn.run(ctx, w.insert+"("+strings.Join(literals, ",")+")")
 		}
 		if err != nil {
 			return err
@@ -175,84 +154,65 @@ func (w *writer) oneByOne(ctx context.Context, changes []connect.Change) error {
 	return nil
 }
 
-// where finds a change's row.
-func (w *writer) where(c *connect.Change) (sql string, args []any) {
-	all := w.row(c)
-	parts := make([]string, len(w.key))
-	for i, k := range w.spec.Key {
-		parts[i] = quote(w.key[i]) + " <=> ?"
-		args = append(args, all[k])
+func (w *writer) literals(c *connect.Change) ([]string, error) {
+	literals := make([]string, len(c.Row))
+	for i, b := range w.bindings {
+		v, err := b.convert(c.Row[i])
+		if err != nil {
+			return nil, err
+		}
+		literals[i] = b.literal(v)
 	}
-	return "(" + strings.Join(parts, " AND ") + ")", args
+	return literals, nil
 }
 
-// remove deletes the rows of changes.
-func (w *writer) remove(ctx context.Context, changes []connect.Change) error {
-	for some := range slices.Chunk(changes, statementRows/2) {
-		var conditions []string
-		var args []any
-		for i := range some {
-			where, key := w.where(&some[i])
-			conditions, args = append(conditions, where), append(args, key...)
+// where returns the condition for the row of a change. It returns false if the table cannot have a row with that key.
+func (s *sink) where(c *connect.Change) (string, bool) {
+	terms := make([]string, len(s.spec.Key))
+	for i, k := range s.spec.Key {
+		v, err := s.bindings[k].convert(c.Row[k])
+		if err != nil {
+			return "", false
 		}
-		if _, err := w.conn.run(ctx, "DELETE FROM "+w.to.sql()+" WHERE "+strings.Join(conditions, " OR "), args...); err != nil {
+		terms[i] = s.bindings[k].matches(v)
+	}
+	return "(" + strings.Join(terms, " AND ") + ")", true
+}
+
+// withKeys calls run with disjunctions of the given conditions. It omits keys that the server rejects as values, because no row has them.
+func (s *sink) withKeys(conditions []string, run func(condition string) error) error {
+	var attempt func(some []string) error
+	attempt = func(some []string) error {
+		err := run(strings.Join(some, " OR "))
+		switch {
+		case !isValueError(err):
+			return err
+		case len(some) == 1:
+			return nil
+		}
+		if err = attempt(some[:len(some)/2]); err != nil {
+			return err
+		}
+		return attempt(some[len(some)/2:])
+	}
+	for some := range slices.Chunk(conditions, statementRows/2) {
+		if err := inStatements(some, attempt); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// keepSeen makes an empty table for the keys that a whole view has.
-func (w *writer) keepSeen(ctx context.Context) error {
-	columns := quoteAll(w.key)
-	for _, sql := range []string{"DROP TEMPORARY TABLE IF EXISTS " + seenTable,
-		"CREATE TEMPORARY TABLE " + seenTable + " (KEY (" + columns + ")) AS SELECT " + columns + ", 1 AS _there FROM " + w.to.sql() + " LIMIT 0"} {
-		if _, err := w.conn.run(ctx, sql); err != nil {
-			return err
+// inStatements calls run with consecutive parts that fit into one statement.
+func inStatements(parts []string, run func(some []string) error) error {
+	start, size := 0, 0
+	for i, part := range parts {
+		if size += len(part); i+1-start == statementRows || size >= statementBytes || i+1 == len(parts) {
+			if err := run(parts[start : i+1]); err != nil {
+				return err
+			}
+			start, size = i+1, 0
 		}
 	}
 	return nil
-}
-
-func (w *writer) see(ctx context.Context, changes []connect.Change) error {
-	return w.values(ctx, changes, "INSERT INTO "+seenTable+" ("+quoteAll(w.key)+", _there) VALUES ", "", func(c *connect.Change) []any {
-		_, key := w.where(c)
-		return append(key, 1)
-	})
-}
-
-// removeUnseen deletes the rows whose keys weren't among them.
-func (w *writer) removeUnseen(ctx context.Context) error {
-	on := make([]string, len(w.key))
-	for i, k := range w.key {
-		on[i] = "t." + quote(k) + " <=> s." + quote(k)
-	}
-	_, err := w.conn.run(ctx, "DELETE t FROM "+w.to.sql()+" t LEFT JOIN "+seenTable+" s ON "+strings.Join(on, " AND ")+" WHERE s._there IS NULL")
-	return err
-}
-
-// row returns a change's values as MySQL reads them.
-func (w *writer) row(c *connect.Change) []any {
-	out := make([]any, len(c.Row))
-	for i, v := range c.Row {
-		if !v.Null {
-			out[i] = w.value(i, v)
-		}
-	}
-	return out
-}
-
-func (w *writer) value(i int, v record.Value) any {
-	f := w.spec.Columns[i]
-	switch {
-	case v.Type.IsArray() || v.Type == record.Row:
-		return string(f.AppendJSON(nil, v))
-	case v.Type == record.Boolean, v.Type == record.BigInt:
-		return v.Int
-	case v.Type == record.Bytea, v.Type == record.UUID && w.raw[i]:
-		return v.Bytes
-	case v.Type == record.TimestampTZ:
-		v.Type = record.Timestamp // the session is in UTC, and offsets aren't read everywhere
-	}
-	return string(record.AppendTextValue(nil, v))
 }
