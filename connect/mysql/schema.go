@@ -139,7 +139,10 @@ func (f *feed) fit(ctx context.Context, d *definition) error {
 		// A column that the user declared with another type is left alone.
 		widened := was != nil && was.typeText() != now.typeText() && evolveType(was, now) != incompatible && c.Type == was.field().Type && now.Type != "json"
 		if field := now.field(); widened || now.isRoundedBy(c) && c.Type == field.Type {
-			field.Name = c.Name
+			if field.Name = c.Name; field.Type != c.Type {
+				// A column cannot change from an integer to NUMERIC. The upper half of BIGINT UNSIGNED becomes dead letters.
+				field = record.Field{Name: c.Name, Type: c.Type}
+			}
 			wanted, altered.Columns[i] = append(wanted, field), field
 		}
 	}

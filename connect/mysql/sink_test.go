@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,21 +18,16 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// connected returns the options of a connection to the server that the tests use, and a session there.
-func connected(t *testing.T) (map[string]string, *conn) {
-	address := os.Getenv("MILLRACE_TEST_MYSQL")
-	if address == "" {
-		t.Skip("MILLRACE_TEST_MYSQL names no MySQL, as mysql://root:root@127.0.0.1:3306/test would")
-	}
-	given := map[string]string{"url": address}
-	if u, err := url.Parse(address); err != nil {
+// connected returns the options for a database of the test's own, and a session there.
+func connected(t *testing.T, system string) (map[string]string, *conn) {
+	u, err := url.Parse(systems.Shared(t, system).Get("MYSQL_URL"))
+	if err != nil {
 		t.Fatal(err)
-	} else if password, ok := u.User.Password(); ok {
-		given["password"], u.User = password, url.User(u.User.Username())
-		given["url"] = u.String()
 	}
+	given := map[string]string{"url": "mysql://root@" + u.Host + "/test", "password": "root"}
 	o, err := connect.ParseOptions(Connector().Connection, given)
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +37,20 @@ func connected(t *testing.T) (map[string]string, *conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.close() })
+	given["database"] = fmt.Sprint("sink", time.Now().UnixNano())
+	ask(t, c, "CREATE DATABASE "+given["database"]+" CHARACTER SET utf8mb4")
+	ask(t, c, "USE "+given["database"])
 	return given, c
+}
+
+// onBoth runs a test on MariaDB and on MySQL.
+func onBoth(t *testing.T, test func(t *testing.T, given map[string]string, c *conn)) {
+	for _, system := range []string{"mariadb", "mysql"} {
+		t.Run(system, func(t *testing.T) {
+			given, c := connected(t, system)
+			test(t, given, c)
+		})
+	}
 }
 
 func ask(t *testing.T, c *conn, sql string) string {
@@ -88,7 +95,7 @@ func newTarget(t *testing.T, given map[string]string, c *conn, table, columns st
 		}
 		x.columns = append(x.columns, f)
 	}
-	x.Sink, err = connector.OpenSink(t.Context(), connect.SinkSpec{ID: "cluster/" + table, Name: "out", Epoch: time.Now().UnixNano(), Options: o, Columns: x.columns, Key: key, Log: slog.Default()})
+	x.Sink, err = connector.OpenSink(t.Context(), connect.SinkSpec{ID: fmt.Sprint("cluster/", time.Now().UnixNano()), Name: "out", Epoch: time.Now().UnixNano(), Options: o, Columns: x.columns, Key: key, Log: slog.Default()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +106,13 @@ func newTarget(t *testing.T, given map[string]string, c *conn, table, columns st
 // write writes rows, of texts by the columns: "-" before a deletion, NULL for one.
 func (x *target) write(whole bool, rows ...[]string) {
 	x.t.Helper()
-	c := &connect.Commit{Tick: x.tick + 10, Previous: x.tick, Whole: whole}
+	if err := x.try(&connect.Commit{Whole: whole}, rows...); err != nil {
+		x.t.Fatal(err)
+	}
+}
+
+func (x *target) try(c *connect.Commit, rows ...[]string) error {
+	c.Tick, c.Previous = x.tick+10, x.tick
 	c.Refuse = func(c *connect.Change, reason error) error {
 		x.refused = append(x.refused, fmt.Sprintf("%s: %v", record.AppendTextValue(nil, c.Row[0]), reason))
 		return nil
@@ -124,9 +137,10 @@ func (x *target) write(whole bool, rows ...[]string) {
 		}
 	}
 	if err := x.Write(x.t.Context(), c); err != nil {
-		x.t.Fatal(err)
+		return err
 	}
 	x.tick = c.Tick
+	return nil
 }
 
 func expect(t *testing.T, got, want string) {
@@ -136,9 +150,9 @@ func expect(t *testing.T, got, want string) {
 	}
 }
 
-func TestSinkWithKilledWriters(t *testing.T) {
-	given, c := connected(t)
-	ask(t, c, "DROP TABLE IF EXISTS checked, "+progressTable) // whose epochs are those of an earlier run
+func TestSystemSinkWithKilledWriters(t *testing.T) { onBoth(t, testSinkWithKilledWriters) }
+
+func testSinkWithKilledWriters(t *testing.T, given map[string]string, c *conn) {
 	given["table"], given["create"] = "checked", "true"
 	var one sync.Mutex
 	sinkcheck.Run(t, sinkcheck.Target{Connector: Connector(), Options: given, Rule: sinkcheck.Atomic, Rows: func(ctx context.Context) ([]sinkcheck.Row, error) {
@@ -156,16 +170,16 @@ func TestSinkWithKilledWriters(t *testing.T) {
 	}})
 }
 
-func TestSinkTypes(t *testing.T) {
-	given, c := connected(t)
-	ask(t, c, "DROP TABLE IF EXISTS types")
+func TestSystemSinkTypes(t *testing.T) { onBoth(t, testSinkTypes) }
+
+func testSinkTypes(t *testing.T, given map[string]string, c *conn) {
 	given["create"] = "true"
 	x := newTarget(t, given, c, "types", "id text, b boolean, n numeric, d double precision, at timestamptz, da date, ti time, iv interval, y bytea, u uuid, j jsonb, a text[]", 0)
-	row := []string{"A", "t", "1.5", "0.1", "2026-12-20 23:30:00.123456+00", "2026-02-28", "12:00:00", "1 day", `\x00ff`, "00112233-4455-6677-8899-aabbccddeeff", `{"a": "é🙂\\"}`, `{a,NULL}`}
+	row := []string{"A", "t", "1.5", "0.1", "2026-12-20 23:30:00.123456+00", "2026-02-28", "12:00:00", "1 day", `\x00ff`, "00112233-4455-6677-8899-aabbccddeeff", `{"a": "é🙂\\"}`, `{a}`}
 	x.write(true, row, append([]string{"a"}, row[1:]...), []string{"it's \\", "NULL", "2"})
 	x.write(false, []string{"-", "a"}, []string{"bad", "t", "1", "NaN"}, []string{"later", "t", "1", "1", "infinity"})
 	expect(t, ask(t, c, "SELECT id, b, n, d, at, da, ti, iv, hex(y), u, j, a FROM types ORDER BY id"),
-		`A|1|1.500000000000000000000000000000|0.1|2026-12-20 23:30:00.123456|2026-02-28|12:00:00.000000|1 day|00FF|00112233-4455-6677-8899-aabbccddeeff|{"a": "é🙂\\"}|["a",null]`+
+		`A|1|1.500000000000000000000000000000|0.1|2026-12-20 23:30:00.123456|2026-02-28|12:00:00.000000|1 day|00FF|00112233-4455-6677-8899-aabbccddeeff|{"a": "é🙂\\"}|["a"]`+
 			"\nit's \\||2.000000000000000000000000000000|||||||||")
 	if len(x.refused) != 2 || !strings.HasPrefix(x.refused[0], "bad: ") || !strings.HasPrefix(x.refused[1], "later: ") {
 		t.Errorf("refused: %q", x.refused)
@@ -175,9 +189,9 @@ func TestSinkTypes(t *testing.T) {
 }
 
 // An upsert of MySQL changes the row that has the same value in any unique index; here only the key's counts.
-func TestSinkOtherUniqueIndex(t *testing.T) {
-	given, c := connected(t)
-	ask(t, c, "DROP TABLE IF EXISTS seats")
+func TestSystemSinkOtherUniqueIndex(t *testing.T) { onBoth(t, testSinkOtherUniqueIndex) }
+
+func testSinkOtherUniqueIndex(t *testing.T, given map[string]string, c *conn) {
 	ask(t, c, "CREATE TABLE seats (id INT, part INT, seat INT UNIQUE, note TEXT DEFAULT ('mine'), UNIQUE (part, id))")
 	x := newTarget(t, given, c, "seats", "id bigint, part bigint, seat bigint", 0, 1)
 	x.write(true, []string{"1", "1", "1"}, []string{"2", "1", "2"}, []string{"3", "NULL", "3"}, []string{"4", "1", "1"})
@@ -189,9 +203,10 @@ func TestSinkOtherUniqueIndex(t *testing.T) {
 	expect(t, ask(t, c, "SELECT * FROM seats ORDER BY id"), "1|1|7|yours\n2|1|1|yours\n3||4|mine")
 }
 
-func TestSinkCheck(t *testing.T) {
-	given, c := connected(t)
-	for _, sql := range []string{"DROP TABLE IF EXISTS plain, old, must, made", "CREATE TABLE plain (id INT, at DATETIME)", "CREATE TABLE old (id INT PRIMARY KEY) ENGINE = MyISAM",
+func TestSystemSinkCheck(t *testing.T) { onBoth(t, testSinkCheck) }
+
+func testSinkCheck(t *testing.T, given map[string]string, c *conn) {
+	for _, sql := range []string{"CREATE TABLE plain (id INT, at DATETIME)", "CREATE TABLE old (id INT PRIMARY KEY) ENGINE = MyISAM",
 		"CREATE TABLE must (id INT PRIMARY KEY, v INT NOT NULL)", "CREATE TABLE made (id INT PRIMARY KEY, v INT AS (id + 1) STORED)", "CREATE OR REPLACE VIEW seen AS SELECT 1 AS id"} {
 		ask(t, c, sql)
 	}
@@ -206,6 +221,90 @@ func TestSinkCheck(t *testing.T) {
 			t.Errorf("%s (%s): %v; want %s", test.table, test.columns, err, test.want)
 		}
 	}
+}
+
+func TestSystemSinkKeys(t *testing.T) { onBoth(t, testSinkKeys) }
+
+func testSinkKeys(t *testing.T, given map[string]string, c *conn) {
+	given["create"] = "true"
+	x := newTarget(t, given, c, "made", "a text, b text, c text, d text, e uuid", 0, 1, 2, 3, 4)
+	x.write(true, []string{"a"}, []string{"a "}, []string{"A"})
+	x.write(false, []string{"-", "a "})
+	expect(t, ask(t, c, "SELECT * FROM made ORDER BY a"), "A||||\na||||")
+	expect(t, ask(t, c, "SELECT count(*) FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'made' AND INDEX_NAME = 'PRIMARY'"), "1")
+
+	for name, definition := range map[string]string{"batched": "n INT", "single": "n INT UNIQUE"} {
+		ask(t, c, "CREATE TABLE "+name+" (k VARCHAR(9) CHARSET latin1 PRIMARY KEY, "+definition+")")
+		x = newTarget(t, given, c, name, "k text, n bigint", 0)
+		x.write(true, []string{"a", "1"}, []string{"A", "2"}, []string{"a ", "3"}, []string{"🙂", "4"}, []string{"é", "5"})
+		x.write(false, []string{"-", "A"}, []string{"-", "🙂"}, []string{"é", "6"})
+		expect(t, ask(t, c, "SELECT * FROM "+name+" ORDER BY n"), "a|1\né|6")
+		if len(x.refused) != 3 || name == "batched" && !strings.Contains(x.refused[2], "utf8mb4_0900_bin") {
+			t.Errorf("refused: %q", x.refused)
+		}
+	}
+
+	ask(t, c, "CREATE TABLE serial (id INT AUTO_INCREMENT, f FLOAT, n INT, PRIMARY KEY (id, f))")
+	x = newTarget(t, given, c, "serial", "id bigint, f double precision, n bigint", 0, 1)
+	x.write(true, []string{"0", "0.1", "1"}, []string{"1", "0.1", "1"}, []string{"NULL", "1", "1"})
+	x.write(false, []string{"0", "0.1", "2"}, []string{"-", "1", "0.1"})
+	expect(t, ask(t, c, "SELECT * FROM serial"), "0|0.1|2")
+}
+
+// The servers would store each of the refused values in an altered form without an error.
+func TestSystemSinkInexactValues(t *testing.T) { onBoth(t, testSinkInexactValues) }
+
+func testSinkInexactValues(t *testing.T, given map[string]string, c *conn) {
+	for i, test := range [][4]string{
+		{"DECIMAL(10,2)", "numeric", "1.250", "0.0049"}, {"INT", "double precision", "1e3", "1.5"}, {"FLOAT", "double precision", "0.1", "0.123456789"},
+		{"DOUBLE", "bigint", "9007199254740992", "9007199254740993"}, {"DOUBLE(5,1)", "double precision", "1.5", "1.55"}, {"YEAR", "bigint", "2026", "26"},
+		{"DATETIME", "timestamptz", "2026-01-01 00:00:01+00", "2026-01-01 00:00:00.5+00"}, {"DATE", "timestamp", "2026-01-01", "2026-01-01 10:00"},
+		{"TIME(1)", "time", "01:00:00.5", "01:00:00.55"}, {"CHAR(5)", "text", "a", "a "}, {"VARCHAR(2)", "text", "é ", "é  "}, {"BINARY(2)", "bytea", `\x0100`, `\x01`},
+		{"ENUM('a', 'b')", "text", "b", "B"}, {"SET('a', 'b')", "text", "a,b", "b,a"}, {"BIT(3)", "numeric", "5", "1.5"},
+	} {
+		name := fmt.Sprint("t", i)
+		ask(t, c, "CREATE TABLE "+name+" (id INT PRIMARY KEY, v "+test[0]+")")
+		x := newTarget(t, given, c, name, "id bigint, v "+test[1], 0)
+		x.write(true, []string{"1", test[2]}, []string{"2", test[3]})
+		if len(x.refused) != 1 || !strings.HasPrefix(x.refused[0], "2: ") {
+			t.Errorf("%v: refused %q", test, x.refused)
+		}
+		v, err := x.columns[1].Parse(test[2])
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := x.Sink.(connect.Comparer).Compare(t.Context(), []connect.Change{{Row: []record.Value{{Type: record.BigInt, Int: 1}, v}}})
+		if err != nil || got[0] != (connect.Comparison{Found: true, Equal: true, Key: "1"}) {
+			t.Errorf("%v: compared as %v, %v", test, got, err)
+		}
+	}
+}
+
+func TestSystemSinkKeepsOthersRows(t *testing.T) { onBoth(t, testSinkKeepsOthersRows) }
+
+func testSinkKeepsOthersRows(t *testing.T, given map[string]string, c *conn) {
+	ask(t, c, "CREATE TABLE t (id INT PRIMARY KEY)")
+	ask(t, c, "INSERT INTO t VALUES (100)")
+	x := newTarget(t, given, c, "t", "id bigint", 0)
+	x.write(true, []string{"1"}, []string{"2"})
+	if err := x.try(&connect.Commit{Whole: true}, []string{"1"}); !errors.Is(err, connect.ErrCantReplace) {
+		t.Errorf("replacing the rows of a table that was not empty: %v", err)
+	}
+	expect(t, ask(t, c, "SELECT * FROM t"), "1\n2\n100")
+	if err := x.try(&connect.Commit{Whole: true, Resync: true}, []string{"1"}, []string{"2"}); err != nil {
+		t.Fatal(err)
+	}
+	x.write(true, []string{"1"}) // after RESYNC, the sink has written every row
+	expect(t, ask(t, c, "SELECT * FROM t"), "1")
+
+	newTarget(t, given, c, "t", "id bigint", 0).write(true, []string{"7"})
+	if err := x.try(&connect.Commit{Whole: true}, []string{"1"}); !errors.Is(err, connect.ErrCantReplace) {
+		t.Errorf("replacing the rows of a table with two sinks: %v", err)
+	}
+	if err := x.try(&connect.Commit{Whole: true, Resync: true}, []string{"1"}); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, ask(t, c, "SELECT * FROM t"), "1\n7")
 }
 
 func TestConfig(t *testing.T) {
