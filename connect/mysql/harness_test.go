@@ -4,6 +4,8 @@ import (
 	"database/sql"
 	"fmt"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -153,7 +155,11 @@ func newCluster(t testing.TB, address, database string) cluster {
 }
 
 func (c cluster) connect(address, database string) {
-	c.SQL("CREATE SECRET pw AS 'root'")
+	file := filepath.Join(c.t.TempDir(), "password")
+	if err := os.WriteFile(file, []byte("root"), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	c.SQL("CREATE SECRET pw FROM FILE '%s'", file)
 	c.SQL("CREATE CONNECTION db WITH (type = 'mysql', url = 'mysql://root@%s/%s', password = SECRET pw)", address, database)
 }
 
