@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -47,7 +48,9 @@ func openCapture(spec connect.CaptureSpec, describing chan struct{}) (connect.Ca
 		return nil, err
 	}
 	c := &capture{spec: spec, describing: describing, opened: time.Now()}
-	for _, t := range spec.Tables {
+	c.spec.Tables = slices.Clone(spec.Tables)
+	for i, t := range spec.Tables {
+		c.spec.Tables[i].Columns, _ = t.Columns.Shown()
 		var name tableName
 		if name.Database, name.Table, err = parseTable(t.Options.Text("table")); err != nil {
 			return nil, err

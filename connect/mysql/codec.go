@@ -81,7 +81,7 @@ func (c *codec) encode(text func(column int) ([]byte, error)) (row change, err e
 	for i, cell := range c.cells {
 		c.texts[i], err = text(i)
 		if err == nil && cell.to.Type == record.JSONB && c.texts[i] != nil {
-			err = checkJSON(c.texts[i])
+			c.texts[i], err = jsonbText(c.texts[i])
 		}
 		if err != nil && !errors.As(err, new(invalidValue)) {
 			return row, err
@@ -115,15 +115,15 @@ func (c *codec) encode(text func(column int) ([]byte, error)) (row change, err e
 	return row, nil
 }
 
-// checkJSON guards the record into which a document is copied verbatim. MariaDB stores JSON as text and does not always validate it.
-func checkJSON(document []byte) error {
-	switch {
-	case !json.Valid(document):
-		return invalidValue("the text is not valid JSON; declare the column as TEXT")
-	case string(bytes.TrimSpace(document)) == "null":
-		return invalidValue("the JSON document null cannot be distinguished from NULL; declare the column as TEXT")
+// jsonbText returns a document for copying into a record verbatim. MariaDB stores JSON as text and does not always validate it.
+func jsonbText(document []byte) ([]byte, error) {
+	switch trimmed := string(bytes.TrimSpace(document)); {
+	case !json.Valid(document), trimmed == record.JSONBNull:
+		return document, invalidValue("the text is not a valid JSONB document; declare the column as TEXT")
+	case trimmed == "null":
+		return []byte(record.JSONBNull), nil
 	}
-	return nil
+	return document, nil
 }
 
 // rowKey returns the key for the texts, or nil if the table cannot hold that key. The node then rejects the row with the exact reason.

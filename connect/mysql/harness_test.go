@@ -2,6 +2,7 @@ package mysql_test
 
 import (
 	"database/sql"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
@@ -168,6 +170,15 @@ func (c cluster) run(statement string) {
 	if _, err := c.Try(statement); err != nil {
 		c.t.Fatalf("%s: %v", statement, err)
 	}
+}
+
+// refusal returns the message and the hint with which a statement fails.
+func (c cluster) refusal(statement string) string {
+	var refused *pgconn.PgError
+	if _, err := c.Try(statement); !errors.As(err, &refused) {
+		return fmt.Sprint(err)
+	}
+	return refused.Message + "; " + refused.Hint
 }
 
 func (c cluster) capture(names ...string) {

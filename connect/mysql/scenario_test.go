@@ -32,7 +32,7 @@ func TestSystemScenarios(t *testing.T) {
 			}
 			run := func() {
 				t.Run(name, func(t *testing.T) {
-					s := &scenario{cluster: cluster{node, t}, up: newUpstream(t, server), table: name, flavor: f}
+					s := &scenario{cluster: cluster{node, t}, up: newUpstream(t, server), table: name}
 					for line := range strings.Lines(script) {
 						s.step(strings.TrimSpace(line))
 					}
@@ -58,7 +58,6 @@ func TestSystemScenarios(t *testing.T) {
 
 type scenario struct {
 	cluster
-	flavor  flavor
 	up      *upstream
 	other   *upstream
 	table   string
@@ -87,8 +86,8 @@ func (s *scenario) step(line string) {
 		s.catchUp(s.up, s.table)
 	case "refused":
 		columns, want, _ := strings.Cut(rest, "=> ")
-		if _, err := s.Try(fmt.Sprintf("CREATE TABLE %s %s WITH (connection = db, table = '%s.t')", s.table, columns, s.up.database)); err == nil || !strings.Contains(err.Error(), want) {
-			s.t.Fatalf("got %v, want %s", err, want)
+		if got := s.refusal(fmt.Sprintf("CREATE TABLE %s %s WITH (connection = db, table = '%s.t')", s.table, columns, s.up.database)); !strings.Contains(got, want) {
+			s.t.Fatalf("got %q, want %q", got, want)
 		}
 	case "pause", "resume":
 		s.run("ALTER TABLE " + s.table + " " + verb)
