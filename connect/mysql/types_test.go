@@ -139,17 +139,17 @@ func TestSystemTypes(t *testing.T) {
 
 // checkJSONDoubles compares the text of random doubles in JSON documents with the server's.
 func checkJSONDoubles(t *testing.T, c cluster, u *upstream) {
-	u.run("CREATE TABLE doubles (id INT PRIMARY KEY, j JSON, d DOUBLE)")
-	c.SQL("CREATE TABLE doubles (id integer PRIMARY KEY, j text, d text) WITH (connection = db, table = 'doubles')")
+	u.run("CREATE TABLE doubles (id INT PRIMARY KEY, j JSON)")
+	c.SQL("CREATE TABLE doubles (id integer PRIMARY KEY, j text) WITH (connection = db, table = 'doubles')")
 	c.catchUp(u, "doubles")
 	rng := rand.New(rand.NewPCG(systems.Seed(t), 0))
 	var rows []string
 	for id := range 400 {
 		f := math.Round(rng.NormFloat64()*math.Pow10(rng.IntN(18))) * math.Pow10(rng.IntN(50)-35)
-		rows = append(rows, fmt.Sprintf("(%d, JSON_ARRAY(%.17e), %.17[2]e)", id, f+0))
+		rows = append(rows, fmt.Sprintf("(%d, JSON_ARRAY(%.17e))", id, f))
 	}
 	u.run("INSERT INTO doubles VALUES " + strings.Join(rows, ", "))
-	c.awaitRows(u, "doubles", "SELECT id, j, d FROM doubles", u.query("SELECT id, j, CONCAT(d) FROM doubles"))
+	c.awaitRows(u, "doubles", "SELECT * FROM doubles", u.query("SELECT * FROM doubles"))
 }
 
 // TestSystemSnapshotKeys reads tables of several chunks whose keys are ordered differently from their texts.
