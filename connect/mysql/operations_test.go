@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/test/process"
+	"github.com/millrace/millrace/test/proxy"
 )
 
 func (u *upstream) await(query, want string) {
@@ -207,7 +208,8 @@ func TestSystemFailover(t *testing.T) {
 		} else {
 			replica.run("FLUSH BINARY LOGS; CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %s, GET_SOURCE_PUBLIC_KEY = 1; START REPLICA USER = 'root' PASSWORD = 'root'", host, port)
 		}
-		c := newCluster(t, primary.address, primary.database)
+		p := proxy.Start(t, primary.address)
+		c := newCluster(t, p.Addr, primary.database)
 		primary.run("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)")
 		c.capture("t")
 		c.awaitSame(primary, "t")
@@ -217,7 +219,7 @@ func TestSystemFailover(t *testing.T) {
 		primary.run("INSERT INTO t VALUES (3); DELETE FROM t WHERE id = 1; CREATE TABLE done (id INT)")
 		replica.await("SELECT count(*) FROM information_schema.TABLES WHERE TABLE_NAME = 'done'", "1")
 		replica.run("STOP REPLICA; USE %s; INSERT INTO t VALUES (4)", primary.database)
-		c.run(fmt.Sprintf("ALTER CONNECTION db SET (url = 'mysql://root@%s/%s')", replica.address, primary.database))
+		p.Redirect(replica.address)
 		c.run("ALTER TABLE t RESUME")
 		if !gtids {
 			c.awaitFailure("t", "belongs to another server")
@@ -260,6 +262,9 @@ func TestSystemRequirements(t *testing.T) {
 		c.run("ALTER TABLE t RESUME")
 		c.awaitSame(u, "t")
 
+		if f.script != "mariadb" { // MySQL distinguishes readers by UUID
+			return
+		}
 		c.run("CREATE TABLE p WITH (connection = db, table = 'p', server_id = 4711)")
 		process.Eventually(t, func() error {
 			if errors := c.status("t")["last_error"] + c.status("p")["last_error"]; !strings.Contains(errors, "uses server_id 4711") {

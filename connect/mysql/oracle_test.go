@@ -292,7 +292,7 @@ func (o *oracle) compare() (dead int, err error) {
 		return 0, err
 	}
 	letters := map[string]bool{}
-	for _, letter := range o.SQL("SELECT convert_from(value, 'UTF8') FROM dead_letters('items')") {
+	for _, letter := range o.SQL("SELECT raw FROM dead_letters('items')") {
 		var row struct {
 			K          string
 			N, Version json.Number

@@ -152,8 +152,7 @@ func (r *reader) betweenTransactions(ctx context.Context) error {
 		if f.phase == unplaced && now.After(f.retryAt) {
 			err = r.place(ctx, f)
 		}
-		if err == nil && f.phase == waiting && f.from.file == r.log.at.file && f.from.created != 0 && f.from.created != r.log.created {
-			f.stop("the server's binary log was reset or restored after position %s was read", f.from.coordinates)
+		if err == nil && f.phase == waiting && f.from.file == r.log.at.file && f.stopIfReset(r.log.created) {
 			err = r.endUnit(ctx)
 		}
 		if err == nil && f.phase == waiting && !r.log.at.before(f.from.coordinates) {
@@ -237,8 +236,6 @@ func (r *reader) handleLogError(ctx context.Context, err error) error {
 		return fault.Wrap(fault.Conflict, err, "another replica or reader uses server_id %d; choose another one with the option server_id", r.capture.serverID)
 	case code != logged.ER_MASTER_FATAL_ERROR_READING_BINLOG:
 		return r.server.explainDenied(ctx, err)
-	case strings.Contains(text, "max_allowed_packet"):
-		return fault.Wrap(fault.Invalid, err, "an event is larger than the server's max_allowed_packet; raise that setting")
 	}
 	affected := slices.DeleteFunc(slices.Clone(r.feeds), func(f *feed) bool { return f.phase != following })
 	if oldest := r.oldest(); len(affected) == 0 && oldest != nil {
@@ -248,7 +245,14 @@ func (r *reader) handleLogError(ctx context.Context, err error) error {
 		return explain(err, "cannot read the binary log")
 	}
 	for _, f := range affected {
-		f.fail(fault.Wrap(fault.NotFound, err, "the server cannot read its binary log after the table's position; if this persists, run ALTER TABLE %s RESYNC", f.Name))
+		// In a log that was reset, the position is probably in the middle of an event. The server then reports a damaged or oversized event.
+		if f.phase == waiting {
+			created, probeErr := r.server.fileCreated(ctx, f.from.file)
+			if probeErr == nil && f.stopIfReset(created) {
+				continue
+			}
+		}
+		f.fail(fault.Wrap(fault.NotFound, err, "the server cannot read its binary log after the table's position; remove the cause, or run ALTER TABLE %s RESYNC", f.Name))
 	}
 	return nil
 }

@@ -9,6 +9,30 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
+const logWasReset = "the server's binary log was reset or restored after position %s was read"
+
+// stopIfReset stops a waiting table if the file of its position, which was created at the given time, is not the file that the table has read.
+func (f *feed) stopIfReset(created uint32) bool {
+	reset := f.from.created != 0 && f.from.created != created
+	if reset {
+		f.stop(logWasReset, f.from.coordinates)
+	}
+	return reset
+}
+
+// fileCreated returns the creation time of a file of the log.
+func (s *server) fileCreated(ctx context.Context, file string) (uint32, error) {
+	b, err := s.openLog(randomServerID(), coordinates{file: file}, nil)
+	if err != nil {
+		return 0, err
+	}
+	defer b.close()
+	for b.created == 0 && err == nil {
+		_, err = b.next(ctx)
+	}
+	return b.created, err
+}
+
 // currentPosition returns a position at or shortly before the end of the log.
 func (s *server) currentPosition(ctx context.Context) (p position, err error) {
 	if !s.gtids {
@@ -41,7 +65,7 @@ func (r *reader) resolvePositions(ctx context.Context) error {
 		switch {
 		case sameServer && slices.ContainsFunc(files, func(end coordinates) bool { return end.file == p.file && p.offset <= end.offset }):
 		case sameServer && p.sequence() >= files[0].sequence():
-			f.stop("the server's binary log was reset or restored after position %s was read", p.coordinates)
+			f.stop(logWasReset, p.coordinates)
 		case p.hasGTIDs && r.server.gtids:
 			if err = r.resolveGTIDs(ctx, f, located); err != nil {
 				return err

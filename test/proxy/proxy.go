@@ -13,7 +13,7 @@ import (
 type Proxy struct {
 	Addr string // host:port at which the proxy listens
 
-	target  string
+	target  atomic.Pointer[string]
 	delay   atomic.Int64
 	lose    atomic.Pointer[func(request []byte) bool]
 	lost    atomic.Int64
@@ -31,7 +31,8 @@ func Start(t testing.TB, target string) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Proxy{Addr: listener.Addr().String(), target: target, conns: map[net.Conn]bool{}}
+	p := &Proxy{Addr: listener.Addr().String(), conns: map[net.Conn]bool{}}
+	p.target.Store(&target)
 	p.workers.Go(func() {
 		for {
 			client, err := listener.Accept()
@@ -50,6 +51,12 @@ func Start(t testing.TB, target string) *Proxy {
 		p.workers.Wait()
 	})
 	return p
+}
+
+// Redirect closes all current connections and forwards new ones to another address, as a failover does.
+func (p *Proxy) Redirect(target string) {
+	p.target.Store(&target)
+	p.Cut()
 }
 
 // Delay holds each chunk of data for d before forwarding it, in both directions.
@@ -78,7 +85,7 @@ func (p *Proxy) Cut() {
 
 func (p *Proxy) serve(client net.Conn) {
 	defer client.Close()
-	server, err := net.Dial("tcp", p.target)
+	server, err := net.Dial("tcp", *p.target.Load())
 	if err != nil {
 		return
 	}
