@@ -21,6 +21,9 @@ func alterEffects(t tokens, database string) []effect {
 		t.next()
 	}
 	t.skip("NOWAIT")
+	if t.contains("REORGANIZE", "PARTITION") && t.contains("VALUES", "IN") {
+		c.rewrite = "reorganizing LIST partitions may have deleted rows"
+	}
 	relevant := c.rewrite != ""
 	for _, clause := range t.list() {
 		if effects := wholeTableEffects(clause, table, database); effects != nil {
@@ -97,12 +100,7 @@ func (c *clauses) add(t tokens) bool {
 		c.modified = append(c.modified, from)
 	case "CONVERT":
 		c.modified = append(c.modified, "")
-	case "REORGANIZE":
-		if !t.contains("VALUES", "IN") {
-			return false
-		}
-		c.rewrite = "reorganizing LIST partitions may have deleted rows"
-	case "ALGORITHM", "LOCK", "COMMENT", "AUTO_INCREMENT", "ENABLE", "DISABLE", "ANALYZE", "CHECK", "OPTIMIZE", "REBUILD", "COALESCE", "REMOVE", "PARTITION":
+	case "ALGORITHM", "LOCK", "COMMENT", "AUTO_INCREMENT", "ENABLE", "DISABLE", "ANALYZE", "CHECK", "OPTIMIZE", "REBUILD", "COALESCE", "REMOVE", "PARTITION", "REORGANIZE":
 		return t.contains("ENGINE") // table options need no commas between them
 	}
 	return true

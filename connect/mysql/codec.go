@@ -118,8 +118,10 @@ func (c *codec) encode(text func(column int) ([]byte, error)) (row change, err e
 // jsonbText returns a document for copying into a record verbatim. MariaDB stores JSON as text and does not always validate it.
 func jsonbText(document []byte) ([]byte, error) {
 	switch trimmed := string(bytes.TrimSpace(document)); {
-	case !json.Valid(document), trimmed == record.JSONNull:
-		return document, invalidValue("the text is not a valid JSONB document; declare the column as TEXT")
+	case !json.Valid(document):
+		return document, invalidValue("the text is not valid JSON; declare the column as TEXT")
+	case trimmed == record.JSONNull: // any other spelling is an ordinary object
+		return []byte("{ " + trimmed[1:]), nil
 	case trimmed == "null":
 		return []byte(record.JSONNull), nil
 	}

@@ -58,7 +58,7 @@ var typeCases = []typeCase{
 	{"", `ENUM('a\nb', 'it''s', 'é', '', '\\n') CHARSET latin1`, identical("1", "2", "3", "4", "5", "'invalid'")}, {"", "SET('', 'a', 'ж') CHARSET ucs2", identical("0", "6", "7")},
 	{"", "POINT", []string{"POINT(1, 2)", `\x000000000101000000000000000000f03f0000000000000040`}},
 	{"", "JSON", []string{`'{"a": "é\\n", "b": [1, 2.5, null, true]}'`, asServer, `'"x"'`, asServer, `'[]'`, asServer, `'1e300'`, "1" + strings.Repeat("0", 300),
-		`'18446744073709551615'`, asServer, `'["\\u0000"]'`, dead, `'null'`, "null", `'"\\u0000null"'`, dead}},
+		`'18446744073709551615'`, asServer, `'["\\u0000"]'`, dead, `'null'`, "null", `'{"$json_null":true}'`, `{"$json_null": true}`}},
 	{"mysql", "JSON", identical("JSON_ARRAY(1.50, -0.05, 12345678901234567890.123456789012, -70000, 70000, -5000000000, 1e0)", "JSON_OBJECT('k', REPEAT('x', 70000), 'n', -70000)",
 		"JSON_ARRAY(TIME '00:00:00', TIME '-838:00:00.5', DATE '2026-01-02', TIMESTAMP '2026-01-02 03:04:05.6', CAST(REPEAT('b', 200) AS BINARY))")},
 	{"mariadb", "UUID", identical("'123e4567-e89b-12d3-a456-426655440000'", "'123e4567-e89b-42d3-a456-426655440000'", "'123e4567-e89b-72d3-a456-426655440000'",
