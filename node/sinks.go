@@ -174,7 +174,7 @@ func (n *Node) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*sinks.Wo
 	if len(w.Sink.Key) == 0 {
 		feed.order = w.Pick
 	}
-	w.Feed = feed
+	w.Feed, w.Duplicates = feed, duplicateSearch(n.sessions, reads, w)
 	return w, nil
 }
 

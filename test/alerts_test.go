@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/test/systems"
 )
 
 // hook is a webhook that knows keys: it notes what it is told of each instance, once.
@@ -245,15 +247,10 @@ func get(t *testing.T, url string) string {
 	return string(body)
 }
 
-// TestAlertmanager tells a real one, and holds what it sends on to a webhook to what a webhook gets directly.
-func TestAlertmanager(t *testing.T) {
+// TestSystemAlertmanager notifies a real Alertmanager, and compares what it forwards to a webhook with what a webhook receives directly.
+func TestSystemAlertmanager(t *testing.T) {
+	binary := systems.Install(t, "prometheus")["ALERTMANAGER"]
 	t.Parallel()
-	binary, err := exec.LookPath("prometheus-alertmanager")
-	if err != nil {
-		if binary, err = exec.LookPath("alertmanager"); err != nil {
-			t.Skip("there is no Alertmanager on the PATH; Debian's package prometheus-alertmanager has it")
-		}
-	}
 	passedOn := make(chan map[string]any, 100)
 	sink := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var body map[string]any

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/test/systems"
 )
 
 // prometheus runs a server with the files that millrace monitoring wrote, but quicker, until the test ends.
@@ -78,14 +80,11 @@ func (p prometheus) results(expr string) (int, error) {
 	return len(data.Result), err
 }
 
-// TestPrometheus has a real Prometheus scrape a node: every query of the dashboard finds something, and rules fire when a source falls silent, and when the
+// TestSystemPrometheus has a real Prometheus scrape a node: every query of the dashboard finds something, and rules fire when a source falls silent, and when the
 // node dies.
-func TestPrometheus(t *testing.T) {
+func TestSystemPrometheus(t *testing.T) {
+	program := systems.Install(t, "prometheus")["PROMETHEUS"]
 	t.Parallel()
-	program, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Skip("prometheus isn't installed")
-	}
 	s := serve(t, "scraped", "--partitions", "2")
 	sql(t, s.grpc, `CREATE STREAM beats (a BIGINT) WITH (quiet_after = '6 seconds'); CREATE MATERIALIZED VIEW pulse AS SELECT a, count(*) AS n FROM beats GROUP BY a`)
 	dir := t.TempDir()

@@ -1,11 +1,12 @@
-// Package cassandra writes views, tables and streams into tables of Apache Cassandra, and of ScyllaDB, which speaks its protocol.
+// Package cassandra writes views, tables and streams into tables of Apache Cassandra and ScyllaDB.
 //
-// A sink may repeat itself: every write and deletion has the commit's tick as its timestamp, and Cassandra keeps the newest. So what is written twice, or comes
-// late from a writer that another one has taken over from, changes nothing. Ticks are microseconds, as Cassandra's timestamps are by custom.
+// The timestamp of every write is derived from the tick of its commit, and Cassandra keeps the newest write. So a repeated write, or a late write of a
+// writer that has been replaced, changes nothing. Ticks are microseconds, as Cassandra's timestamps are by convention.
 package cassandra
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/connect"
@@ -31,6 +32,12 @@ func Connector() *connect.Connector {
 			{Name: "replace", Kind: connect.Bool, Default: "false", Help: "whether rows may be in the table already: those that aren't in the view are deleted"},
 			{Name: "null_to_unset", Aliases: []string{"nulltounset"}, Kind: connect.Bool, Default: "false",
 				Help: "whether a NULL leaves a column as it is, which saves tombstones where rows never change"},
+			{Name: "exact_keys", Kind: connect.Bool, Default: "false", Help: "whether a row is refused if the table would round its key; true for new sinks"},
+		},
+		Target: func(o connect.Options) (string, string) {
+			nodes, _ := hosts(o.Text("url")) // OpenSink reports these errors
+			keyspace, name, _ := names(o)
+			return "table", strings.Join(slices.Sorted(slices.Values(nodes)), ",") + "/" + keyspace + "." + name
 		},
 		Check: func(ctx context.Context, o connect.Options) error {
 			session, err := dial(ctx, o, "local_quorum")

@@ -116,6 +116,9 @@ func classify(err error) answer {
 		}
 		return away
 	}
+	if strings.Contains(request.Message(), "disk usage exceeds") { // a guardrail that reports a full disk as an invalid request
+		return away
+	}
 	switch request.Code() {
 	case gocql.ErrCodeInvalid, gocql.ErrCodeSyntax, gocql.ErrCodeConfig:
 		return refused

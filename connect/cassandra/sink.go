@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	gocql "github.com/apache/cassandra-gocql-driver/v2"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/internal/fault"
 )
 
 type sink struct {
@@ -39,7 +39,7 @@ func (s *sink) Check(ctx context.Context) error {
 	if err := s.describe(ctx); err != nil || s.spec.Options.Bool("replace") {
 		return err
 	}
-	first := s.session.Query(fmt.Sprintf("SELECT %s FROM %s LIMIT 1", s.table.names(s.table.partition, "", ", "), s.table.name)).IterContext(ctx)
+	first := s.query(fmt.Sprintf("SELECT %s FROM %s LIMIT 1", s.table.names(s.table.partition, "", ", "), s.table.name)).IterContext(ctx)
 	rows := first.NumRows()
 	if err := first.Close(); err != nil {
 		return explain(err, "can't read %s", s.table.name)
@@ -71,7 +71,7 @@ func (s *sink) Identity(ctx context.Context) (string, error) {
 		return "", err
 	}
 	var id gocql.UUID
-	err = s.session.Query("SELECT id FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?", keyspace, name).ScanContext(ctx, &id)
+	err = s.query("SELECT id FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?", keyspace, name).ScanContext(ctx, &id)
 	if errors.Is(err, gocql.ErrNotFound) {
 		return "", nil
 	}
@@ -81,48 +81,57 @@ func (s *sink) Identity(ctx context.Context) (string, error) {
 // Filled implements connect.Identified: what is written again changes nothing.
 func (s *sink) Filled(context.Context) (bool, error) { return false, nil }
 
+// NewDefaults implements connect.Defaulter.
+func (s *sink) NewDefaults() map[string]string {
+	if slices.ContainsFunc(s.table.key, func(c int) bool { return s.table.columns[c].rounds != nil }) {
+		return map[string]string{"exact_keys": "true"}
+	}
+	return nil
+}
+
+// Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if s.table == nil {
 		if err := s.describe(ctx); err != nil {
 			return err
 		}
 	}
-	w := newWriter(ctx, s, int64(c.Tick))
-	err := w.writeAll(c)
+	// A deletion wins against a row with the same timestamp. It must not, because two spellings of a key, such as 1.0 and 1.00, can be the same row.
+	if !c.Whole {
+		if _, err := s.write(ctx, c, true, int64(c.Tick)-1); err != nil {
+			return err
+		}
+	}
+	rows, err := s.write(ctx, c, false, s.timestamp(c))
+	// The first writer finds the table empty, unless replace is set.
+	if err == nil && c.Whole && (c.Previous != 0 || s.spec.Epoch > 1 || s.spec.Options.Bool("replace")) {
+		err = s.deleteOthers(ctx, c, rows)
+	}
+	return err
+}
+
+// listEpochs bounds what timestamp adds to a tick, in microseconds. Ticks are at least 100 microseconds apart.
+const listEpochs = 97
+
+// timestamp returns the timestamp of a commit's rows. Writing a list that is not frozen twice with the same timestamp duplicates its elements, so for such
+// tables, each writer adds a different offset.
+func (s *sink) timestamp(c *connect.Commit) int64 {
+	if s.table.hasLists {
+		return int64(c.Tick) + s.spec.Epoch%listEpochs
+	}
+	return int64(c.Tick)
+}
+
+// write writes either the deletions or the other changes of a commit, and returns their number.
+func (s *sink) write(ctx context.Context, c *connect.Commit, deletions bool, timestamp int64) (int, error) {
+	w := newWriter(ctx, s, timestamp)
+	n, err := w.writeAll(c, deletions)
 	if w.refusals.Any() && err == nil {
-		// Where the table has changed it isn't the rows that are wrong.
+		// If the table has changed, the rows are not the cause.
 		err = s.describe(ctx)
 	}
 	if err == nil {
 		err = w.refusals.Report(c)
 	}
-	// The first writer of all finds the table empty, unless it was told otherwise.
-	if err == nil && c.Whole && (c.Previous != 0 || s.spec.Epoch > 1 || s.spec.Options.Bool("replace")) {
-		err = s.deleteOlder(ctx, int64(c.Tick))
-	}
-	return err
-}
-
-// deleteOlder deletes all that was written before a tick. Cassandra needs to be told of which partition, not of which rows.
-func (s *sink) deleteOlder(ctx context.Context, tick int64) error {
-	found := s.session.Query(fmt.Sprintf("SELECT DISTINCT %s FROM %s", s.table.names(s.table.partition, "", ", "), s.table.name)).IterContext(ctx)
-	w := newWriter(ctx, s, tick-1)
-	statement := fmt.Sprintf("DELETE FROM %s WHERE %s", s.table.name, s.table.names(s.table.partition, " = ?", " AND "))
-	for {
-		row, err := found.RowData()
-		if err != nil || !found.Scan(row.Values...) {
-			break
-		}
-		if !w.send([]bound{{statement: statement, values: row.Values}}) {
-			break
-		}
-	}
-	err := found.Close()
-	if failed := w.wait(); failed != nil {
-		return failed
-	}
-	if err == nil && w.refusals.Any() {
-		return fault.New(fault.Invalid, "Cassandra refuses to delete rows of %s that have gone", s.table.name)
-	}
-	return explain(err, "can't read %s", s.table.name)
+	return n, err
 }

@@ -7,7 +7,6 @@ import (
 	"iter"
 	"log/slog"
 	"math/big"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -21,15 +20,14 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// keyspace connects to the server that MILLRACE_TEST_CASSANDRA names, such as 127.0.0.1:9042, and makes a keyspace for the test.
+// keyspace creates a keyspace in the shared server.
 func keyspace(t testing.TB) (url, name string, session *gocql.Session) {
 	t.Helper()
-	url = os.Getenv("MILLRACE_TEST_CASSANDRA")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_CASSANDRA names no server")
-	}
+	systems.RequireAll(t)
+	url = systems.Shared(t, "cassandra").Get("CASSANDRA_HOSTS")
 	o, err := connect.ParseOptions(Connector().Connection, map[string]string{"url": url})
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +51,7 @@ func run(t testing.TB, session *gocql.Session, statement string) {
 	}
 }
 
-func TestSink(t *testing.T) {
+func TestSystemSink(t *testing.T) {
 	url, ks, session := keyspace(t)
 	run(t, session, "CREATE TABLE "+ks+".t (id bigint PRIMARY KEY, name text, amount double, at timestamp)")
 	sinkcheck.Run(t, sinkcheck.Target{
@@ -99,8 +97,8 @@ func changes(all ...connect.Change) iter.Seq2[*connect.Change, error] {
 func integer(n int64) record.Value { return record.Value{Type: record.BigInt, Int: n} }
 func words(s string) record.Value  { return record.Value{Type: record.Text, Bytes: []byte(s)} }
 
-// TestWide: rows of one partition, of which Cassandra refuses one; NULLs; rows that have gone when all come again.
-func TestWide(t *testing.T) {
+// TestSystemWide: rows of one partition, of which Cassandra refuses one; NULLs; rows that have gone when all come again.
+func TestSystemWide(t *testing.T) {
 	url, ks, session := keyspace(t)
 	run(t, session, "CREATE TABLE "+ks+`.wide (device text, "At" bigint, small tinyint, note text, PRIMARY KEY (device, "At"))`)
 	columns := record.Schema{{Name: "device", Type: record.Text}, {Name: "At", Type: record.BigInt}, {Name: "small", Type: record.BigInt}, {Name: "note", Type: record.Text}}
@@ -175,8 +173,8 @@ func TestWide(t *testing.T) {
 	}
 }
 
-// TestCheck: what is wrong is told by name.
-func TestCheck(t *testing.T) {
+// TestSystemCheck: what is wrong is told by name.
+func TestSystemCheck(t *testing.T) {
 	url, ks, session := keyspace(t)
 	run(t, session, "CREATE TABLE "+ks+".t (id bigint PRIMARY KEY, n int)")
 	run(t, session, "CREATE TABLE "+ks+".used (id bigint PRIMARY KEY, n int)")
@@ -204,8 +202,8 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestIdentity: a table that was dropped and made again is another one.
-func TestIdentity(t *testing.T) {
+// TestSystemIdentity: a table that was dropped and made again is another one.
+func TestSystemIdentity(t *testing.T) {
 	url, ks, session := keyspace(t)
 	create := "CREATE TABLE " + ks + ".t (id bigint PRIMARY KEY)"
 	run(t, session, create)
@@ -229,8 +227,8 @@ func TestIdentity(t *testing.T) {
 	}
 }
 
-// TestCreate makes a keyspace and a table of all types.
-func TestCreate(t *testing.T) {
+// TestSystemCreate makes a keyspace and a table of all types.
+func TestSystemCreate(t *testing.T) {
 	url, ks, session := keyspace(t)
 	var columns record.Schema
 	for i, typ := range record.Types() {
@@ -277,6 +275,9 @@ func TestValues(t *testing.T) {
 		{"text", integer(7), "7"},
 		{"bigint", integer(7), int64(7)},
 		{"bigint", words("7"), noColumn},
+		{"tinyint", integer(128), nil},
+		{"int", integer(-1 << 31), int64(-1 << 31)},
+		{"float", record.Value{Type: record.Double, Float: 1e39}, nil},
 		{"counter", integer(7), noColumn},
 		{"map<text, text>", words("7"), noColumn},
 		{"decimal", number("1.50"), *inf.NewDec(150, 2)},
@@ -284,9 +285,9 @@ func TestValues(t *testing.T) {
 		{"varint", number("12345678901234567890"), *new(big.Int).SetUint64(12345678901234567890)},
 		{"varint", number("1.5"), nil},
 		{"float", record.Value{Type: record.Double, Float: 0.5}, float32(0.5)},
-		{"timestamp", record.Value{Type: record.TimestampTZ, Int: at.UnixMicro()}, at},
+		{"timestamp", record.Value{Type: record.TimestampTZ, Int: at.UnixMicro()}, at.UnixMilli()},
 		{"timestamp", record.Value{Type: record.TimestampTZ, Int: record.Infinity}, nil},
-		{"date", record.Value{Type: record.Date, Int: at.Unix() / 86400}, at.Truncate(24 * time.Hour)},
+		{"date", record.Value{Type: record.Date, Int: at.Unix() / 86400}, at.Truncate(24 * time.Hour).UnixMilli()},
 		{"time", record.Value{Type: record.Time, Int: 1}, time.Microsecond},
 		{"time", record.Value{Type: record.Time, Int: 24 * 3600 * 1e6}, nil},
 		{"duration", record.Value{Type: record.IntervalT, Interval: record.Interval{Months: 1, Days: 2, Micros: 3}}, gocql.Duration{Months: 1, Days: 2, Nanoseconds: 3000}},

@@ -22,12 +22,41 @@ type table struct {
 	partition, key []int // likewise: of the partition key, and of the whole primary key, in order
 	insert, remove string
 	unset          bool // a NULL leaves a column as it is
+	exactKeys      bool // a key that the table would round is refused
+	hasLists       bool // a column is a list that is not frozen, so writes are not idempotent
 }
 
 // column is where a column of the view goes.
 type column struct {
 	record.Field
 	convert convert
+	rounds  func(record.Value) bool // reports whether the column would round a value; nil if it never does
+}
+
+// values converts some columns of a change for the driver. An error is the reason to refuse the change.
+func (t *table) values(change *connect.Change, columns []int) ([]any, error) {
+	for _, c := range t.key {
+		switch v, column := change.Row[c], t.columns[c]; {
+		case v.Null:
+			return nil, fmt.Errorf("the key column %s is NULL, which Cassandra does not accept", column.Name)
+		case t.exactKeys && column.rounds != nil && column.rounds(v):
+			return nil, fmt.Errorf("the table would round the key column %s, which can merge rows; use a text column, round the key in a view, "+
+				"or create the sink with exact_keys = false", column.Name)
+		}
+	}
+	values := make([]any, len(columns))
+	for i, c := range columns {
+		var err error
+		if v := change.Row[c]; !v.Null {
+			values[i], err = t.columns[c].convert(v)
+		} else if t.unset {
+			values[i] = gocql.UnsetValue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("column %s: %w", t.columns[c].Name, err)
+		}
+	}
+	return values, nil
 }
 
 // describe reads the table's columns and matches the view's with them.
@@ -36,7 +65,8 @@ func describe(ctx context.Context, session *gocql.Session, spec connect.SinkSpec
 	if err != nil {
 		return nil, err
 	}
-	iter := session.Query("SELECT column_name, kind, position, type FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?", keyspace, name).IterContext(ctx)
+	iter := session.Query("SELECT column_name, kind, position, type FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?", keyspace, name).
+		Consistency(gocql.One).IterContext(ctx)
 	type found struct {
 		name, kind, cql string
 		position        int
@@ -53,7 +83,7 @@ func describe(ctx context.Context, session *gocql.Session, spec connect.SinkSpec
 	if len(all) == 0 {
 		return nil, &connect.OptionError{Option: "table", Message: "there is no table " + full, Hint: "create it in Cassandra: " + createTable(quote(keyspace)+"."+quote(name), spec) + ", or write create = true"}
 	}
-	t := &table{name: quote(keyspace) + "." + quote(name), unset: spec.Options.Bool("null_to_unset")}
+	t := &table{name: quote(keyspace) + "." + quote(name), unset: spec.Options.Bool("null_to_unset"), exactKeys: spec.Options.Bool("exact_keys")}
 	for at, f := range spec.Columns {
 		i := slices.IndexFunc(all, func(c found) bool { return c.name == f.Name })
 		if i < 0 {
@@ -63,7 +93,8 @@ func describe(ctx context.Context, session *gocql.Session, spec connect.SinkSpec
 		if to == nil || all[i].kind == "static" {
 			return nil, fault.New(fault.Invalid, "the column %q of %s is %s %s, which takes no %s; %s would", f.Name, full, strings.TrimSuffix(all[i].kind, "regular"), all[i].cql, f.TypeName(), cqlType(f.Type))
 		}
-		t.columns, t.all = append(t.columns, column{f, to}), append(t.all, at)
+		t.columns, t.all = append(t.columns, column{f, to, rounding(f.Type, all[i].cql)}), append(t.all, at)
+		t.hasLists = t.hasLists || strings.HasPrefix(all[i].cql, "list<")
 	}
 	slices.SortFunc(all, func(a, b found) int { return cmp.Or(-cmp.Compare(a.kind, b.kind), cmp.Compare(a.position, b.position)) }) // partition_key, clustering
 	var primary []string
@@ -135,7 +166,7 @@ func create(ctx context.Context, session *gocql.Session, spec connect.SinkSpec) 
 	if len(spec.Key) == 0 {
 		return &connect.OptionError{Option: "key", Message: "a table of Cassandra needs a primary key", Hint: "write key = '...', the columns that identify a row"}
 	}
-	there := session.Query("SELECT keyspace_name FROM system_schema.keyspaces WHERE keyspace_name = ?", keyspace).IterContext(ctx)
+	there := session.Query("SELECT keyspace_name FROM system_schema.keyspaces WHERE keyspace_name = ?", keyspace).Consistency(gocql.One).IterContext(ctx)
 	found := there.NumRows() > 0
 	if err := there.Close(); err != nil {
 		return explain(err, "can't read the keyspaces")

@@ -26,7 +26,7 @@ var cqlTypes = map[record.Type]string{
 
 func cqlType(t record.Type) string {
 	if t.IsArray() {
-		return "list<" + cqlType(t.Elem()) + ">"
+		return "frozen<list<" + cqlType(t.Elem()) + ">>" // unlike other lists, it is written idempotently and can be empty
 	}
 	if name, ok := cqlTypes[t]; ok {
 		return name
@@ -61,8 +61,8 @@ func converter(f record.Field, cql string) convert {
 	case "decimal", "varint":
 		return numbers(f.Type, cql == "varint")
 	case "tinyint", "smallint", "int", "bigint":
-		if f.Type == record.BigInt { // the library refuses what is too large
-			return func(v record.Value) (any, error) { return v.Int, nil }
+		if f.Type == record.BigInt {
+			return integers(cql)
 		}
 	case "timeuuid":
 		if f.Type == record.UUID {
@@ -90,7 +90,38 @@ func instant(f record.Field, v record.Value) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("an infinite time has no place in Cassandra")
 	}
-	return at, nil
+	return at.UnixMilli(), nil // the driver would write 0001-01-01, Go's zero time, as an empty value
+}
+
+var integerBits = map[string]int{"tinyint": 8, "smallint": 16, "int": 32, "bigint": 64}
+
+func integers(cql string) convert {
+	unused := 64 - integerBits[cql]
+	return func(v record.Value) (any, error) {
+		if v.Int<<unused>>unused != v.Int {
+			return nil, fmt.Errorf("%d is out of range for %s", v.Int, cql)
+		}
+		return v.Int, nil
+	}
+}
+
+// rounding returns the test whether a column of a CQL type would round a value, or nil if the column stores all values exactly.
+func rounding(t record.Type, cql string) func(record.Value) bool {
+	switch {
+	case cql == "timestamp" && t.IsInstant():
+		return func(v record.Value) bool { return v.Int%1000 != 0 }
+	case cql == "float" || cql == "double" && t != record.Double:
+		bits := map[string]int{"float": 32, "double": 64}[cql]
+		return func(v record.Value) bool {
+			// Distinct values stay distinct if each is the shortest decimal that rounds to its float.
+			text := string(record.AppendTextValue(nil, v))
+			f, _ := strconv.ParseFloat(text, bits) // infinite if it is out of range
+			exact, ok := new(big.Rat).SetString(text)
+			stored, also := new(big.Rat).SetString(strconv.FormatFloat(f, 'g', -1, bits))
+			return ok && (!also || exact.Cmp(stored) != 0)
+		}
+	}
+	return nil
 }
 
 // exact converts to the type that cqlTypes has for a column's.
@@ -126,6 +157,9 @@ func floats(t record.Type, short bool) convert {
 			if n, err = strconv.ParseFloat(string(v.Bytes), 64); err != nil {
 				return nil, err
 			}
+		}
+		if short && math.IsInf(float64(float32(n)), 0) && !math.IsInf(n, 0) {
+			return nil, fmt.Errorf("%g is out of range for float", n)
 		}
 		if short {
 			return float32(n), nil

@@ -2,7 +2,6 @@ package cassandra
 
 import (
 	"context"
-	"fmt"
 	"sync"
 
 	gocql "github.com/apache/cassandra-gocql-driver/v2"
@@ -57,8 +56,8 @@ func newWriter(ctx context.Context, s *sink, timestamp int64) *writer {
 	return w
 }
 
-// writeAll writes a commit's changes. Those of the same partition go together, if they come soon after each other.
-func (w *writer) writeAll(c *connect.Commit) error {
+// writeAll writes a commit's deletions or its other changes, and returns their number. Nearby changes of one partition are sent together.
+func (w *writer) writeAll(c *connect.Commit, deletions bool) (n int, _ error) {
 	wide := len(w.table.partition) < len(w.table.key)
 	groups, gathering := map[string][]bound{}, 0
 	for change, err := range c.Changes {
@@ -66,6 +65,10 @@ func (w *writer) writeAll(c *connect.Commit) error {
 			w.fail(err)
 			break
 		}
+		if change.Delete != deletions {
+			continue
+		}
+		n++
 		b, err := w.bind(change)
 		if err != nil {
 			w.refusals.Add(change.ID(), err)
@@ -95,7 +98,7 @@ func (w *writer) writeAll(c *connect.Commit) error {
 	if w.mixAll(groups) {
 		w.send(w.mixed)
 	}
-	return w.wait()
+	return n, w.wait()
 }
 
 func (w *writer) mixAll(groups map[string][]bound) bool {
@@ -136,34 +139,18 @@ func (w *writer) values(change *connect.Change, columns []int) []record.Value {
 	return out
 }
 
-// bind makes the statement of a change. An error is a reason to refuse it.
-func (w *writer) bind(change *connect.Change) (bound, error) {
-	b := bound{id: change.ID(), statement: w.table.insert}
-	for _, c := range w.table.key {
-		if change.Row[c].Null {
-			return b, fmt.Errorf("the key column %s is NULL, which Cassandra doesn't take", w.table.columns[c].Name)
-		}
-	}
+// bind makes the statement of a change. An error is the reason to refuse it.
+func (w *writer) bind(change *connect.Change) (b bound, err error) {
+	b = bound{id: change.ID(), statement: w.table.insert}
 	columns := w.table.all
 	if change.Delete {
 		b.statement, columns = w.table.remove, w.table.key
 	}
-	b.values = make([]any, len(columns))
-	for i, c := range columns {
-		v := change.Row[c]
-		b.bytes += 16 + len(v.Bytes)
-		if v.Null {
-			if w.table.unset {
-				b.values[i] = gocql.UnsetValue
-			}
-			continue
-		}
-		var err error
-		if b.values[i], err = w.table.columns[c].convert(v); err != nil {
-			return b, fmt.Errorf("column %s: %w", w.table.columns[c].Name, err)
-		}
+	for _, c := range columns {
+		b.bytes += 16 + len(change.Row[c].Bytes)
 	}
-	return b, nil
+	b.values, err = w.table.values(change, columns)
+	return b, err
 }
 
 // send makes a request, when there is a place. It is false when there is no use in going on.
@@ -189,8 +176,9 @@ func (w *writer) send(group []bound) bool {
 func (w *writer) write(group []bound) error {
 	var err error
 	if len(group) == 1 {
-		err = w.session.Query(group[0].statement, group[0].values...).WithTimestamp(w.timestamp).ExecContext(w.ctx)
+		err = w.session.Query(group[0].statement, group[0].values...).Idempotent(!w.table.hasLists).WithTimestamp(w.timestamp).ExecContext(w.ctx)
 	} else {
+		// The driver does not retry batches.
 		batch := w.session.Batch(gocql.UnloggedBatch).WithTimestamp(w.timestamp)
 		for _, b := range group {
 			batch.Query(b.statement, b.values...)

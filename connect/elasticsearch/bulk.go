@@ -4,15 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
 )
 
 // A request has up to requestRows documents and about requestBytes bytes, or one document that is larger.
@@ -21,10 +22,7 @@ const (
 	requestBytes = 5 << 20
 )
 
-// longestID is the length of an _id, in bytes, that an index takes.
-const longestID = 512
-
-// bulk gathers operations and sends them by _bulk.
+// bulk collects operations and sends them with the bulk API.
 type bulk struct {
 	*sink
 	refusals connect.Refusals
@@ -32,73 +30,88 @@ type bulk struct {
 	size     int
 }
 
+// Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	b := &bulk{sink: s}
 	for change, err := range c.Changes {
 		if err != nil {
 			return err
 		}
-		id := string(s.documentID(change))
-		if id == "" || len(id) > longestID { // it would spoil the whole request
-			b.refusals.Add(change.ID(), fault.New(fault.Invalid, "the key is empty or longer than %d bytes, which an _id can't be", longestID))
+		id, err := s.documentID(change)
+		if err != nil {
+			b.refusals.Add(change.ID(), err)
 			continue
 		}
-		if change.Delete {
-			b.add(change.ID(), operation("delete", id, c.Tick))
-		} else {
-			b.add(change.ID(), append(connect.AppendJSON(operation("index", id, c.Tick), s.spec.Columns, change.Row), '\n'))
+		// The lower version lets a row win against the deletion of another spelling of its key, in any order.
+		lines := operation("delete", id, c.Tick-1)
+		if !change.Delete {
+			lines = append(connect.AppendJSON(operation("index", id, c.Tick), s.spec.Columns, change.Row), '\n')
 		}
-		if len(b.items) >= requestRows || b.size >= requestBytes {
-			if err := b.send(ctx); err != nil {
-				return err
-			}
+		if err := b.add(ctx, change.ID(), lines); err != nil {
+			return err
 		}
 	}
 	if err := b.send(ctx); err != nil {
 		return err
 	}
-	// Rows without a key never go, but all of them have other names whenever they are written anew.
-	if c.Whole && (len(s.spec.Key) > 0 || s.again(c)) {
-		if err := b.deleteOlder(ctx, c.Tick); err != nil {
+	// Rows without a key are never deleted, but they get new IDs when they are rewritten.
+	if c.Whole && (len(s.spec.Key) > 0 || c.Previous != 0 || s.spec.Epoch > 1) {
+		if err := s.deleteOthers(ctx, c); err != nil {
 			return err
 		}
 	}
 	return b.refusals.Report(c)
 }
 
-// again tells whether the index may have some of the rows from an earlier attempt to write all.
-func (s *sink) again(c *connect.Commit) bool { return c.Previous != 0 || s.spec.Epoch > 1 }
-
-// ours tells whether the sink may have written a document: where rows have no key it begins their names, else all rows are the sink's.
-func (s *sink) ours(id string) bool {
-	return len(s.spec.Key) > 0 || strings.HasPrefix(id, s.spec.ID+"/")
-}
-
-// documentID is the row's key, or the change's own name where rows have none.
-func (s *sink) documentID(change *connect.Change) []byte {
+// deleteOthers deletes the sink's documents that a Whole commit did not write.
+func (s *sink) deleteOthers(ctx context.Context, c *connect.Commit) (err error) {
+	ours := func(h hit) bool { return h.Version >= max(firstTick, s.spec.Created) }
 	if len(s.spec.Key) == 0 {
-		return fmt.Appendf(nil, "%s/%d/%d", s.spec.ID, change.Tick, change.Number)
+		ours = func(h hit) bool { return strings.HasPrefix(h.ID, s.spec.ID+"/") }
+	} else if err := s.exclusive(ctx); err != nil {
+		if shared := new(connect.OptionError); errors.As(err, &shared) && c.Previous == 0 {
+			return nil // the documents of the two sinks are indistinguishable
+		}
+		return err
 	}
-	key := make([]record.Value, len(s.spec.Key))
-	for i, c := range s.spec.Key {
-		key[i] = change.Row[c]
+	if c.Resync {
+		if ours, err = s.listed(ctx); err != nil {
+			return err
+		}
 	}
-	return connect.RowKey(key)
+	b := &bulk{sink: s}
+	err = s.scan(ctx, func(h hit) error {
+		if h.Version >= c.Tick || !ours(h) {
+			return nil
+		}
+		return b.add(ctx, connect.ChangeID{}, operation("delete", h.ID, c.Tick))
+	})
+	if err == nil {
+		err = b.send(ctx)
+	}
+	if err == nil && b.refusals.Any() {
+		return fault.New(fault.Invalid, "the index %s refuses to delete old documents", s.path[1:])
+	}
+	return err
 }
 
-// operation is the line before a document, or the whole of a deletion.
-func operation(kind, id string, tick uint64) []byte {
+// operation returns the line before a document, or the only line of a deletion.
+func operation(kind, id string, version uint64) []byte {
 	line := connect.AppendJSONText([]byte(`{"`+kind+`":{"_id":`), id)
-	line = strconv.AppendUint(append(line, `,"version":`...), tick, 10)
+	line = strconv.AppendUint(append(line, `,"version":`...), version, 10)
 	return append(line, `,"version_type":"external_gte"}}`+"\n"...)
 }
 
-func (b *bulk) add(id connect.ChangeID, lines []byte) {
+// add appends an operation, and sends the request when it is full.
+func (b *bulk) add(ctx context.Context, id connect.ChangeID, lines []byte) error {
 	b.items = append(b.items, web.Item{ID: id, Body: lines})
-	b.size += len(lines)
+	if b.size += len(lines); len(b.items) < requestRows && b.size < requestBytes {
+		return nil
+	}
+	return b.send(ctx)
 }
 
-// send sends what is gathered, and notes the documents that are refused.
+// send sends the collected operations, and records the documents that are refused.
 func (b *bulk) send(ctx context.Context) error {
 	if !b.ready && len(b.items) > 0 {
 		if err := b.prepare(ctx); err != nil {
@@ -112,6 +125,9 @@ func (b *bulk) send(ctx context.Context) error {
 			body = append(body, item.Body...)
 		}
 		data, err := b.client.Send(ctx, "POST", b.path+"/_bulk", http.Header{"Content-Type": {"application/x-ndjson"}}, body)
+		if refusal := new(web.Refusal); errors.As(err, &refusal) && concernsIndex(string(refusal.Body)) {
+			return fault.New(fault.Invalid, "the index accepts no documents: %v", err)
+		}
 		if err != nil {
 			return err
 		}
@@ -121,7 +137,7 @@ func (b *bulk) send(ctx context.Context) error {
 	return err
 }
 
-// answer is what _bulk says.
+// answer is the response of the bulk API.
 type answer struct {
 	Errors bool
 	Items  []map[string]struct {
@@ -143,28 +159,37 @@ func (p *problem) String() string {
 	return text
 }
 
-// read notes the documents that an answer refuses.
+// indexErrors are parts of errors that have status 400 but that every document would get. They stop the sink instead of turning all rows into dead letters.
+var indexErrors = []string{
+	"index_closed_exception", "invalid_index_name_exception", "routing_missing_exception", "cluster_block_exception", "security_exception",
+	"no write index is defined", "allowed in data streams", "pipeline with id", "this action would add",
+}
+
+func concernsIndex(text string) bool {
+	return slices.ContainsFunc(indexErrors, func(part string) bool { return strings.Contains(text, part) })
+}
+
+// read records the documents that a response refuses.
 func (b *bulk) read(data []byte, items []web.Item) error {
 	var a answer
 	if err := json.Unmarshal(data, &a); err != nil {
-		return fault.Wrap(fault.Invalid, err, "the server's answer isn't that of Elasticsearch or OpenSearch")
+		return fault.Wrap(fault.Invalid, err, "the response is not one of Elasticsearch or OpenSearch")
 	}
 	if len(a.Items) != len(items) {
-		return fault.New(fault.Invalid, "the server answers for %d documents, and %d were sent", len(a.Items), len(items))
-	}
-	if !a.Errors {
-		return nil
+		return fault.New(fault.Invalid, "the server returned %d results for %d documents", len(a.Items), len(items))
 	}
 	for i, item := range a.Items {
 		for kind, result := range item {
+			// The errors of parsers quote the document, so they may contain any text.
+			parsing := strings.HasSuffix(result.Error.Type, "parsing_exception")
 			switch status := result.Status; {
 			case status < 300:
-			case status == http.StatusConflict: // it has this or a later version
+			case status == http.StatusConflict && !foreignVersion(result.Error.Reason): // a later commit has written it
 			case status == http.StatusNotFound && kind == "delete" && result.Error.Type == "":
-			case status == http.StatusTooManyRequests, status >= 500:
-				return fault.New(fault.Unavailable, "the index can't now: %s", &result.Error)
-			case status == http.StatusNotFound, status == http.StatusForbidden: // there is no such index, or it is closed to writes
-				return fault.New(fault.Invalid, "the index takes no documents: %s", &result.Error)
+			case status == http.StatusTooManyRequests, status >= 500 && !parsing:
+				return fault.New(fault.Unavailable, "the index is temporarily unavailable: %s", &result.Error)
+			case status == http.StatusNotFound, status == http.StatusForbidden, status == http.StatusUnauthorized, !parsing && concernsIndex(result.Error.String()):
+				return fault.New(fault.Invalid, "the index accepts no documents: %s", &result.Error)
 			default:
 				b.refusals.Add(items[i].ID, fault.New(fault.Invalid, "%s", &result.Error))
 			}
@@ -173,51 +198,17 @@ func (b *bulk) read(data []byte, items []web.Item) error {
 	return nil
 }
 
-// firstTick is a version that only a tick can be: what others write has versions that count from 1.
-const firstTick = 1_000_000_000_000_000
+var currentVersion = regexp.MustCompile(`current version \[(\d+)\] is higher[^\[]*\[\d+\]$`)
 
-type page struct {
-	ScrollID string `json:"_scroll_id"`
-	Hits     struct {
-		Hits []struct {
-			ID      string `json:"_id"`
-			Version uint64 `json:"_version"`
-		}
+// foreignVersion reports whether a version conflict is with a version that no commit has written, such as a time in nanoseconds.
+func foreignVersion(reason string) bool {
+	match := currentVersion.FindStringSubmatch(reason)
+	if match == nil {
+		return false
 	}
+	version, _ := strconv.ParseUint(match[1], 10, 64) // the largest value if it is out of range
+	return future(version)
 }
 
-// deleteOlder deletes the documents that sinks have written before a tick.
-func (b *bulk) deleteOlder(ctx context.Context, tick uint64) error {
-	if _, err := b.client.Send(ctx, "POST", b.path+"/_refresh", nil, nil); err != nil { // else the search misses what was just written
-		var refusal *web.Refusal
-		if errors.As(err, &refusal) && refusal.Status == http.StatusNotFound { // there was no document to create it for
-			return nil
-		}
-		return err
-	}
-	path, query := b.path+"/_search?scroll=5m", fmt.Appendf(nil, `{"size":%d,"sort":["_doc"],"_source":false,"version":true}`, requestRows)
-	for {
-		data, err := b.client.Send(ctx, "POST", path, jsonType, query)
-		if err != nil {
-			return err
-		}
-		var p page
-		if err := json.Unmarshal(data, &p); err != nil {
-			return fault.Wrap(fault.Invalid, err, "the server's answer isn't that of Elasticsearch or OpenSearch")
-		}
-		for _, hit := range p.Hits.Hits {
-			if hit.Version >= firstTick && hit.Version < tick && b.ours(hit.ID) {
-				b.add(connect.ChangeID{}, operation("delete", hit.ID, tick))
-			}
-		}
-		if err := b.send(ctx); err != nil {
-			return err
-		}
-		scroll, _ := json.Marshal(map[string]string{"scroll": "5m", "scroll_id": p.ScrollID}) // texts can be written
-		if len(p.Hits.Hits) == 0 {
-			_, _ = b.client.Send(ctx, "DELETE", "/_search/scroll", jsonType, scroll) // it ends by itself otherwise
-			return nil
-		}
-		path, query = "/_search/scroll", scroll
-	}
-}
+// future reports whether a version is too large to be a tick, even with badly set clocks.
+func future(version uint64) bool { return version > uint64(time.Now().Add(24*time.Hour).UnixMicro()) }

@@ -1,14 +1,12 @@
 // Package elasticsearch writes views, tables and streams into indices of Elasticsearch and OpenSearch.
 //
-// A document's version is the tick of the commit that wrote it. The index takes a version again, and refuses an older one: so a write may be repeated. Of deleted
-// documents it knows the version for a minute (index.gc_deletes).
+// The version of a document is the tick of the commit that wrote it. The index accepts the same version again and ignores older versions, so writes are
+// idempotent. It remembers the version of a deleted document for one minute (index.gc_deletes).
 package elasticsearch
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/millrace/millrace/connect"
@@ -25,6 +23,10 @@ func Connector() *connect.Connector {
 			connect.Option{Name: "api_key", Secret: true, Help: "instead of user and password: the encoded key"}),
 		Sink: []connect.Option{
 			{Name: "index", Aliases: []string{"table"}, Required: true, Help: "created when the first document comes, unless the server forbids it"},
+			{Name: "exact_keys", Kind: connect.Bool, Default: "false", Help: "whether a NULL in a key of several columns differs from an empty text in _id; true for new sinks"},
+		},
+		Target: func(o connect.Options) (string, string) {
+			return "index", strings.TrimSuffix(o.Text("url"), "/") + "/" + o.Text("index")
 		},
 		Check: func(ctx context.Context, o connect.Options) error {
 			client, err := newClient(o)
@@ -54,28 +56,3 @@ func newClient(o connect.Options) (*web.Client, error) {
 	}
 	return client, err
 }
-
-type sink struct {
-	spec   connect.SinkSpec
-	client *web.Client
-	path   string // of the index
-	ready  bool   // see prepare
-}
-
-func (s *sink) Close() error {
-	s.client.Close()
-	return nil
-}
-
-// Check asks for the index, which need not be there.
-func (s *sink) Check(ctx context.Context) error {
-	_, err := s.client.Send(ctx, "GET", s.path+"/_count", nil, nil)
-	var refusal *web.Refusal
-	if errors.As(err, &refusal) && refusal.Status == http.StatusNotFound {
-		return nil
-	}
-	return err
-}
-
-// Position: nothing in the target tells.
-func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }

@@ -53,6 +53,7 @@ type mapping struct {
 	Dynamic    any                          `json:"dynamic"`
 	Templates  []map[string]json.RawMessage `json:"dynamic_templates"`
 	Properties map[string]json.RawMessage
+	Meta       map[string]json.RawMessage `json:"_meta"`
 }
 
 // Names of the templates by which all numbers within JSONB are alike. Left to itself the index refuses each document with [1, 2.5] in it, as a field can't be both.
@@ -87,35 +88,24 @@ func (m *mapping) additions(columns record.Schema) map[string]any {
 	return out
 }
 
-// prepare makes the index, unless it is there, and the fields that it lacks. Where the server forbids that the index takes the documents in its own way: only an
-// outage is an error.
+// prepare creates the index if it does not exist, adds the fields that it lacks, and claims it. If the user may not do that, the index maps the documents
+// by its own rules, so only an outage is an error.
 func (s *sink) prepare(ctx context.Context) error {
-	found, err := s.client.Send(ctx, "GET", s.path+"/_mapping", nil, nil)
-	if missing(err) {
-		if _, err = s.client.Send(ctx, "PUT", s.path, jsonType, []byte("{}")); err == nil {
-			found, err = s.client.Send(ctx, "GET", s.path+"/_mapping", nil, nil)
+	x, err := s.readIndex(ctx)
+	if x == nil && err == nil {
+		if err = outage(s.call(ctx, "PUT", s.path, struct{}{}, nil)); err == nil {
+			x, err = s.readIndex(ctx)
 		}
 	}
-	if err != nil {
-		return outage(err)
+	if x == nil {
+		return err
 	}
-	var indices map[string]struct{ Mappings mapping }
-	if json.Unmarshal(found, &indices) != nil || len(indices) != 1 { // an alias of several
-		return nil
-	}
-	for _, index := range indices {
-		add := index.Mappings.additions(s.spec.Columns)
-		if len(add) == 0 {
-			return nil
-		}
-		body, err := json.Marshal(add)
-		if err != nil {
+	if add := x.mapping.additions(s.spec.Columns); len(add) > 0 {
+		if err := outage(s.call(ctx, "PUT", s.path+"/_mapping", add, nil)); err != nil {
 			return err
 		}
-		_, err = s.client.Send(ctx, "PUT", s.path+"/_mapping", jsonType, body)
-		return outage(err)
 	}
-	return nil
+	return s.claim(ctx, x)
 }
 
 func missing(err error) bool {
@@ -130,22 +120,3 @@ func outage(err error) error {
 	}
 	return nil
 }
-
-// Identity implements connect.Identified: indices have an id.
-func (s *sink) Identity(ctx context.Context) (string, error) {
-	found, err := s.client.Send(ctx, "GET", s.path+"/_settings", nil, nil)
-	if missing(err) {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	var indices map[string]struct {
-		Settings struct{ Index struct{ UUID string } }
-	}
-	_ = json.Unmarshal(found, &indices)                 // what isn't there is empty
-	return indices[s.path[1:]].Settings.Index.UUID, nil // of an alias others are: it may mean another index at any time
-}
-
-// Filled implements connect.Identified: what is written again changes nothing.
-func (s *sink) Filled(context.Context) (bool, error) { return false, nil }

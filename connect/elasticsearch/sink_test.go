@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -18,15 +17,14 @@ import (
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// server returns the address in MILLRACE_TEST_OPENSEARCH, such as http://127.0.0.1:9200, a name for an index, and a client.
+// server returns the address of the shared server, a name for an index, and a client.
 func server(t *testing.T) (url, index string, client *web.Client) {
 	t.Helper()
-	url = os.Getenv("MILLRACE_TEST_OPENSEARCH")
-	if url == "" {
-		t.Skip("MILLRACE_TEST_OPENSEARCH names no server")
-	}
+	systems.RequireAll(t)
+	url = systems.Shared(t, "opensearch").Get("OPENSEARCH_URL")
 	o, err := connect.ParseOptions(Connector().Connection, map[string]string{"url": url})
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +46,7 @@ func ask(t *testing.T, client *web.Client, method, path, body string) string {
 	return string(out)
 }
 
-func TestSink(t *testing.T) {
+func TestSystemSink(t *testing.T) {
 	url, index, client := server(t)
 	sinkcheck.Run(t, sinkcheck.Target{
 		Connector: Connector(), Options: map[string]string{"url": url, "index": index}, Rule: sinkcheck.Repeatable,
@@ -104,8 +102,8 @@ func commit(refused *[]string, texts ...string) *connect.Commit {
 	}}
 }
 
-// TestRefused: a document that the index refuses is told with its reason, and the next ones arrive.
-func TestRefused(t *testing.T) {
+// TestSystemRefused: a document that the index refuses is told with its reason, and the next ones arrive.
+func TestSystemRefused(t *testing.T) {
 	url, index, client := server(t)
 	ask(t, client, "PUT", "/"+index, `{"mappings": {"properties": {"n": {"type": "integer"}}}}`)
 	sink := open(t, url, index)
@@ -123,8 +121,8 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestFields: an index gets fields of the columns' types, whatever comes first, and takes JSON with numbers of all kinds.
-func TestFields(t *testing.T) {
+// TestSystemFields: an index gets fields of the columns' types, whatever comes first, and takes JSON with numbers of all kinds.
+func TestSystemFields(t *testing.T) {
 	url, index, client := server(t)
 	sink := open(t, url, index).(*sink)
 	sink.spec.Columns = record.Schema{columns[0], {Name: "amount", Type: record.Double}, {Name: "note", Type: record.Text}, {Name: "js", Type: record.JSONB}}
@@ -183,8 +181,8 @@ func TestAdditions(t *testing.T) {
 	}
 }
 
-// TestAgain: when all rows without a key are written anew, the documents of the attempt before go, and those of others stay.
-func TestAgain(t *testing.T) {
+// TestSystemAgain: when all rows without a key are written anew, the documents of the attempt before go, and those of others stay.
+func TestSystemAgain(t *testing.T) {
 	url, index, client := server(t)
 	ask(t, client, "PUT", "/"+index+"/_doc/somebodys", `{"id": 9}`)
 	for attempt := range int64(2) {
@@ -234,7 +232,10 @@ func TestAnswers(t *testing.T) {
 		{"taken", `{"index": {"status": 201}}`, false, 0, ""},
 		{"it has a later version", `{"index": {"status": 409, "error": {"type": "version_conflict_engine_exception", "reason": "x"}}}`, false, 0, ""},
 		{"gone already", `{"delete": {"status": 404, "result": "not_found"}}`, false, 0, ""},
-		{"too busy", `{"index": {"status": 429, "error": {"type": "es_rejected_execution_exception", "reason": "x"}}}`, true, 0, "can't now"},
+		{"too busy", `{"index": {"status": 429, "error": {"type": "es_rejected_execution_exception", "reason": "x"}}}`, true, 0, "temporarily unavailable"},
+		{"closed", `{"index": {"status": 400, "error": {"type": "index_closed_exception", "reason": "closed"}}}`, false, 0, "accepts no documents"},
+		{"data stream", `{"index": {"status": 400, "error": {"type": "illegal_argument_exception", "reason": "only create is allowed in data streams"}}}`, false, 0, "accepts no documents"},
+		{"refused by Elasticsearch 8", `{"index": {"status": 400, "error": {"type": "document_parsing_exception", "reason": "value: pipeline with id"}}}`, false, 1, ""},
 		{"no such index", `{"index": {"status": 404, "error": {"type": "index_not_found_exception", "reason": "no such index [a]"}}}`, false, 0, "no such index [a]"},
 		{"refused", `{"index": {"status": 400, "error": {"type": "mapper_parsing_exception", "reason": "x", "caused_by": {"type": "y", "reason": "z"}}}}`, false, 1, ""},
 	} {

@@ -100,6 +100,9 @@ func (s *sink) Close() error {
 
 // Check writes no points: the server looks for the database or bucket first.
 func (s *sink) Check(ctx context.Context) error {
+	if err := s.lines.checkNames(); err != nil {
+		return err
+	}
 	_, err := s.client.Send(ctx, "POST", s.path, nil, nil)
 	var refusal *web.Refusal
 	if errors.As(err, &refusal) && refusal.Status == http.StatusBadRequest {
@@ -146,7 +149,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		items, size = items[:0], 0
 		return explain(err)
 	}
-	n := -1
+	n, points := -1, pointSet{}
 	for change, err := range c.Changes {
 		if err != nil {
 			return err
@@ -157,10 +160,12 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		line, err := s.lines.append(nil, change, later(n))
 		if err != nil {
 			refusals.Add(change.ID(), err)
-			continue
 		}
 		if len(line) == 0 {
 			continue
+		}
+		if earlier, same := points.add(s.lines.identity(change, later(n)), change.ID()); same {
+			refusals.Add(earlier, errOverwritten)
 		}
 		items = append(items, web.Item{ID: change.ID(), Body: line})
 		if size += len(line); size >= requestBytes {
@@ -173,6 +178,24 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		return err
 	}
 	return refusals.Report(c)
+}
+
+var errOverwritten = errors.New("a later row has the same tags and time, so it overwrites this point; add a column that distinguishes the rows to the option tags")
+
+// maxPoints bounds a pointSet. It exceeds the rows of any commit except a large snapshot.
+const maxPoints = 1 << 20
+
+// pointSet finds the rows of a commit that become the same point.
+type pointSet map[uint64]connect.ChangeID
+
+// add records the hash of a point, and returns the change that had it before.
+func (p pointSet) add(point uint64, id connect.ChangeID) (earlier connect.ChangeID, same bool) {
+	if len(p) == maxPoints {
+		clear(p)
+	}
+	earlier, same = p[point]
+	p[point] = id
+	return earlier, same
 }
 
 func explain(err error) error {

@@ -2,12 +2,15 @@ package influxdb
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
@@ -66,9 +69,38 @@ func newLines(spec connect.SinkSpec) (lines, error) {
 	return l, nil
 }
 
-// append adds a row's line; nothing if all fields are NULL, as a point has at least one. later is added to the time of the change, in nanoseconds: see spread.
-// An error is a reason to refuse the row.
-func (l *lines) append(dst []byte, change *connect.Change, later int64) ([]byte, error) {
+// checkNames rejects names that the line protocol cannot express. InfluxDB would drop such points or fields, in part without an error.
+func (l *lines) checkNames() error {
+	if strings.HasPrefix(l.measurement, "#") {
+		return &connect.OptionError{Option: "measurement", Message: "option measurement: InfluxDB treats a line that starts with # as a comment", Hint: "choose another name"}
+	}
+	for i, f := range l.columns {
+		if i != l.time && (f.Name == "time" || strings.ContainsAny(f.Name, "\r\n") || strings.HasSuffix(f.Name, `\`)) {
+			return &connect.OptionError{Option: "time", Message: fmt.Sprintf("InfluxDB cannot store a tag or field named %q", f.Name),
+				Hint: "name the column in the option time, or give it another name with AS"}
+		}
+	}
+	return nil
+}
+
+// identity returns a hash of what identifies a row's point: its tags and its time.
+func (l *lines) identity(change *connect.Change, later int64) uint64 {
+	at := int64(change.Tick)*1000 + later
+	if l.time >= 0 {
+		at = change.Row[l.time].Int
+	}
+	text := strconv.AppendInt(nil, at, 10)
+	for _, i := range l.tags {
+		text = record.AppendTextValue(append(text, 0), change.Row[i])
+	}
+	return xxhash.Sum64(text)
+}
+
+var errNoFields = errors.New("all fields are NULL, and a point of InfluxDB needs at least one field")
+
+// append adds the line of a row. later is added to the time of the change, in nanoseconds; see spread. An error is the reason to refuse the row. If only
+// some fields cannot be stored, the line with the other fields is returned together with the error.
+func (l *lines) append(dst []byte, change *connect.Change, later int64) (_ []byte, omitted error) {
 	out := append(dst, l.measurement...)
 	for _, i := range l.tags {
 		text := record.AppendTextValue(nil, change.Row[i])
@@ -87,14 +119,16 @@ func (l *lines) append(dst []byte, change *connect.Change, later int64) ([]byte,
 		out = append(append(append(out, separator), l.names[i]...), '=')
 		value := appendField(out, change.Row[i])
 		if len(value) == len(out) { // there is no value
-			out = out[:start]
+			if out = out[:start]; !change.Row[i].Null {
+				omitted = fmt.Errorf("the field %s is NaN or infinite, which InfluxDB cannot store; the other fields are written", l.columns[i].Name)
+			}
 			continue
 		}
 		out, separator = value, ','
 		fields++
 	}
 	if fields == 0 {
-		return dst, nil
+		return dst, cmp.Or(omitted, errNoFields)
 	}
 	at := int64(change.Tick)
 	if l.time >= 0 {
@@ -113,7 +147,7 @@ func (l *lines) append(dst []byte, change *connect.Change, later int64) ([]byte,
 	if at > math.MaxInt64/1000-1 || at < math.MinInt64/1000+1 {
 		return dst, errors.New("InfluxDB has times from 1677 to 2262 only")
 	}
-	return append(strconv.AppendInt(append(out, ' '), at*1000+later, 10), '\n'), nil
+	return append(strconv.AppendInt(append(out, ' '), at*1000+later, 10), '\n'), omitted
 }
 
 // appendField adds a field's value; nothing for NULL, and for NaN and the infinities, which InfluxDB doesn't have.

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/systems"
 )
 
 func open(t *testing.T, options map[string]string, columns record.Schema, key ...int) (connect.Sink, error) {
@@ -57,8 +57,8 @@ func TestLines(t *testing.T) {
 		{nil, row("a\nb", "", 0), ""},
 		{nil, row(`a\`, "", 0), ""},
 		{map[string]string{"time": "at"}, late, ""},
-		{map[string]string{"time": "at"}, empty, "nothing"},
-		{nil, empty, "nothing"},
+		{map[string]string{"time": "at"}, empty, ""},
+		{nil, empty, ""},
 	} {
 		options := map[string]string{"url": "http://a", "database": "d"}
 		for name, value := range test.options {
@@ -69,8 +69,21 @@ func TestLines(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := s.(*sink).lines.append(nil, &connect.Change{Row: test.row, Tick: 1_700_000_000_000_000}, 0)
-		if test.want == "nothing" && (err != nil || len(got) != 0) || test.want != "nothing" && (string(got) != test.want || (err == nil) != (test.want != "")) {
+		finite := !math.IsNaN(test.row[3].Float) && !math.IsInf(test.row[3].Float, 0)
+		if string(got) != test.want || (err == nil) != (test.want != "" && finite) {
 			t.Errorf("%v: %s%v", test.options, got, err)
+		}
+	}
+}
+
+func TestNames(t *testing.T) {
+	for measurement, column := range map[string]string{"#m": "n", "m": "time", "n": "a\nb"} {
+		s, err := open(t, map[string]string{"url": "http://127.0.0.1:1", "database": "d", "measurement": measurement}, record.Schema{{Name: column, Type: record.BigInt}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if wrong := new(connect.OptionError); !errors.As(s.Check(t.Context()), &wrong) {
+			t.Errorf("the measurement %q with the column %q is accepted", measurement, column)
 		}
 	}
 }
@@ -156,6 +169,9 @@ func TestSpread(t *testing.T) {
 					return
 				}
 			}
+		}, Refuse: func(c *connect.Change, _ error) error {
+			got = append(got, fmt.Sprint("refused ", c.Number))
+			return nil
 		}})
 		slices.Sort(got)
 		return strings.Join(got, "|"), err
@@ -169,7 +185,7 @@ func TestSpread(t *testing.T) {
 		}
 		ids[0], ids[1], ids[2], ids[3] = ids[1], ids[0], ids[3], ids[2]
 	}
-	if got, err := points(map[string]string{"time": "at"}, false, ids[:2]...); err != nil || got != "m n=40i 7000|m n=5i 7000" {
+	if got, err := points(map[string]string{"time": "at"}, false, ids[:2]...); err != nil || got != "m n=40i 7000|m n=5i 7000|refused 5" {
 		t.Errorf("%v %s", err, got)
 	}
 	if _, err := points(nil, true, ids...); !errors.Is(err, connect.ErrCantReplace) {
@@ -177,12 +193,8 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// TestServer writes to the server that MILLRACE_TEST_INFLUXDB names, such as http://127.0.0.1:8086, into its database test.
-func TestServer(t *testing.T) {
-	address := os.Getenv("MILLRACE_TEST_INFLUXDB")
-	if address == "" {
-		t.Skip("MILLRACE_TEST_INFLUXDB names no server")
-	}
+func TestSystemServer(t *testing.T) {
+	address := systems.Shared(t, "influxdb").Get("INFLUXDB_URL")
 	columns := record.Schema{{Name: "host", Type: record.Text}, {Name: "n", Type: record.BigInt}}
 	options := map[string]string{"url": address, "database": "test", "measurement": "m"}
 	s, err := open(t, options, columns, 0)

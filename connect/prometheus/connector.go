@@ -4,6 +4,7 @@
 package prometheus
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -45,7 +46,7 @@ func Connector() *connect.Connector {
 				return nil, err
 			}
 			client, err := newClient(spec.Options)
-			return &sink{client: client, samples: samples, again: spec.Epoch > 1}, err
+			return &sink{client: client, samples: samples, restarted: spec.Epoch > 1}, err
 		},
 	}
 }
@@ -73,14 +74,18 @@ func post(ctx context.Context, client *web.Client, request []byte) error {
 	return err
 }
 
-// atOnce is how many samples are sorted and sent in one request.
-const atOnce = 5000
+const (
+	// atOnce is the number of samples in one request.
+	atOnce = 5000
+	// sortedBytes bounds the samples that are sorted together. It exceeds what a commit has, unless that is a large snapshot.
+	sortedBytes = 32 << 20
+)
 
 type sink struct {
 	client  *web.Client
 	samples samples
-	// again is true until the first commit is through of a writer that took over: what the one before it has sent may come again, and is then said to be out of order.
-	again bool
+	// restarted is true during the first commit of a writer that has taken over. That commit may repeat samples, which the server reports as out of order.
+	restarted bool
 }
 
 func (s *sink) Close() error {
@@ -93,37 +98,62 @@ func (s *sink) Check(ctx context.Context) error { return post(ctx, s.client, nil
 // Position: nothing in the target tells.
 func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }
 
+// Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	var refusals connect.Refusals
 	var all []sample
-	flush := func() error {
-		// Prometheus takes the samples of a series in their order alone.
-		slices.SortStableFunc(all, func(a, b sample) int { return cmp.Compare(a.millis, b.millis) })
-		items := make([]web.Item, len(all))
-		for i, sample := range all {
-			items[i] = web.Item{ID: sample.id, Body: sample.series}
-		}
-		all = all[:0]
-		return s.send(ctx, items, &refusals)
-	}
+	size := 0
 	for change, err := range c.Changes {
 		if err != nil {
 			return err
 		}
+		before := len(all)
 		if all, err = s.samples.append(all, change); err != nil {
 			refusals.Add(change.ID(), err)
 		}
-		if len(all) >= atOnce {
-			if err := flush(); err != nil {
+		for _, added := range all[before:] {
+			size += len(added.series)
+		}
+		if size >= sortedBytes {
+			if err := s.sendSorted(ctx, all, &refusals); err != nil {
 				return err
 			}
+			all, size = all[:0], 0
 		}
 	}
-	if err := flush(); err != nil {
+	if err := s.sendSorted(ctx, all, &refusals); err != nil {
 		return err
 	}
-	s.again = false
+	s.restarted = false
 	return refusals.Report(c)
+}
+
+var errSameSample = errors.New("another row has the same labels and the same time in milliseconds; add a column that distinguishes the rows to the option labels")
+
+// sendSorted sends samples in the order of their times, which the server requires within a series.
+func (s *sink) sendSorted(ctx context.Context, all []sample, refusals *connect.Refusals) error {
+	// A value comes before the end of its series: the deleted row and the new row may have the same labels.
+	slices.SortStableFunc(all, func(a, b sample) int {
+		return cmp.Or(cmp.Compare(a.millis, b.millis), cmp.Compare(a.labels, b.labels), cmp.Compare(a.rank(), b.rank()))
+	})
+	var items []web.Item
+	var kept sample
+	for i, next := range all {
+		// Within one request, Prometheus drops the second sample of a series and time without an error.
+		if i > 0 && next.millis == kept.millis && next.labels == kept.labels {
+			if !next.stale && !bytes.Equal(next.series, kept.series) {
+				refusals.Add(next.id, errSameSample)
+			}
+			continue
+		}
+		kept, items = next, append(items, web.Item{ID: next.id, Body: next.series})
+	}
+	for part := range slices.Chunk(items, atOnce) {
+		if err := s.send(ctx, part, refusals); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *sink) send(ctx context.Context, items []web.Item, refusals *connect.Refusals) error {
@@ -133,7 +163,8 @@ func (s *sink) send(ctx context.Context, items []web.Item, refusals *connect.Ref
 			request = append(request, item.Body...)
 		}
 		err := post(ctx, s.client, request)
-		if s.again && len(items) == 1 && err != nil && isRepeated(err) {
+		// Ticks only increase, so such a sample is a repetition. With a time column, it may also be a late row, which must not be dropped silently.
+		if s.restarted && s.samples.time < 0 && len(items) == 1 && err != nil && isRepeated(err) {
 			return nil
 		}
 		return err

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/millrace/millrace/connect"
@@ -29,7 +31,8 @@ type samples struct {
 	metrics []metric
 	labels  []int // by name
 	time    int   // -1: the time of the change
-	ends    bool  // a deletion tells the labels: the series can be ended
+	keyed   bool
+	ends    bool // a deletion has the labels and a time of its own, so it can end the series
 }
 
 type metric struct {
@@ -41,11 +44,24 @@ type metric struct {
 type sample struct {
 	id     connect.ChangeID
 	millis int64
+	labels uint64 // a hash that identifies the series
+	stale  bool   // it ends the series
 	series []byte // field 1 of a WriteRequest: a TimeSeries
 }
 
+// rank orders the samples of one series and time.
+func (s sample) rank() int {
+	if s.stale {
+		return 1
+	}
+	return 0
+}
+
+// maxAhead is how far in the future a sample may be. Older versions of Prometheus accept any time, and then reject the current samples of all other senders.
+const maxAhead = 10 * time.Minute
+
 func newSamples(spec connect.SinkSpec) (samples, error) {
-	s := samples{columns: spec.Columns, time: -1}
+	s := samples{columns: spec.Columns, time: -1, keyed: len(spec.Key) > 0}
 	wrong := func(option, message, hint string) (samples, error) {
 		return s, &connect.OptionError{Option: option, Message: "option " + option + ": " + message, Hint: hint}
 	}
@@ -71,7 +87,7 @@ func newSamples(spec connect.SinkSpec) (samples, error) {
 		}
 	}
 	slices.SortFunc(s.labels, func(a, b int) int { return strings.Compare(spec.Columns[a].Name, spec.Columns[b].Name) })
-	s.ends = !slices.ContainsFunc(s.labels, func(i int) bool { return !slices.Contains(spec.Key, i) }) && (s.time < 0 || slices.Contains(spec.Key, s.time))
+	s.ends = !slices.ContainsFunc(s.labels, func(i int) bool { return !slices.Contains(spec.Key, i) }) && s.time < 0
 
 	base := spec.Options.Text("metric")
 	if base == "" {
@@ -117,39 +133,54 @@ func (s *samples) append(dst []sample, change *connect.Change) ([]sample, error)
 		if at = v.Int; v.Null || record.IsInfinite(v.Int) {
 			return dst, errors.New("the time " + s.columns[s.time].Name + " is NULL or infinite")
 		}
+		if at > time.Now().Add(maxAhead).UnixMicro() {
+			return dst, fmt.Errorf("the time %s is more than %v in the future", s.columns[s.time].Name, maxAhead)
+		}
 	}
 	for _, m := range s.metrics {
-		value := math.Float64frombits(staleMarker)
-		if !change.Delete {
-			v := change.Row[m.value]
-			if v.Null {
-				continue
-			}
-			switch v.Type {
-			case record.BigInt, record.Boolean:
-				value = float64(v.Int)
-			case record.Double:
-				value = v.Float
-			case record.Numeric:
-				value, _ = strconv.ParseFloat(string(v.Bytes), 64) // what doesn't fit is infinite
-			}
+		// NULL ends the series too. Otherwise queries would return the previous value.
+		v := change.Row[m.value]
+		next, value := sample{id: change.ID(), millis: at / 1000, stale: change.Delete || v.Null}, v.Float
+		switch {
+		case next.stale && (!s.ends || !s.keyed):
+			continue
+		case next.stale:
+			value = math.Float64frombits(staleMarker)
+		case v.Type == record.BigInt, v.Type == record.Boolean:
+			value = float64(v.Int)
+		case v.Type == record.Numeric:
+			value, _ = strconv.ParseFloat(string(v.Bytes), 64) // infinite if it is out of range
 		}
-		dst = append(dst, sample{change.ID(), at / 1000, s.series(m.name, change.Row, value, at/1000)})
+		labels := s.labelsOf(m.name, change.Row)
+		next.labels, next.series = xxhash.Sum64(labels), timeSeries(labels, value, next.millis)
+		dst = append(dst, next)
 	}
 	return dst, nil
 }
 
-// series writes a TimeSeries of one sample, as prompb/types.proto of Prometheus has it.
-func (s *samples) series(name string, row []record.Value, value float64, millis int64) []byte {
-	series := appendLabel(nil, "__name__", name)
+// labelsOf encodes the labels of a row. The protocol requires them sorted by name, so __name__ comes after upper-case names.
+func (s *samples) labelsOf(metric string, row []record.Value) (labels []byte) {
+	const nameLabel = "__name__"
+	named := false
 	for _, i := range s.labels {
-		if text := record.AppendTextValue(nil, row[i]); len(text) > 0 { // an empty label is none
-			series = appendLabel(series, s.columns[i].Name, strings.ToValidUTF8(string(text), "\uFFFD"))
+		if !named && s.columns[i].Name > nameLabel {
+			labels, named = appendLabel(labels, nameLabel, metric), true
+		}
+		if text := record.AppendTextValue(nil, row[i]); len(text) > 0 { // an empty label is the same as no label
+			labels = appendLabel(labels, s.columns[i].Name, strings.ToValidUTF8(string(text), "\uFFFD"))
 		}
 	}
+	if !named {
+		labels = appendLabel(labels, nameLabel, metric)
+	}
+	return labels
+}
+
+// timeSeries encodes a TimeSeries of one sample, as Prometheus's prompb/types.proto defines it.
+func timeSeries(labels []byte, value float64, millis int64) []byte {
 	sample := protowire.AppendFixed64(protowire.AppendTag(nil, 1, protowire.Fixed64Type), math.Float64bits(value))
 	sample = protowire.AppendVarint(protowire.AppendTag(sample, 2, protowire.VarintType), uint64(millis))
-	series = protowire.AppendBytes(protowire.AppendTag(series, 2, protowire.BytesType), sample)
+	series := protowire.AppendBytes(protowire.AppendTag(labels, 2, protowire.BytesType), sample)
 	return protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), series)
 }
 

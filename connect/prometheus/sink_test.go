@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/systems"
 )
 
 var columns = record.Schema{{Name: "page", Type: record.Text}, {Name: "n", Type: record.BigInt}, {Name: "rate", Type: record.Double}, {Name: "at", Type: record.TimestampTZ}}
@@ -35,6 +35,18 @@ func open(t *testing.T, options map[string]string, columns record.Schema, key ..
 
 func row(page string, n int64, at int64) []record.Value {
 	return []record.Value{{Type: record.Text, Bytes: []byte(page)}, {Type: record.BigInt, Int: n}, {Type: record.Double, Float: 0.5}, {Type: record.TimestampTZ, Int: at}}
+}
+
+func TestLabelsAreSorted(t *testing.T) {
+	s, err := open(t, map[string]string{"url": "http://127.0.0.1:1", "value": "n"}, record.Schema{{Name: "Host", Type: record.Text}, columns[1], {Name: "zone", Type: record.Text}}, 0, 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := record.Value{Type: record.Text, Bytes: []byte("x")}
+	want := appendLabel(appendLabel(appendLabel(nil, "Host", "x"), "__name__", "m"), "zone", "x")
+	if got := s.samples.labelsOf("m", []record.Value{text, {}, text}); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 func TestOptions(t *testing.T) {
@@ -73,12 +85,8 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// TestServer writes to the Prometheus that MILLRACE_TEST_PROMETHEUS names, such as http://127.0.0.1:9090.
-func TestServer(t *testing.T) {
-	address := os.Getenv("MILLRACE_TEST_PROMETHEUS")
-	if address == "" {
-		t.Skip("MILLRACE_TEST_PROMETHEUS names no server")
-	}
+func TestSystemServer(t *testing.T) {
+	address := systems.Shared(t, "prometheus").Get("PROMETHEUS_URL")
 	now := time.Now().UnixMicro()
 	metric := fmt.Sprintf("m%d", now)
 	s, err := open(t, map[string]string{"url": address, "metric": metric, "value": "n", "labels": "page", "time": "at"}, columns)
@@ -133,6 +141,12 @@ func TestServer(t *testing.T) {
 	write(s, connect.Change{Row: row("a", 4, now-20*second)}, connect.Change{Row: row("a", 5, now-second)})
 	if got := query(metric+`{page="a"}`, now+second); !strings.Contains(got, `"5"`) || len(refused) != 1 || !strings.HasPrefix(refused[0], "4: ") {
 		t.Errorf("%s, refused %q", got, refused)
+	}
+	// A late row is also refused after a restart. So are a second row for one sample, and a time that would make the server reject everybody's samples.
+	s.restarted = true
+	write(s, connect.Change{Row: row("a", 6, now-30*second)}, connect.Change{Row: row("c", 7, now)}, connect.Change{Row: row("c", 8, now)}, connect.Change{Row: row("d", 9, now+86400*second)})
+	if len(refused) != 3 || !strings.HasPrefix(refused[0], "6: ") || !strings.HasPrefix(refused[1], "8: another row") || !strings.Contains(refused[2], "in the future") {
+		t.Errorf("refused %q", refused)
 	}
 	// A row that goes ends its series.
 	keyed, err := open(t, map[string]string{"url": address, "metric": metric + "k", "value": "n"}, columns, 0)

@@ -110,6 +110,15 @@ func (r *Refusal) Error() string {
 // Send makes a request of a path below the client's address, which may have a query, and is escaped if it has a %2F, and returns the body of an answer 2xx. Errors: fault.Unavailable for
 // an outage, a *Refusal for other answers 4xx, and for a refused login or a redirection one that is to be shown to the user.
 func (c *Client) Send(ctx context.Context, method, path string, header http.Header, body []byte) ([]byte, error) {
+	return c.send(ctx, method, path, header, body, waits)
+}
+
+// SendOnce is Send for a request that is not idempotent: it is not repeated after an outage.
+func (c *Client) SendOnce(ctx context.Context, method, path string, header http.Header, body []byte) ([]byte, error) {
+	return c.send(ctx, method, path, header, body, 0)
+}
+
+func (c *Client) send(ctx context.Context, method, path string, header http.Header, body []byte, retries int) ([]byte, error) {
 	path, query, _ := strings.Cut(path, "?")
 	target := *c.base
 	if path != "" {
@@ -142,7 +151,7 @@ func (c *Client) Send(ctx context.Context, method, path string, header http.Head
 			r.Header.Set("Content-Encoding", "gzip")
 		}
 		answer, pause, err := c.do(r)
-		if !connect.IsOutage(err) || isTimeout(err) || pause > longestWait || try > waits {
+		if !connect.IsOutage(err) || isTimeout(err) || pause > longestWait || try > retries {
 			return answer, err
 		}
 		if pause == 0 {

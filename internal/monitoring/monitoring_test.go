@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/test/systems"
 )
 
 var (
@@ -187,12 +189,9 @@ millrace_stream_quiet_after_seconds{stream="s",instance="b"} 300x200
 millrace_disk_reserve_bytes{instance="a"} 900x200
 millrace_disk_reserve_bytes{instance="c"} 900x200`
 
-// TestRules has promtool run each rule over what nodes tell when something breaks: it fires, and no other one does.
-func TestRules(t *testing.T) {
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Skip("promtool isn't installed: it comes with Prometheus")
-	}
+// TestSystemRules has promtool run each rule over what nodes tell when something breaks: it fires, and no other one does.
+func TestSystemRules(t *testing.T) {
+	promtool := systems.Install(t, "prometheus")["PROMTOOL"]
 	dir := t.TempDir()
 	for _, f := range Files(Options{Targets: []string{"127.0.0.1:7080", "[::1]:7080"}, Alertmanagers: []string{"127.0.0.1:9093"}, Prometheus: "http://127.0.0.1:9090", Dashboards: `/a "b" $c`}) {
 		path := filepath.Join(dir, f.Path)

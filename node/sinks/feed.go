@@ -51,6 +51,8 @@ type Work struct {
 	Epochs int64
 	// Ends returns which records a stream has, by partition. Only set of one.
 	Ends func(ctx context.Context) (map[int64]Extent, error)
+	// Duplicates, if set, returns some of the keys that several rows have now.
+	Duplicates func(ctx context.Context) ([][]record.Value, error)
 	// Round is raised to begin anew at Start: Earliest or Latest.
 	Round uint64
 	Start string

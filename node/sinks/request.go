@@ -164,6 +164,7 @@ func (s *session) resync(ctx context.Context) error {
 	if err := s.Store.ForgetRefusals(ctx, tick); err != nil {
 		return err
 	}
+	s.duplicates = duplicates{}
 	if err := s.loadDeadLetters(ctx); err != nil {
 		return err
 	}

@@ -115,7 +115,8 @@ type session struct {
 	keepsTick  bool     // the target stores the sink's position
 	pending    *request // received but not answered yet
 	stopped    bool     // a row was refused with on_error = 'stop'
-	unreadable error    // the feed's error while reading all rows
+	duplicates duplicates
+	unreadable error // the feed's error while reading all rows
 }
 
 func (w *Writer) run(ctx context.Context) error {
@@ -258,6 +259,10 @@ func (s *session) writeAll(ctx context.Context, g *gathering) error {
 				return err
 			}
 			wrote = time.Now()
+		}
+		s.duplicates.checked = s.duplicates.checked && len(b.entries) == 0
+		if err := s.reportDuplicates(ctx); err != nil {
+			return err
 		}
 		s.handedOver(b)
 		if err := s.settle(ctx, b.tick, false); err != nil {

@@ -1,0 +1,169 @@
+package cassandra
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	gocql "github.com/apache/cassandra-gocql-driver/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/millrace/millrace/connect"
+)
+
+// lookups is the number of rows that Compare reads at the same time.
+const lookups = 32
+
+// cell is a value in the encoding of the native protocol, which compares exactly and needs no Go type.
+type cell struct {
+	info gocql.TypeInfo
+	data []byte // nil for NULL
+}
+
+// UnmarshalCQL implements gocql.Unmarshaler.
+func (c *cell) UnmarshalCQL(info gocql.TypeInfo, data []byte) error {
+	c.info, c.data = info, bytes.Clone(data)
+	return nil
+}
+
+// MarshalCQL implements gocql.Marshaler.
+func (c cell) MarshalCQL(gocql.TypeInfo) ([]byte, error) { return c.data, nil }
+
+// holds reports whether the cell is what writing a value would store.
+func (c *cell) holds(value any) bool {
+	if value == gocql.UnsetValue {
+		return true
+	}
+	if value == nil {
+		return c.data == nil
+	}
+	want, err := gocql.Marshal(c.info, value)
+	switch kind := c.info.Type(); {
+	case err != nil:
+		return false
+	case kind == gocql.TypeSet || kind == gocql.TypeList:
+		// An empty collection that is not frozen is stored as NULL.
+		return slices.Equal(elementsOf(want, kind), elementsOf(c.data, kind))
+	}
+	return c.data != nil && bytes.Equal(want, c.data)
+}
+
+// elementsOf splits a list or set: a count, then each element after its length. The elements of a set are returned sorted and distinct.
+func elementsOf(data []byte, kind gocql.Type) (all []string) {
+	for data = data[min(4, len(data)):]; len(data) >= 4; {
+		end := 4 + min(int(binary.BigEndian.Uint32(data)), len(data)-4)
+		all, data = append(all, string(data[4:end])), data[end:]
+	}
+	if kind == gocql.TypeSet {
+		slices.Sort(all)
+		return slices.Compact(all)
+	}
+	return all
+}
+
+// newCells returns cells and the arguments that make Scan fill them.
+func newCells(n int) (cells []cell, targets []any) {
+	cells = make([]cell, n)
+	for i := range cells {
+		targets = append(targets, &cells[i])
+	}
+	return cells, targets
+}
+
+// query returns a query that reads.
+func (s *sink) query(statement string, values ...any) *gocql.Query {
+	q := s.session.Query(statement, values...)
+	if level := s.spec.Options.Text("consistency"); level == "any" || level == "each_quorum" { // these are for writes only
+		q.Consistency(gocql.LocalQuorum)
+	}
+	return q
+}
+
+// keyAsJSON returns the select list for the text of a row's key.
+func (t *table) keyAsJSON() string { return "toJson(" + t.names(t.key, ")", ", toJson(") }
+
+func keyText(cells []cell) string {
+	parts := make([]string, len(cells))
+	for i, c := range cells {
+		parts[i] = string(c.data)
+	}
+	return strings.Join(parts, ",")
+}
+
+// describeIfExists describes the table, and returns false if it does not exist.
+func (s *sink) describeIfExists(ctx context.Context) (bool, error) {
+	if s.table != nil {
+		return true, nil
+	}
+	if id, err := s.Identity(ctx); err != nil || id == "" {
+		return false, err
+	}
+	return true, s.describe(ctx)
+}
+
+// Compare implements connect.Comparer.
+func (s *sink) Compare(ctx context.Context, rows []connect.Change) ([]connect.Comparison, error) {
+	results := make([]connect.Comparison, len(rows))
+	if len(rows) == 0 {
+		return results, nil
+	}
+	if exists, err := s.describeIfExists(ctx); err != nil || !exists {
+		return results, err
+	}
+	t := s.table
+	statement := fmt.Sprintf("SELECT %s, %s FROM %s WHERE %s", t.names(t.all, "", ", "), t.keyAsJSON(), t.name, t.names(t.key, " = ?", " AND "))
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(lookups)
+	for i := range rows {
+		all.Go(func() (err error) {
+			results[i], err = s.compare(ctx, statement, &rows[i])
+			return err
+		})
+	}
+	return results, all.Wait()
+}
+
+func (s *sink) compare(ctx context.Context, statement string, row *connect.Change) (connect.Comparison, error) {
+	t := s.table
+	key, err := t.values(row, t.key)
+	if err != nil {
+		return connect.Comparison{}, nil // the table cannot have this key
+	}
+	cells, targets := newCells(len(t.all) + len(t.key))
+	if err := s.query(statement, key...).ScanContext(ctx, targets...); errors.Is(err, gocql.ErrNotFound) || err != nil && classify(err) == refused {
+		return connect.Comparison{}, nil
+	} else if err != nil {
+		return connect.Comparison{}, explain(err, "can't read %s", t.name)
+	}
+	values, err := t.values(row, t.all)
+	result := connect.Comparison{Found: true, Equal: err == nil, Key: keyText(cells[len(t.all):])}
+	for i := range values {
+		// The server has matched the key, whose stored spelling may differ, as in 1.0 and 1.00.
+		result.Equal = result.Equal && (slices.Contains(t.key, i) || cells[i].holds(values[i]))
+	}
+	return result, nil
+}
+
+// Keys implements connect.Comparer.
+func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
+	if exists, err := s.describeIfExists(ctx); err != nil || !exists {
+		return err
+	}
+	return s.scanKeys(ctx, s.table.keyAsJSON(), func(key []cell) error { return fn(keyText(key)) })
+}
+
+// scanKeys calls fn for each row, with one selected cell for each key column. The slice is reused.
+func (s *sink) scanKeys(ctx context.Context, selected string, fn func([]cell) error) error {
+	rows := s.query(fmt.Sprintf("SELECT %s FROM %s", selected, s.table.name)).IterContext(ctx)
+	cells, targets := newCells(len(s.table.key))
+	for rows.Scan(targets...) {
+		if err := fn(cells); err != nil {
+			return errors.Join(err, rows.Close())
+		}
+	}
+	return explain(rows.Close(), "can't read %s", s.table.name)
+}
