@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/big"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/record"
 )
 
 // lookups is the number of rows that Compare reads at the same time.
@@ -86,10 +88,17 @@ func (s *sink) query(statement string, values ...any) *gocql.Query {
 // keyAsJSON returns the select list for the text of a row's key.
 func (t *table) keyAsJSON() string { return "toJson(" + t.names(t.key, ")", ", toJson(") }
 
-func keyText(cells []cell) string {
+// keyText joins the cells of keyAsJSON. It normalizes decimals, because a lookup returns the key as it was asked for, while a scan returns it as it is stored.
+func (t *table) keyText(cells []cell) string {
 	parts := make([]string, len(cells))
 	for i, c := range cells {
-		parts[i] = string(c.data)
+		if parts[i] = string(c.data); t.columns[t.key[i]].Type != record.Numeric {
+			continue
+		}
+		if n, ok := new(big.Rat).SetString(parts[i]); ok {
+			digits, _ := n.FloatPrec()
+			parts[i] = n.FloatString(digits)
+		}
 	}
 	return strings.Join(parts, ",")
 }
@@ -140,7 +149,7 @@ func (s *sink) compare(ctx context.Context, statement string, row *connect.Chang
 		return connect.Comparison{}, explain(err, "can't read %s", t.name)
 	}
 	values, err := t.values(row, t.all)
-	result := connect.Comparison{Found: true, Equal: err == nil, Key: keyText(cells[len(t.all):])}
+	result := connect.Comparison{Found: true, Equal: err == nil, Key: t.keyText(cells[len(t.all):])}
 	for i := range values {
 		// The server has matched the key, whose stored spelling may differ, as in 1.0 and 1.00.
 		result.Equal = result.Equal && (slices.Contains(t.key, i) || cells[i].holds(values[i]))
@@ -153,7 +162,7 @@ func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
 	if exists, err := s.describeIfExists(ctx); err != nil || !exists {
 		return err
 	}
-	return s.scanKeys(ctx, s.table.keyAsJSON(), func(key []cell) error { return fn(keyText(key)) })
+	return s.scanKeys(ctx, s.table.keyAsJSON(), func(key []cell) error { return fn(s.table.keyText(key)) })
 }
 
 // scanKeys calls fn for each row, with one selected cell for each key column. The slice is reused.
