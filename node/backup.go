@@ -287,17 +287,15 @@ func (b *backup) end() {
 // viewsWithoutLogs returns the views that can't be computed from the logs any more: one whose beginning they have seen is gone, or they read such a view.
 func viewsWithoutLogs(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog) []uint64 {
 	const unknown = ^uint64(0)
-	trimmed := map[uint64]uint64{} // by stream: objects of a lower id need what is gone
+	trimmed := map[uint64]uint64{} // by stream: objects with a lower ID have read records that are gone
+	readers := logReaders(st)
 	for _, l := range logs {
 		for _, s := range l.Streams {
-			if s.Start > 0 {
-				trimmed[s.Stream] = max(trimmed[s.Stream], cmp.Or(s.Since, unknown))
+			for _, stream := range readers[s.Stream] {
+				if s.Start > 0 {
+					trimmed[stream] = max(trimmed[stream], cmp.Or(s.Since, unknown))
+				}
 			}
-		}
-	}
-	for _, s := range st.Streams { // a topic's log may lie in several lanes
-		if since := trimmed[s.Stream.Id]; s.Stream.Log != 0 && since > 0 {
-			trimmed[s.Stream.Log] = max(trimmed[s.Stream.Log], since)
 		}
 	}
 	reads := map[uint64][]uint64{}
@@ -486,7 +484,8 @@ func (s *backupService) Digest(ctx context.Context, req *millracev1.DigestReques
 	for _, o := range objects {
 		switch {
 		case o.Kind == kindStream:
-			o.Rows = records[o.Id]
+			// Earlier releases left a stream's digest empty and counted only its first lane. The rehearsal tells their counts apart by this.
+			o.Rows, o.Digest = records[o.Id], binary.BigEndian.AppendUint64(nil, records[o.Id])
 		case o.Why == "":
 			digestOf(o, answers, next)
 			next++
@@ -496,19 +495,34 @@ func (s *backupService) Digest(ctx context.Context, req *millracev1.DigestReques
 	return out, nil
 }
 
-// recordCounts returns the number of records of each stream. Those of a topic lie in lanes, which are streams of their own.
-func recordCounts(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog) map[uint64]uint64 {
-	whole := make(map[uint64]uint64, len(st.Streams))
+// logReaders returns, for each log, the streams whose records it holds. A topic with more partitions than the cluster has several logs (lanes), and
+// further streams may read a topic's logs with columns of their own.
+func logReaders(st *internalv1.ClusterState) map[uint64][]uint64 {
+	readers := make(map[uint64][]uint64, len(st.Streams))
+	isStream := make(map[uint64]bool, len(st.Streams))
 	for _, d := range st.Streams {
-		whole[d.Stream.Id] = cmp.Or(d.Stream.Log, d.Stream.Id)
+		isStream[d.Stream.Id] = true
 	}
-	out := map[uint64]uint64{}
-	for _, l := range logs {
-		for _, x := range l.Streams {
-			out[whole[x.Stream]] += x.End - x.Start
+	for _, d := range st.Streams {
+		log, stream := cmp.Or(d.Stream.Log, d.Stream.Id), cmp.Or(d.Stream.Topic.GetLaneOf(), d.Stream.Id)
+		if isStream[stream] { // otherwise it is the change log of a view, which no view reads
+			readers[log] = append(readers[log], stream)
 		}
 	}
-	return out
+	return readers
+}
+
+// recordCounts returns the number of records of each stream.
+func recordCounts(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog) map[uint64]uint64 {
+	readers, counts := logReaders(st), map[uint64]uint64{}
+	for _, l := range logs {
+		for _, x := range l.Streams {
+			for _, stream := range readers[x.Stream] {
+				counts[stream] += x.End - x.Start
+			}
+		}
+	}
+	return counts
 }
 
 // digestOf adds up what the nodes say of a view, the i-th that they were asked for. Sums don't depend on how rows are spread over partitions and nodes.

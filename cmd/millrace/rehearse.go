@@ -103,12 +103,15 @@ func compareObjects(had []*internalv1.BackupObject, got []*millracev1.ObjectDige
 		if c.Why == "" {
 			c.Why = r.GetWhy()
 		}
+		countOnly := o.Kind == "stream" && len(o.Digest) == 0
 		switch {
 		case r == nil:
 			c.Result, c.Why = "different", "it is missing"
 		case c.Why != "":
-		case o.Rows == r.Rows && bytes.Equal(o.Digest, r.Digest):
+		case o.Rows == r.Rows && (countOnly || bytes.Equal(o.Digest, r.Digest)):
 			c.Result = "same"
+		case countOnly && o.Rows < r.Rows:
+			c.Why = "the release that took the backup did not count all records of a topic"
 		default:
 			c.Result = "different"
 		}

@@ -54,7 +54,23 @@ func (t *icebergTable) buildSnapshot(ctx context.Context, m *tableMetadata, file
 		}
 		manifests = append(manifests, written)
 	}
+	addTotals(s.Summary, manifests)
 	return s, manifests, t.files.writeManifestList(ctx, s, manifests)
+}
+
+// addTotals adds the totals that query planners use. The specification makes them optional, but Spark's register_table fails without them.
+func addTotals(summary map[string]string, manifests []manifest) {
+	var rows, dataFiles, deleteFiles int64
+	for _, f := range manifests {
+		if files := int64(f.AddedFiles + f.ExistingFiles); f.Content == contentRows {
+			rows, dataFiles = rows+f.AddedRows+f.ExistingRows, dataFiles+files
+		} else {
+			deleteFiles += files
+		}
+	}
+	for name, total := range map[string]int64{"total-records": rows, "total-data-files": dataFiles, "total-delete-files": deleteFiles} {
+		summary[name] = strconv.FormatInt(total, 10)
+	}
 }
 
 func (t *icebergTable) summary(files []dataFile, tick uint64) map[string]string {

@@ -116,4 +116,34 @@ func TestSystemTemporaryKeys(t *testing.T) {
 			t.Errorf("%s: %v", options, err)
 		}
 	}
+	checkOnlySuperusersChooseIdentity(t, n, server)
+}
+
+func checkOnlySuperusersChooseIdentity(t *testing.T, n *process.Node, server string) {
+	as := func(role, sql string) error {
+		_, err := process.Query(fmt.Sprintf("postgres://%s:secret@%s/millrace?sslmode=disable", role, n.PG), sql)
+		return err
+	}
+	n.SQL("CREATE ROLE boss LOGIN SUPERUSER PASSWORD 'secret'")
+	for _, sql := range []string{
+		"CREATE ROLE dev LOGIN PASSWORD 'secret'", "GRANT CREATE ON SCHEMA public TO dev", "GRANT USAGE ON FOREIGN SERVER anonymous TO dev", "GRANT USAGE ON FOREIGN SERVER machine TO dev",
+	} {
+		if err := as("boss", sql); err != nil {
+			t.Fatalf("%s: %v", sql, err)
+		}
+	}
+	const source = "CREATE STREAM stolen (id BIGINT) WITH (path = 'team/machine', "
+	for _, sql := range []string{
+		"CREATE CONNECTION mine WITH (" + server + ", credentials = 'aws')",
+		source + strings.Replace(server, "type", "connector", 1) + ", credentials = 'aws')",
+		source + "connection = anonymous, credentials = 'aws')",
+		source + "connection = machine, url = 'http://127.0.0.1:1')",
+	} {
+		if err := as("dev", sql); err == nil || !strings.Contains(err.Error(), "superuser") {
+			t.Errorf("%s: %v", sql, err)
+		}
+	}
+	if err := as("dev", source+"connection = machine)"); err != nil {
+		t.Errorf("a granted connection: %v", err)
+	}
 }

@@ -145,6 +145,8 @@ func explain(err error, format string, args ...any) error {
 		return err
 	case rejectsKeys(err):
 		return &connect.OptionError{Option: "access_key", Message: "the server refuses the keys: " + r.Message}
+	case r.Code == "InvalidObjectState":
+		return fault.Wrap(fault.Invalid, err, "%s is archived; restore it, or move it out of the directory", what)
 	case r.Code == "RequestTimeTooSkewed":
 		return fault.Wrap(fault.Invalid, err, "%s: set this machine's clock", what)
 	case r.Code == minio.AccessDenied || r.StatusCode == http.StatusForbidden:

@@ -277,3 +277,28 @@ func TestInterruptedRestore(t *testing.T) {
 	n.SQL("INSERT INTO s VALUES (3)")
 	expect(t, n, "SELECT n, _offset, _tick > "+lost+" FROM s ORDER BY n", "[[1 0 f] [3 1 t]]")
 }
+
+// TestViewsOverDeletedRecords restores views whose input is gone. One reads a topic with more partitions than the cluster, and one reads a second stream over a topic.
+func TestViewsOverDeletedRecords(t *testing.T) {
+	t.Parallel()
+	old, archive := process.Start(t, "--partitions", "1"), t.TempDir()
+	old.SQL("CREATE STREAM wide (k TEXT) WITH (format = 'json', key = 'k', partitions = 4)")
+	old.SQL("CREATE STREAM topic (k TEXT) WITH (format = 'json')")
+	old.SQL("CREATE STREAM second (k TEXT) WITH (format = 'json', topic = 'topic')")
+	for _, name := range []string{"wide", "second"} {
+		old.SQL("CREATE MATERIALIZED VIEW of_%s AS SELECT count(*) AS n FROM %[1]s", name)
+	}
+	old.SQL("INSERT INTO wide VALUES ('x'), ('x')")
+	old.SQL("INSERT INTO topic VALUES ('x'), ('x')")
+	expect(t, old, "SELECT bool_and(_partition > 0) FROM wide", "[[t]]")
+	for _, name := range []string{"wide", "topic"} {
+		old.SQL("TRUNCATE %s", name)
+		awaitEmpty(t, old, name)
+		old.SQL("INSERT INTO %s VALUES ('x')", name)
+	}
+	take(t, old, archive)
+	n, _ := restored(t, archive)
+	expect(t, n, "SELECT w.n, s.n FROM of_wide w, of_second s", "[[3 3]]")
+	report, _ := run(t, 0, "backup", "verify", archive, "--rehearse", "--json")
+	contains(t, report, `"different":0,"unknown":0`, `"name":"wide","kind":"stream","rows":1,`, `"name":"second","kind":"stream","rows":1,`)
+}
