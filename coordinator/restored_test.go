@@ -154,3 +154,17 @@ func TestRestoredStarts(t *testing.T) {
 		t.Fatalf("%v, %v", res, err)
 	}
 }
+
+func TestRestoredPlacement(t *testing.T) {
+	r, _ := restoring(t, 3, false)
+	r.Replicas, r.Zones = 2, []string{"a", "a", "b"}
+	got, err := Restore(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range got.State.Partitions {
+		if len(p.Replicas) != 2 || !slices.Contains(p.Replicas, string(got.Nodes[2])) {
+			t.Errorf("partition %d is not in both zones: %v", p.Id, p.Replicas)
+		}
+	}
+}

@@ -3,6 +3,8 @@ package backup_test
 
 import (
 	"bytes"
+	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -18,6 +20,8 @@ import (
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/process"
+	"github.com/millrace/millrace/test/s3test"
+	"github.com/millrace/millrace/test/systems"
 )
 
 // run runs the binary, checks its exit status, and returns its standard output and standard error.
@@ -183,7 +187,7 @@ func TestBackupOlderThanRetention(t *testing.T) {
 	awaitEmpty(t, applied, "kept")
 
 	run(t, 0, "restore", archive, "--only", "kept", "--as", "copy", "--addr", n.GRPC)
-	contains(t, fmt.Sprint(n.SQL("SHOW CREATE STREAM copy")), "retention = '1 second'")
+	contains(t, fmt.Sprint(n.SQL("SHOW CREATE STREAM copy")), "retention = '00:00:01'")
 }
 
 func TestWhatABackupContains(t *testing.T) {
@@ -301,4 +305,48 @@ func TestViewsOverDeletedRecords(t *testing.T) {
 	expect(t, n, "SELECT w.n, s.n FROM of_wide w, of_second s", "[[3 3]]")
 	report, _ := run(t, 0, "backup", "verify", archive, "--rehearse", "--json")
 	contains(t, report, `"different":0,"unknown":0`, `"name":"wide","kind":"stream","rows":1,`, `"name":"second","kind":"stream","rows":1,`)
+}
+
+// TestCopyRate asserts only a lower bound on the duration, which a busy machine cannot violate.
+func TestCopyRate(t *testing.T) {
+	t.Parallel()
+	const rate, burst = 1 << 20, 9 << 20 // the burst is one batch of the largest size
+	n := process.Start(t, "--partitions", "1", "--copy-rate", fmt.Sprint(rate))
+	n.SQL("CREATE STREAM s (v TEXT)")
+	for range 20 {
+		noise := make([]byte, 750_000)
+		rand.Read(noise)
+		n.SQL("INSERT INTO s VALUES ('%s')", base64.StdEncoding.EncodeToString(noise))
+	}
+	if r, _ := take(t, n, t.TempDir()); r.Bytes < 15_000_000 || r.Seconds < float64(r.Bytes-burst)/rate-1 {
+		t.Errorf("%d bytes took %.1f s", r.Bytes, r.Seconds)
+	}
+}
+
+func TestSystemRestoredSource(t *testing.T) {
+	b, archive := s3test.NewBucket(t, systems.Shared(t, "s3")), t.TempDir()
+	t.Setenv("LAKE_KEY", b.SecretKey)
+	await := func(n *process.Node, want string) {
+		process.Eventually(t, func() error {
+			if got := fmt.Sprint(n.SQL("SELECT n FROM s ORDER BY n")); got != want {
+				return fmt.Errorf("got %s, want %s", got, want)
+			}
+			return nil
+		})
+	}
+	old := process.Start(t, "--partitions", "1")
+	b.Put("in/1.json", []byte(`{"n":1}`))
+	old.SQL("CREATE SECRET k FROM ENV 'LAKE_KEY'")
+	old.SQL("CREATE STREAM s (n BIGINT) WITH (connector = 's3', url = '%s', access_key = '%s', secret_key = SECRET k, path = 's3://%s/in', every = '100ms')", b.URL, b.AccessKey, b.Name)
+	await(old, "[[1]]")
+	take(t, old, archive)
+	b.Put("in/2.json", []byte(`{"n":2}`))
+	await(old, "[[1] [2]]")
+	old.Kill()
+
+	n, output := restored(t, archive)
+	contains(t, output, "paused sources and sinks: s;")
+	expect(t, n, "SELECT n FROM s", "[[1]]")
+	n.SQL("ALTER STREAM s RESUME")
+	await(n, "[[1] [2]]")
 }
