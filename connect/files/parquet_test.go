@@ -118,3 +118,21 @@ func TestHalfFloat(t *testing.T) {
 		}
 	}
 }
+
+// TestPortableEncodings guards, without Spark, the encodings that its vectorized Iceberg reader supports.
+func TestPortableEncodings(t *testing.T) {
+	var out bytes.Buffer
+	e := newParquetEncoder(&out, newShapes(record.Schema{{Name: "t", Type: record.Text}, {Name: "b", Type: record.Boolean}}), "zstd")
+	if err := errors.Join(e.encode([]record.Value{{Type: record.Text, Bytes: []byte("x")}, {Type: record.Boolean}}), e.finish()); err != nil {
+		t.Fatal(err)
+	}
+	f, err := parquet.OpenFile(bytes.NewReader(out.Bytes()), int64(out.Len()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, column := range f.Metadata().RowGroups[0].Columns {
+		if pages := column.MetaData.EncodingStats; len(pages) != 1 || pages[0].PageType != format.DataPage || pages[0].Encoding != format.Plain {
+			t.Errorf("%v has the pages %v", column.MetaData.PathInSchema, pages)
+		}
+	}
+}

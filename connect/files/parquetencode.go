@@ -31,7 +31,8 @@ func newParquetEncoder(out io.Writer, shapes []*shape, compression string) *parq
 		leaves = max(leaves, s.last()+1)
 	}
 	e := &parquetEncoder{shapes: shapes, columns: make([][]parquet.Value, leaves), out: &counted{Writer: out}}
-	e.w = parquet.NewGenericWriter[any](e.out, parquet.NewSchema("row", groupOf(shapes)),
+	// Iceberg's vectorized reader in Spark cannot decode the library's defaults, such as DELTA_LENGTH_BYTE_ARRAY for text.
+	e.w = parquet.NewGenericWriter[any](e.out, parquet.NewSchema("row", groupOf(shapes)), parquet.DataPageVersion(1), parquet.DefaultEncoding(&parquet.Plain),
 		parquet.Compression(parquetCodecs[compression]), parquet.CreatedBy("millrace", version.String(), ""))
 	return e
 }

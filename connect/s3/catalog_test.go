@@ -35,6 +35,8 @@ func TestSystemRESTCatalog(t *testing.T) {
 	n.SQL("CREATE SINK to_state FROM state WITH (connection = cataloged, table = 'shop.state', %s)", options)
 	n.SQL("CREATE SINK to_directory FROM state WITH (connection = lake, path = 'directory', %s)", options)
 
+	checkTypesInSpark(t, n, spark)
+
 	const commits = 55 // enough for a merge of manifests
 	for id := 1; id <= commits; id++ {
 		if id%20 == 0 {
@@ -87,6 +89,21 @@ func TestSystemRESTCatalog(t *testing.T) {
 	run("CALL lake.system.rollback_to_snapshot('shop.events', " + run("SELECT snapshot_id FROM lake.shop.events.snapshots ORDER BY committed_at")[0][0] + "L)")
 	n.SQL("INSERT INTO events (id) VALUES (0)")
 	spark.Await(events, "[[56 1540 7 x 8 -1.50]]")
+}
+
+// checkTypesInSpark reads every scalar type from an Iceberg table. Spark uses its vectorized reader only for queries without nested columns.
+func checkTypesInSpark(t *testing.T, n *process.Node, spark *s3test.Spark) {
+	n.SQL("CREATE STREAM typed (%s)", definition())
+	n.SQL("CREATE SINK to_typed FROM typed WITH (connection = cataloged, table = 'shop.typed', format = 'iceberg', size = '1B')")
+	first, empty := row{id: 1}, row{id: 2}
+	for _, c := range columns {
+		first.values, empty.values = append(first.values, c.values[0]), append(empty.values, value{"NULL", null})
+	}
+	n.SQL("INSERT INTO typed VALUES %s, %s", first.tuple(), empty.tuple())
+	spark.Await("SELECT region, big, small, dbl, wide, price, flag, note, hex(raw), unix_date(born), unix_micros(seen), string(wall), clock, uid FROM lake.shop.typed ORDER BY id",
+		"[[north 9223372036854775807 2147483647 nan -9999999999999999999999999999.9999999999 -9999999.99 True  00FF0A -719162 -1 1970-01-01 00:00:00.000001 24:00:00 "+
+			"ffffffff-0000-0000-0000-000000000001] ["+strings.Repeat("None ", 13)+"None]]")
+	spark.Await("SELECT list, words FROM lake.shop.typed ORDER BY id", "[[[] ['a,b', '', 'NULL']] [None None]]")
 }
 
 // awaitSink waits until the named sink has committed a tick.
