@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
 )
