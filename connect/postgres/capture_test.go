@@ -28,6 +28,7 @@ var captureTests = map[string]func(*testing.T, *pair){
 	"Values":             testValues,
 	"SynchronousStandby": testSynchronousStandby,
 	"HundredTables":      testHundredTables,
+	"UserPublication":    testUserPublication,
 	"Slots":              testSlots,
 	"ServerLimits":       testServerLimits,
 	"Oracle":             testOracle,
@@ -225,6 +226,50 @@ func testSlots(t *testing.T, p *pair) {
 	p.here("DROP TABLE a")
 	p.here("DROP TABLE b")
 	p.until("SELECT array_agg(slot_name) = '{mine}' AND (SELECT count(*) FROM pg_publication_rel) = 2 FROM pg_replication_slots")
+}
+
+// A user's publication can omit changes for a while, and look the same afterwards.
+func testUserPublication(t *testing.T, p *pair) {
+	p.up("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE recent (id int PRIMARY KEY); INSERT INTO recent VALUES (1); CREATE PUBLICATION every FOR ALL TABLES")
+	p.here("CREATE TABLE t WITH (connection = pg, table = 't', publication = 'every')")
+	p.same("t")
+	p.up("ALTER TABLE t SET UNLOGGED; INSERT INTO t VALUES (1); ALTER TABLE t SET LOGGED")
+	p.same("t")
+	p.up("ALTER PUBLICATION every SET (publish = 'update'); INSERT INTO t VALUES (2); ALTER PUBLICATION every SET (publish = 'insert, update, delete, truncate')")
+	p.same("t")
+
+	p.here("CREATE TABLE recent WITH (connection = pg, table = 'recent', publication = 'every', start = 'latest')")
+	process.Eventually(t, func() error {
+		if s := p.status("recent"); s["state"] != "running" {
+			return fmt.Errorf("the status is %v", s)
+		}
+		return nil
+	})
+	p.up("INSERT INTO recent VALUES (2); INSERT INTO t VALUES (3)")
+	if p.same("t"); p.verify("recent") != "1 0 0" {
+		t.Errorf("with start = 'latest', the rows are %v", p.here("SELECT * FROM recent"))
+	}
+
+	p.up("DROP PUBLICATION every; INSERT INTO t VALUES (4)")
+	p.fails("t", `publication "every" was dropped`)
+	p.here("ALTER TABLE t RESYNC")
+	p.same("t")
+	p.here("DROP TABLE t")
+	p.here("DROP TABLE recent")
+
+	p.up("CREATE TABLE kid () INHERITS (t); INSERT INTO kid VALUES (9); DROP PUBLICATION every")
+	p.here("CREATE TABLE t WITH (connection = pg, table = 't', only = true)")
+	p.until("SELECT count(*) = 1 FROM pg_publication_rel")
+	p.up("UPDATE t SET id = id + 10")
+	process.Eventually(t, func() error { return p.differs("SELECT * FROM t WHERE id <> 19") })
+	if p.version() < 15 {
+		return
+	}
+	p.up("CREATE SCHEMA s; CREATE TABLE s.u (id int PRIMARY KEY); CREATE PUBLICATION in_schema FOR TABLES IN SCHEMA s")
+	p.here("CREATE TABLE u WITH (connection = pg, table = 's.u', publication = 'in_schema')")
+	p.verify("u") // waits for the snapshot
+	p.up("ALTER TABLE s.u SET SCHEMA public; INSERT INTO u VALUES (1); ALTER TABLE u SET SCHEMA s")
+	p.fails("u", "added again")
 }
 
 // A snapshot that cannot start does not delay other tables, and a paused table does not delay the server's shutdown.

@@ -15,8 +15,8 @@ type layout struct {
 	Columns    []attribute `json:"columns"`
 	LastColumn int         `json:"last_column"` // the highest attnum, including dropped columns
 	Members    []member    `json:"members"`     // the table itself and, recursively, its partitions
-	// Membership identifies the catalog rows that put the table into the publication. It is empty if there are none.
-	Membership string `json:"membership"`
+	// Membership identifies each way in which the publication includes the table. An entry never recurs once the table has left the publication.
+	Membership []string `json:"membership"`
 	// PublicationVersion changes whenever the publication's parameters are set.
 	PublicationVersion string `json:"publication_version"`
 }
@@ -179,15 +179,16 @@ CROSS JOIN LATERAL (
     ARRAY(SELECT DISTINCT unnest(ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = d.oid AND atthasmissing)) FROM down d) AS defaults
   FROM down, LATERAL (SELECT * FROM pg_class WHERE oid = down.oid LIMIT 1) m) tree
 CROSS JOIN LATERAL (
-  WITH RECURSIVE up(oid) AS (SELECT c.oid UNION ALL SELECT inhparent FROM up JOIN pg_inherits ON inhrelid = up.oid WHERE c.relispartition)
-  SELECT string_agg(via.id::text, ',' ORDER BY via.id) AS own, min(up.oid::regclass::text) FILTER (WHERE up.oid <> c.oid) AS ancestor
-  FROM up, LATERAL (SELECT p.oid WHERE p.puballtables UNION ALL SELECT oid FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = up.oid <schemas>) via(id)) published
+  WITH RECURSIVE up(oid, links) AS (SELECT c.oid, '' UNION ALL SELECT inhparent, links || h.xmin || '/' FROM up JOIN pg_inherits h ON inhrelid = up.oid WHERE c.relispartition)
+  SELECT array_agg(links || via.id ORDER BY links, via.id) AS own, min(up.oid::regclass::text) FILTER (WHERE up.oid <> c.oid) AS ancestor
+  FROM up, LATERAL (SELECT p.oid::text WHERE p.puballtables UNION ALL SELECT oid::text FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = up.oid <schemas>) via(id)) published
 ORDER BY w.n`
 
 // The parts of inspectTables that use the catalogs of PostgreSQL 15.
 var (
 	inspectSince15 = strings.NewReplacer("<filters>", "'Filtered', r.prqual IS NOT NULL, 'Columns', r.prattrs::int2[]", "<schemas>",
-		"UNION ALL SELECT oid FROM pg_publication_namespace WHERE pnpubid = p.oid AND pnnspid = (SELECT relnamespace FROM pg_class WHERE oid = up.oid)").Replace(inspectTables)
+		`UNION ALL SELECT n.oid || '/' || d.xmin FROM pg_depend d JOIN pg_publication_namespace n ON n.pnnspid = d.refobjid AND n.pnpubid = p.oid
+    WHERE d.classid = 'pg_class'::regclass AND d.objid = up.oid AND d.refclassid = 'pg_namespace'::regclass`).Replace(inspectTables)
 	inspectBefore15 = strings.NewReplacer("<filters>", "'Filtered', false", "<schemas>", "").Replace(inspectTables)
 )
 

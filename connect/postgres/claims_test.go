@@ -21,6 +21,13 @@ func (x *target) resync(changes ...connect.Change) {
 	x.tick = c.Tick
 }
 
+func (x *target) check() {
+	x.t.Helper()
+	if err := x.Check(x.t.Context()); err != nil {
+		x.t.Fatal(err)
+	}
+}
+
 func (x *target) keys() string {
 	x.t.Helper()
 	var keys []string
@@ -40,6 +47,7 @@ func TestSystemSinkDeletesOnlyItsOwnRows(t *testing.T) {
 	x, other := newTarget(t, given, schema+".t", s, 0), newTarget(t, given, schema+".t", s, 0)
 	other.spec.ID += "/other"
 	other.reopen()
+	other.check()
 	other.write(true, changeOf(t, s, "other"))
 	x.write(true, changeOf(t, s, "a"), changeOf(t, s, "b"), changeOf(t, s, "c"))
 	x.write(false, changeOf(t, s, "-", "a"))
@@ -121,9 +129,7 @@ func TestSystemSinkCompares(t *testing.T) {
 	expect(t, fmt.Sprint(got, err), "[{true true 1} {true false 2} {true false 3} {false false } {false false } {true true NULL}] <nil>")
 	expect(t, ask(t, c, "SELECT count(*) FROM pg_tables WHERE schemaname = '"+schema+"'"), "1")
 
-	if err := x.Check(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	x.check()
 	expect(t, x.Sink.(connect.Noticer).Notice(), `the target's column "n" of type numeric(4,1) may round values of type numeric`)
 	before, _ := x.Sink.(connect.Identified).Identity(t.Context())
 	ask(t, c, "TRUNCATE "+schema+".t")

@@ -1,7 +1,8 @@
-// Package postgres writes views, tables and streams into PostgreSQL's tables, and captures the changes of such tables.
+// Package postgres captures the changes of PostgreSQL's tables, and writes views, tables and streams to such tables.
 //
-// A sink is exact: the row of the table _millrace_sinks that says which tick the target is at is written in the same transaction as the rows, and a writer with
-// an older epoch is refused there. Values travel as the text that PostgreSQL itself prints, so a column of the target may have any type that reads it.
+// A capture reads all tables of a connection through one replication slot and one publication. Every row arrives exactly, becomes a dead letter, or stops
+// its table by name. A capture never publishes a table whose UPDATEs would then fail, and never drops a user's slot or publication. See DESIGN.md.
 //
-// A source reads a replication slot. What it promises, and what it keeps where, stands in source.go.
+// A sink writes its tick to the table _millrace_sinks in the same transaction as the rows, which also fences a writer with an older epoch. Values are
+// sent in text format, so a column of the target may have any type that accepts them. Only RESYNC deletes rows that the sink did not write.
 package postgres

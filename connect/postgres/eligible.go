@@ -56,8 +56,10 @@ func (c *capture) Describe(ctx context.Context) (*connect.Description, error) {
 	if !u.unique(key) {
 		notices = append(notices, fmt.Sprintf("no upstream index enforces that (%s) is unique; the table fails if it finds two rows with the same key", quoteAll(key, ", ")))
 	}
-	if _, err := c.findSlot(ctx); err != nil {
+	if slot, err := c.findSlot(ctx); err != nil {
 		return nil, err
+	} else if slot != nil {
+		notices = append(notices, "replication slot "+c.slot+" already exists; DROP TABLE drops only a slot that Millrace has created")
 	}
 	d.Notice = strings.Join(notices, "; ")
 	return d, nil

@@ -16,7 +16,7 @@ func (c *capture) checkPublication(u *upstream, columns record.Schema) error {
 	switch {
 	case p == nil:
 		return u.wrong(c.remedy("create it again"), "is no longer published, because publication %s was dropped", name)
-	case u.Membership == "":
+	case len(u.Membership) == 0:
 		return u.wrong(c.remedy(fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s", name, u.from())), "is not in publication %s", name)
 	case !p.Complete:
 		return u.wrong("run ALTER PUBLICATION "+name+" SET (publish = 'insert, update, delete, truncate')", "is in publication %s, which omits some kinds of changes", name)
@@ -77,14 +77,14 @@ func (c *capture) publish(ctx context.Context, u *upstream) error {
 	name, sql := quote(c.publication), createPublication(c.publication, u)
 	switch p := u.Publication; {
 	case p == nil:
-	case !c.ownsPublication || u.Membership != "" && p.Complete && (p.ViaRoot || !u.partitioned()):
+	case !c.ownsPublication || len(u.Membership) > 0 && p.Complete && (p.ViaRoot || !u.partitioned()):
 		return nil
 	default:
 		if err := c.checkPartitionsUnpublished(ctx, u); err != nil {
 			return err
 		}
 		sql = "SELECT"
-		if u.Membership == "" {
+		if len(u.Membership) == 0 {
 			sql = fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s", name, u.from())
 		}
 		if !p.Complete || u.partitioned() && !p.ViaRoot {

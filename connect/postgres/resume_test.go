@@ -18,9 +18,10 @@ import (
 // memoryTable stands in for the node, so that a test can end Read after any unit and start it from any stored position. Its columns are id and v.
 type memoryTable struct {
 	*testing.T
-	spec connect.CaptureSpec
-	rows map[string]string
-	sent int // rows, in all units that were completed
+	spec      connect.CaptureSpec
+	rows      map[string]string
+	snapshots int // that started from scratch
+	sent      int // rows, in all units that were completed
 
 	unit      []func()
 	following bool
@@ -140,9 +141,7 @@ func (m memoryIntake) Fail(err error)        { m.Fatal(err) }
 func (m memoryIntake) Stop(err error)        { m.Fatal(err) }
 func (m memoryIntake) EndSnapshot()          {}
 func (m memoryIntake) BeginSnapshot() {
-	if len(m.rows) > 0 {
-		m.Error("the snapshot starts from scratch")
-	}
+	m.later(func() { m.snapshots++ })
 }
 
 // A snapshot is interrupted repeatedly while rows change and move between the part that was copied and the rest.
@@ -163,11 +162,22 @@ INSERT INTO t SELECT i, repeat(i::text, CASE WHEN i %% 1000 BETWEEN 500 AND 504 
 UPDATE t SET id = -id WHERE id %% 1000 = 50%[1]d; INSERT INTO t VALUES (50%[1]d, 'again'), (%d, 'new')`, round, n+round))
 				ask(t, c, "VACUUM t") // later rows reuse the space in pages that were copied
 			}
-			if m.catchUp(c, "t"); m.sent > n*11/10 {
-				t.Errorf("%d rows were sent for a table of %d", m.sent, n)
+			if m.catchUp(c, "t"); m.sent > n*11/10 || m.snapshots != 1 {
+				t.Errorf("%d snapshots sent %d rows for a table of %d", m.snapshots, m.sent, n)
 			}
 		})
 	}
+}
+
+// CLUSTER moves rows that were not copied yet into pages that were, without any change in the log.
+func TestSystemSnapshotRestartsAfterRewrite(t *testing.T) {
+	given, c := server(t)
+	schema := newSchema(t, c)
+	ask(t, c, "SET search_path = "+schema+"; CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t SELECT i, 'v' FROM generate_series(20000, 1, -1) i")
+	m := newMemoryTable(t, given, schema+".t")
+	m.readUntil(func() bool { return len(m.rows) > 0 })
+	ask(t, c, "CLUSTER t USING t_pkey")
+	m.catchUp(c, "t")
 }
 
 // Release bf9dab99 stored these positions, and no state. Its slot and publication are named after the FNV-1a hash of the ID.
@@ -197,8 +207,8 @@ func TestSystemPositionsOfEarlierRelease(t *testing.T) {
 			if m.spec.Tables[0].Position = first.String(); test.position != "" {
 				m.spec.Tables[0].Position, m.rows["30"] = fmt.Sprintf(test.position, uint64(first), uint64(second)), "between"
 			}
-			if m.catchUp(c, "t"); m.sent > 100-test.copied+4 {
-				t.Errorf("%d rows were sent, although %d had been copied", m.sent, test.copied)
+			if m.catchUp(c, "t"); m.sent > 100-test.copied+4 || m.snapshots != 0 {
+				t.Errorf("%d snapshots sent %d rows, although %d had been copied", m.snapshots, m.sent, test.copied)
 			}
 		})
 	}

@@ -30,9 +30,10 @@ func sameRepresentation(a, b uint32) bool {
 }
 
 // compareStorage finds changes to the table's identity, publication and partitions.
-func (v *verdict) compareStorage(old *layout, u *upstream, changesOnly bool) {
+func (v *verdict) compareStorage(s *state, u *upstream, changesOnly bool) {
+	old := s.Layout
 	switch {
-	case old.Membership != u.Membership:
+	case !slices.ContainsFunc(old.Membership, func(path string) bool { return slices.Contains(u.Membership, path) }):
 		v.stop = u.wrong("", "was removed from the publication and added again, so changes may be missing")
 		return
 	case old.PublicationVersion != u.PublicationVersion:
@@ -60,6 +61,8 @@ func (v *verdict) compareStorage(old *layout, u *upstream, changesOnly bool) {
 	// SET UNLOGGED and SET LOGGED, which the server forbids only for a table that a publication lists.
 	switch {
 	case !rewritten:
+	case s.Snapshot != nil && s.Snapshot.Started:
+		v.refresh = "the table was rewritten during its snapshot" // the progress refers to heap pages
 	case u.partitioned():
 		v.refresh = "a partition was truncated or rewritten"
 	case !u.Publication.Listed && !changesOnly:

@@ -42,7 +42,18 @@ func openSink(spec connect.SinkSpec) (*sink, error) {
 func (s *sink) Close() error { return s.conn.close() }
 
 func (s *sink) Check(ctx context.Context) error {
-	_, err := s.find(ctx)
+	if _, err := s.find(ctx); err != nil {
+		return err
+	}
+	return s.createClaims(ctx)
+}
+
+// createClaims runs only when the user creates or repairs a sink, or its target is created. A table that appeared unasked could stop the subscribers
+// of a publication FOR ALL TABLES.
+func (s *sink) createClaims(ctx context.Context) (err error) {
+	if s.spec.Mirrors() && s.to.claims == nil {
+		s.to.claims, err = s.findClaims(ctx, s.to, true)
+	}
 	return err
 }
 
@@ -82,7 +93,7 @@ func (s *sink) find(ctx context.Context) (created bool, err error) {
 	}
 	s.to = newStatements(t, s.spec)
 	if err = s.makeProgress(ctx); err == nil && s.spec.Mirrors() {
-		s.to.claims, err = s.findClaims(ctx, s.to, true)
+		s.to.claims, err = s.findClaims(ctx, s.to, created)
 	}
 	return created, err
 }
@@ -190,6 +201,11 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	}
 	if c.Whole && c.Previous != 0 && len(s.key) == 0 {
 		return connect.ErrCantReplace // rows without a key may be anybody's
+	}
+	if c.Resync {
+		if err := s.createClaims(ctx); err != nil {
+			return err
+		}
 	}
 	createdKey := s.to.target.createdKey
 	err := s.write(ctx, c)

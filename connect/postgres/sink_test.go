@@ -339,6 +339,7 @@ func TestSystemSinkNullKeys(t *testing.T) {
 	given["create"] = "true"
 	for _, table := range []string{"plain", "created"} {
 		x := newTarget(t, given, schema+"."+table, s, 0, 1)
+		x.check()
 		x.write(true, changeOf(t, s, "NULL", "1", "1"), changeOf(t, s, "NULL", "NULL", "1"), changeOf(t, s, "x", "1", "1"), changeOf(t, s, "x", "NULL", "1"))
 		x.write(false, changeOf(t, s, "NULL", "1", "2"), changeOf(t, s, "-", "NULL", "NULL"), changeOf(t, s, "x", "1", "2"))
 		expect(t, ask(t, c, "SELECT * FROM "+schema+"."+table+" ORDER BY 1, 2"), "x|1|2\nx|NULL|1\nNULL|1|2")

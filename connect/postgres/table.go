@@ -168,7 +168,7 @@ func (r *reader) judge(ctx context.Context, t *capturedTable, u *upstream) (v ve
 		v.stop = r.checkPublication(u, t.Columns)
 	}
 	if v.stop == nil && continuing {
-		v.compareStorage(old, u, changesOnly(t.CapturedTable))
+		v.compareStorage(&t.state, u, changesOnly(t.CapturedTable))
 	}
 	if v.stop == nil && len(v.attached) > 0 {
 		v.stop, err = r.checkEmpty(ctx, u, v.attached)

@@ -57,7 +57,7 @@ func (c *capture) watchCatalog(ctx context.Context, polls chan<- poll) error {
 func (c *capture) unblockWrites(ctx context.Context, session *conn, found []*upstream) error {
 	var blocked []uint32
 	for _, u := range found {
-		if u != nil && u.Membership != "" && slices.ContainsFunc(u.Leaves, func(l leaf) bool { return u.blocksWrites(l, session.version()) }) {
+		if u != nil && len(u.Membership) > 0 && slices.ContainsFunc(u.Leaves, func(l leaf) bool { return u.blocksWrites(l, session.version()) }) {
 			blocked = append(blocked, u.OID)
 		}
 	}
