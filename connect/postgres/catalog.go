@@ -36,6 +36,7 @@ type attribute struct {
 	Labels []string `json:"labels,omitempty"`
 
 	Captured bool `json:"captured,omitempty"` // the Millrace table has the column's values
+	Narrow   bool `json:"narrow,omitempty"`   // the Millrace column cannot hold all of them
 	Added    bool `json:"added,omitempty"`    // it was added during the capture, so older changes lack it
 }
 

@@ -14,7 +14,7 @@ import (
 func (r *reader) consume(ctx context.Context, batch [][]byte) error {
 	for {
 		if batch == nil {
-			return explain(r.stream.err, "cannot read replication slot %s", r.slot)
+			return r.streamEnded(ctx)
 		}
 		for _, data := range batch {
 			if err := r.message.parse(data); err != nil {
@@ -33,6 +33,29 @@ func (r *reader) consume(ctx context.Context, batch [][]byte) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// streamEnded returns the stream's error, unless the publication did not exist when a change was made. The server can never send that change, so each table
+// stops or takes a new snapshot.
+func (r *reader) streamEnded(ctx context.Context) error {
+	err := explain(r.stream.err, "cannot read replication slot %s", r.slot)
+	if sqlState(err) != undefinedObject {
+		return err
+	}
+	for _, t := range r.tables {
+		if !t.wantsLog() {
+			continue
+		}
+		if err := r.check(ctx, t); err != nil {
+			return err
+		}
+		if t.wantsLog() {
+			r.refresh(t, "the publication did not exist when some changes were made")
+		}
+	}
+	r.stream.close()
+	r.stream, r.commit, r.touched = nil, 0, nil
+	return nil
 }
 
 func (r *reader) apply(ctx context.Context, m *message) error {

@@ -26,6 +26,7 @@ func (x *target) check() {
 	if err := x.Check(x.t.Context()); err != nil {
 		x.t.Fatal(err)
 	}
+	x.reopen()
 }
 
 func (x *target) keys() string {
@@ -129,7 +130,9 @@ func TestSystemSinkCompares(t *testing.T) {
 	expect(t, fmt.Sprint(got, err), "[{true true 1} {true false 2} {true false 3} {false false } {false false } {true true NULL}] <nil>")
 	expect(t, ask(t, c, "SELECT count(*) FROM pg_tables WHERE schemaname = '"+schema+"'"), "1")
 
-	x.check()
+	if err := x.Check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	expect(t, x.Sink.(connect.Noticer).Notice(), `the target's column "n" of type numeric(4,1) may round values of type numeric`)
 	before, _ := x.Sink.(connect.Identified).Identity(t.Context())
 	ask(t, c, "TRUNCATE "+schema+".t")

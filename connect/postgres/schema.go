@@ -86,15 +86,15 @@ func (v *verdict) compareColumns(t connect.CapturedTable, s *state, u *upstream,
 			v.fail = missingColumn(t, f.Name, old, u)
 			return
 		}
-		now.Captured = true
 		var was *attribute
 		if old != nil {
 			was = old.column(f.Name)
 		}
 		from := now.field()
+		now.Captured, now.Narrow = true, !holds(f, from)
 		// A column that was declared narrower than upstream stays so until the upstream type changes, or RESYNC is run.
 		changed := was != nil && was.Type != now.Type && (f.Type == from.Type || was.field().Type != from.Type)
-		if resync := t.Position == "" && !continuing && s.Synced; !holds(f, from) && (changed || resync && f.Type == from.Type && f.Declared.Enum == nil) {
+		if resync := t.Position == "" && !continuing && s.Synced; now.Narrow && (changed || resync && f.Type == from.Type && f.Declared.Enum == nil) {
 			v.alter = append(v.alter, from)
 		} else if !reads(f, from) {
 			v.fail = wrongType(t, f, u)
@@ -102,6 +102,9 @@ func (v *verdict) compareColumns(t connect.CapturedTable, s *state, u *upstream,
 		}
 		if continuing {
 			v.compareColumn(old, u, was, now)
+		}
+		if continuing && was != nil && was.Narrow && !now.Narrow && !changesOnly(t) {
+			v.refresh = "column " + quote(f.Name) + " now fits values that may have become dead letters"
 		}
 	}
 	if old == nil || slices.ContainsFunc(old.Columns, func(a attribute) bool { return !a.Generated && t.Columns.Index(a.Name) < 0 && u.column(a.Name) != nil }) {

@@ -138,6 +138,8 @@ INSERT INTO declared VALUES (1, 1.5, 0.1, 1.5, '2026-01-01'), (2, 0.0049, 0, 0, 
   (5, 0, 0, 0, '2026-01-01 00:00:00.5'), (1.001, 0, 0, 0, NULL)`)
 	p.here("CREATE TABLE declared (id numeric(5,1) PRIMARY KEY, n numeric(10,2), f double precision, r real, at timestamp(0)) WITH (connection = pg, table = 'declared')")
 	p.hasDeadLetters("declared", 5, "would round")
+	p.here("ALTER TABLE declared ALTER n TYPE numeric")
+	process.Eventually(p, func() error { return p.differs("SELECT n FROM declared WHERE id = 2") })
 	p.up("DELETE FROM declared WHERE id > 1; ALTER TABLE declared DROP omitted, ADD other int; INSERT INTO declared (id) VALUES (6)")
 	process.Eventually(p, func() error { return p.differs("SELECT id::int FROM declared") })
 }

@@ -158,6 +158,8 @@ func (s *status) report(state string, last notice, retries uint64) []*internalv1
 			status.State, shown = connect.Snapshot, t.latest(last)
 		case t.def.Connector.GetPaused():
 			shown = t.latest(last)
+		case state == connect.Running && t.position == "" && t.def.Connector.GetCapture() != "": // its changes are not captured yet
+			status.State, shown = connect.Starting, t.latest(last)
 		default:
 			status.Behind, status.BehindUs, shown = records, micros, t.latest(last)
 		}
