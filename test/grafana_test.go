@@ -12,6 +12,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/millrace/millrace/test/systems"
 )
 
 // The dashboard's time range, and what a panel's width makes of it.
@@ -22,25 +24,12 @@ var (
 
 const grafanaInterval = "2m"
 
-// grafanaSchemas is the condition that Grafana's queries of the catalog have for the schemas of the search path.
-const grafanaSchemas = `
-          quote_ident(table_schema) IN (
-          SELECT
-            CASE WHEN trim(s[i]) = '"$user"' THEN user ELSE trim(s[i]) END
-          FROM
-            generate_series(
-              array_lower(string_to_array(current_setting('search_path'),','),1),
-              array_upper(string_to_array(current_setting('search_path'),','),1)
-            ) as i,
-            string_to_array(current_setting('search_path'),',') s
-          )`
-
 var grafanaMacro = regexp.MustCompile(`\$(__\w+)\(([^)]*)\)(,?)`)
 
 // grafanaSQL writes a query's macros out as Grafana's PostgreSQL source does.
 func grafanaSQL(t *testing.T, query string) string {
 	from, to := grafanaFrom.Format(time.RFC3339Nano), grafanaTo.Format(time.RFC3339Nano)
-	query = strings.NewReplacer("$schemas", grafanaSchemas, "$__interval_ms", "120000", "$__interval", grafanaInterval).Replace(query)
+	query = strings.NewReplacer("$__interval_ms", "120000", "$__interval", grafanaInterval).Replace(query)
 	return grafanaMacro.ReplaceAllStringFunc(query, func(macro string) string {
 		m := grafanaMacro.FindStringSubmatch(macro)
 		name, comma := m[1], m[3]
@@ -156,7 +145,7 @@ func pgText(ctx context.Context, c *pgx.Conn, query string, args []string, exten
 }
 
 // TestGrafana asks each of three nodes what Grafana's PostgreSQL source asks (testdata/grafana), by every protocol that it has used.
-// PostgreSQL gives the same answers to what isn't about the catalog: TestGrafanaPostgres.
+// PostgreSQL gives the same answers to what isn't about the catalog: TestSystemGrafanaPostgres.
 func TestGrafana(t *testing.T) {
 	t.Parallel()
 	servers := cluster(t, 3)
@@ -218,12 +207,9 @@ func TestGrafana(t *testing.T) {
 	t.Run("late records", func(t *testing.T) { lateRecords(t, servers, conns) })
 }
 
-// TestGrafanaPostgres lets PostgreSQL answer the same queries over the same rows, if there is one.
-func TestGrafanaPostgres(t *testing.T) {
-	if *nexmarkPostgres == "" {
-		t.Skip("no -postgres")
-	}
-	c, err := pgx.Connect(t.Context(), *nexmarkPostgres)
+// TestSystemGrafanaPostgres checks the expected results against PostgreSQL.
+func TestSystemGrafanaPostgres(t *testing.T) {
+	c, err := pgx.Connect(t.Context(), systems.Start(t, "postgresql").Get("POSTGRESQL_URL"))
 	if err != nil {
 		t.Fatal(err)
 	}

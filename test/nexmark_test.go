@@ -19,10 +19,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/millrace/millrace/datagen"
+	"github.com/millrace/millrace/test/systems"
 )
 
-var nexmarkPostgres = flag.String("postgres", "", "connection of an empty database of a PostgreSQL server, whose answers to Nexmark's queries "+
-	"TestNexmarkResults writes to nexmark/results.txt")
+var writeNexmark = flag.Bool("write-nexmark", false, "TestSystemNexmarkResults writes PostgreSQL's results to nexmark/results.txt")
 
 // Events of the test, and how many of them there are in a second of event time.
 const (
@@ -97,13 +97,11 @@ func nexmarkDigest(ctx context.Context, c *pgx.Conn, query string) (string, erro
 	return strconv.Itoa(len(lines)) + " " + hex.EncodeToString(h.Sum(nil)), rows.Err()
 }
 
-// TestNexmarkResults lets PostgreSQL answer the queries over the same events, if there is one.
-func TestNexmarkResults(t *testing.T) {
-	if *nexmarkPostgres == "" {
-		t.Skip("no -postgres")
-	}
+// TestSystemNexmarkResults checks the expected results against PostgreSQL.
+func TestSystemNexmarkResults(t *testing.T) {
+	systems.RequireAll(t)
 	ctx := t.Context()
-	c, err := pgx.Connect(ctx, *nexmarkPostgres)
+	c, err := pgx.Connect(ctx, systems.Start(t, "postgresql").Get("POSTGRESQL_URL"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,8 +135,13 @@ func TestNexmarkResults(t *testing.T) {
 		}
 		fmt.Fprintln(&out, q.name, d)
 	}
-	if err := os.WriteFile(nexmarkResults, []byte(out.String()), 0o644); err != nil {
-		t.Fatal(err)
+	if *writeNexmark {
+		if err := os.WriteFile(nexmarkResults, []byte(out.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := nexmarkFile(t, nexmarkResults); strings.TrimSpace(out.String()) != strings.TrimSpace(want) {
+		t.Errorf("PostgreSQL's results are\n%s\nbut %s has\n%s", &out, nexmarkResults, want)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/millrace/millrace/test/systems"
 )
 
 // pgConnect connects to a node as a client of PostgreSQL.
@@ -549,12 +550,10 @@ func sendGarbage(t *testing.T, addr string) {
 	}
 }
 
-// TestPsql runs psql's own commands, where psql is there.
-func TestPsql(t *testing.T) {
+// TestSystemPsql runs psql's own commands.
+func TestSystemPsql(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("psql"); err != nil {
-		t.Skip("no psql on this machine")
-	}
+	systems.Install(t, "postgresql")
 	s := serve(t, "a")
 	host, port, _ := net.SplitHostPort(s.pg)
 	psql := func(commands ...string) string {

@@ -14,14 +14,13 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/test/systems"
 )
 
-// TestPsqlTables holds what psql shows of tables: keys, defaults, indexes; and that it asks for nothing that isn't there.
-func TestPsqlTables(t *testing.T) {
+// TestSystemPsqlTables holds what psql shows of tables: keys, defaults, indexes; and that it asks for nothing that isn't there.
+func TestSystemPsqlTables(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("psql"); err != nil {
-		t.Skip("no psql on this machine")
-	}
+	systems.Install(t, "postgresql")
 	s := serve(t, "a")
 	host, port, _ := net.SplitHostPort(s.pg)
 	psql := func(commands ...string) string {
