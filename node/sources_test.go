@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -242,12 +243,35 @@ func TestSources(t *testing.T) {
 		defer c.mu.Unlock()
 		return differs([]string{fmt.Sprint(c.confirmed)}, fmt.Sprintf("[map[a:%d b:%d]]", limit, limit))
 	})
+	consumeCommitted(t, n, "numbers", 2*limit)
 	// Another stream of the same name has its own position.
 	n.rows(t, "DROP STREAM numbers")
 	n.rows(t, "CREATE STREAM numbers (split TEXT, n BIGINT) WITH (connector = 'counter', start = '14900')")
 	eventually(t, func() string {
 		return differs(n.rows(t, counts), "[a 100 100 14900 14999 b 100 100 14900 14999]")
 	})
+}
+
+// consumeCommitted reads a source's stream as a Kafka consumer, which must see each record once and none of an aborted transaction.
+func consumeCommitted(t *testing.T, n *inProcess, topic string, want int) {
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(n.at.Kafka), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer consumer.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for seen := map[string]bool{}; len(seen) < want; {
+		for r := range consumer.PollFetches(ctx).RecordsAll() {
+			if seen[string(r.Value)] || bytes.Contains(r.Value, []byte("half")) {
+				t.Fatalf("the consumer got %s, a duplicate or an uncommitted record", r.Value)
+			}
+			seen[string(r.Value)] = true
+		}
+		if ctx.Err() != nil {
+			t.Fatalf("the consumer got %d of %d records", len(seen), want)
+		}
+	}
 }
 
 // told is a source that sends what a test says, once.

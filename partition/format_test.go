@@ -41,6 +41,7 @@ func TestFormatVersions(t *testing.T) {
 	ahead.highest++
 	kafka.kafka, kafka.compression, kafka.uncompressed = true, 0, 0
 	kafka.highest, kafka.epoch, kafka.flags = maxTimestamp, 1<<15-1, knownFlags
+	kafka.producer |= kafkaProducer
 	for _, w := range []header{ahead, kafka} {
 		raw := make([]byte, headerLen)
 		w.encode(raw)

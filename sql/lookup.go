@@ -14,12 +14,15 @@ func inView(s *syntax.Source, pos int, name string, err error) error {
 	if !errors.As(err, &e) {
 		return err
 	}
-	message := err.Error()
+	message, hint := err.Error(), ""
 	if e.Place != nil {
-		message = e.Place.Message
+		message, hint = e.Place.Message, e.Place.Hint
 	}
 	out := fault.SQL(e.Kind, e.GetSQLState(), "view %q can't be read at %s: %s", name, s.LineCol(pos), message).WithReason(e.GetReason())
-	out.Place = &fault.Place{Message: "view \"" + name + "\" can't be read: " + message, Char: s.Char(pos)}
+	if hint != "" {
+		out.Message += "; " + hint
+	}
+	out.Place = &fault.Place{Message: "view \"" + name + "\" can't be read: " + message, Hint: hint, Char: s.Char(pos)}
 	return out
 }
 

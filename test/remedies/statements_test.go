@@ -37,7 +37,7 @@ func TestSuggestedStatementsWork(t *testing.T) {
 		{"SELECT * FROM s EMIT CHANGES", "EMIT CHANGES out", "SELECT * FROM s"},
 		{"USE other", "SET search_path", "SET search_path = public"},
 		{"CREATE STREAM more (a BIGINT) WITH (topic = 'absent', format = 'json')", "CREATE STREAM absent WITH (format = 'raw')", "CREATE STREAM absent WITH (format = 'raw'); CREATE STREAM more (a BIGINT) WITH (topic = 'absent', format = 'json')"},
-		{"ALTER STREAM absent ADD COLUMN a INT", "CREATE STREAM ... WITH (topic = ", "CREATE STREAM typed (a INT) WITH (topic = 'absent', format = 'json')"},
+		{"ALTER STREAM absent RENAME COLUMN value TO v", "CREATE STREAM ... WITH (topic = ", "CREATE STREAM typed (a INT) WITH (topic = 'absent', format = 'json')"},
 		{"CREATE SINK out FROM v WITH (connection = c)", "CREATE CONNECTION", "CREATE CONNECTION c WITH (type = 'webhook', url = 'http://" + n.HTTP + "/ingest/hooks')"},
 		{"CREATE SINK out FROM plain WITH (connection = c)", "CREATE MATERIALIZED VIEW", "CREATE MATERIALIZED VIEW kept AS SELECT * FROM plain; CREATE SINK out FROM kept WITH (connection = c)"},
 		{"CREATE CONNECTION d WITH (type = 'webhook', url = 'http://" + n.HTTP + "', token = SECRET k)", "CREATE SECRET k FROM FILE", "CREATE SECRET k FROM FILE '/proc/sys/kernel/ostype'"},
