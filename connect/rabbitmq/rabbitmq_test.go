@@ -94,6 +94,7 @@ func publisher(url, queue string) func(context.Context, []string) error {
 }
 
 func TestSystemSource(t *testing.T) {
+	systems.RequireAll(t) // the standard set has the oracle in test/brokers
 	url := server(t)
 	for _, kind := range []string{"classic", "quorum", "stream"} {
 		t.Run(kind, func(t *testing.T) {
@@ -162,6 +163,7 @@ func TestSystemAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer src.Close()
+	src.(*source).probeWait = 200 * time.Millisecond
 	err = src.Read(t.Context(), connect.Positions{queue: "100"}, &sourcecheck.Cluster{})
 	want := "stream " + queue + " was recreated or lost data after its offset 99 was read; ALTER STREAM clicks RESUME WITH (start = 'earliest') reads it from the beginning"
 	if fmt.Sprint(err) != want || connect.IsOutage(err) {
@@ -231,6 +233,7 @@ func messagesOf(ctx context.Context, url, queue string) ([]sinkcheck.Row, error)
 }
 
 func TestSystemSink(t *testing.T) {
+	systems.RequireAll(t) // the standard set has the oracle in test/brokers
 	url := server(t)
 	queue := declare(t, url, "classic")
 	sinkcheck.Run(t, sinkcheck.Target{

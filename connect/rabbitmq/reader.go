@@ -145,7 +145,7 @@ func (r *reader) hand(ctx context.Context) error {
 			return err
 		}
 		if len(batch) > 0 {
-			position = strconv.FormatInt(r.next, 10) + " " + checksum(batch[len(batch)-1].Value)
+			position = r.streamPosition(batch[len(batch)-1].Value)
 		}
 	}
 	if len(batch) > 0 {
@@ -209,10 +209,20 @@ func (r *reader) same(ctx context.Context) error {
 		return nil
 	}
 	d, err := r.firstFrom(ctx, r.next-1)
-	if err == nil && (d == nil || offsetOf(d) == r.next-1 && r.sum != "" && r.sum != checksum(d.Body)) {
+	switch kept := offsetOf(d) == r.next-1; {
+	case err != nil:
+		return err
+	case d == nil, kept && r.sum != "" && r.sum != checksum(d.Body):
 		return r.spec.Anew("stream "+r.queue, fmt.Sprint("offset ", r.next-1))
+	case kept && r.sum == "": // an earlier release stored the position
+		r.to.Reached(r.queue, r.streamPosition(d.Body))
 	}
-	return err
+	return nil
+}
+
+// streamPosition returns the position after the message with this body.
+func (r *reader) streamPosition(body []byte) string {
+	return strconv.FormatInt(r.next, 10) + " " + checksum(body)
 }
 
 func checksum(body []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(body)) }
@@ -240,7 +250,7 @@ func (r *reader) firstFrom(ctx context.Context, place any) (*amqp.Delivery, erro
 	select {
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-time.After(patience):
+	case <-time.After(r.probeWait):
 		return nil, nil
 	case d, ok := <-messages:
 		if !ok {

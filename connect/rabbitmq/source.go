@@ -32,6 +32,8 @@ type source struct {
 	gate  *connect.Gate
 	// lagEvery is how often a queue is asked how many messages wait in it.
 	lagEvery time.Duration
+	// probeWait is the time after which a stream that delivers nothing from an offset on is taken to end before it.
+	probeWait time.Duration
 	// session is in the positions of a queue: a delivery's number means nothing on another connection.
 	session string
 
@@ -50,7 +52,8 @@ func openSource(ctx context.Context, spec connect.SourceSpec) (connect.Source, e
 		return nil, err
 	}
 	s := &source{
-		spec: spec, queue: o.Text("queue"), start: start, gate: connect.NewGate(), lagEvery: 5 * time.Second, session: strconv.FormatInt(time.Now().UnixNano(), 36) + "/",
+		spec: spec, queue: o.Text("queue"), start: start, gate: connect.NewGate(), lagEvery: 5 * time.Second, probeWait: patience,
+		session: strconv.FormatInt(time.Now().UnixNano(), 36) + "/",
 	}
 	s.conn, err = dial(ctx, o, "source "+spec.Name, s.gate)
 	return s, err

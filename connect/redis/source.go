@@ -318,6 +318,9 @@ func (s *source) next(at *position, most int, to connect.Intake) (entries []entr
 	if recreated(&about, at, last) {
 		return nil, end, connect.Halt(to, s.spec.Anew("stream "+s.stream, "entry "+at.last.String()))
 	}
+	if len(last) > 0 { // an earlier release stored no checksum
+		at.sum = last[0].checksum()
+	}
 	// Once no entry up to the position remains, every further removed entry is an unread one.
 	if lost := about.added - about.length - at.count; at.count >= 0 && lost > 0 && (about.length == 0 || at.last.before(about.first)) {
 		return nil, end, s.spec.Gone(fmt.Sprintf("%d entries after %s of stream %s", lost, at.last, s.stream))

@@ -102,6 +102,21 @@ func TestConversions(t *testing.T) {
 	}
 }
 
+func TestUnitIsLearned(t *testing.T) {
+	for _, c := range []struct{ connector, first, then, want string }{
+		{"postgresql", "1735689600000", "86400000", "1970-01-02 00:00:00"},
+		{"postgresql", "1735689600000000", "1728000000000", "1970-01-21 00:00:00"},
+		{"mysql", "1735689600000000", "86400000000", "1970-01-02 00:00:00"},
+	} {
+		converter := Converter{Columns: record.Schema{column(record.Timestamp, "")}}
+		first, _ := converter.Event(event("", c.connector, c.first))
+		then, _ := converter.Event(event("", c.connector, c.then))
+		if string(first.Row) != `{"v":"2025-01-01 00:00:00"}` || string(then.Row) != `{"v":"`+c.want+`"}` {
+			t.Errorf("%+v: %s, then %s", c, first.Row, then.Row)
+		}
+	}
+}
+
 func TestStatedUnitOverridesPrecision(t *testing.T) {
 	c := Converter{Columns: record.Schema{column(record.Timestamp, "")}, Unit: record.Milliseconds}
 	if e, err := c.Event(event("", "", "2592000000")); err != nil || string(e.Row) != `{"v":2592000000}` {

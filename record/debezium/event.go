@@ -1,7 +1,7 @@
 // Package debezium converts Debezium's change events into rows in Millrace's JSON format.
 //
 // Debezium encodes many types as numbers or base64, so a value cannot be read without knowing its type. The Kafka Connect schema in the record decides where
-// there is one. Otherwise the column's declared type does, assuming Debezium's default settings. A value that cannot be converted is an error, never a guess.
+// there is one. Otherwise the column's declared type does, assuming Debezium's default settings. A value that cannot be converted is an error.
 package debezium
 
 import (
@@ -41,12 +41,13 @@ type Converter struct {
 	Columns record.Schema
 	Key     []string        // the primary key
 	Unit    record.TimeUnit // the table's time_unit, which overrides the column's precision for records without a schema
-	// Warn, if set, is called once for each column with a value that was probably written in another unit than the column implies.
+	// Warn, if set, is called once for each column with a time whose unit is in doubt.
 	Warn func(text string)
 
 	schemas  schemaCache
 	origin   string // source.connector of the latest event
 	decimals decimalMode
+	units    map[string]record.TimeUnit // what the values of columns without a precision have revealed
 	warned   map[string]bool
 }
 

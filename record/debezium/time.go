@@ -47,8 +47,8 @@ const (
 	dayMillis = 24 * 60 * 60 * 1000
 	// lastMillis is the end of the year 9999, the limit of all supported databases except PostgreSQL.
 	lastMillis = 253402300800000
-	// recentFrom and recentTo are the years 2001 and 2100 in milliseconds.
-	recentFrom, recentTo = 1_000_000_000_000, 4_102_444_800_000
+	// These are years in milliseconds. As microseconds they are all in the first seven weeks of 1970.
+	year1973, year2020, year2035, year2100 = 100_000_000_000, 1_577_836_800_000, 2_051_222_400_000, 4_102_444_800_000
 )
 
 // integer appends an integer for a column that is not numeric.
@@ -109,7 +109,10 @@ func (c *Converter) encodingOf(n int64, f record.Field) encoding {
 	case record.Time:
 		return encoding{record.Time, c.timeUnit(n, f)}
 	case record.Timestamp, record.TimestampTZ:
-		if _, infinite := infinities[record.Timestamp][n]; infinite || c.Unit == record.UnitBySize || c.Unit == record.Days {
+		if _, infinite := infinities[record.Timestamp][n]; infinite {
+			return encoding{record.Timestamp, record.Microseconds}
+		}
+		if c.Unit == record.UnitBySize || c.Unit == record.Days {
 			return encoding{record.Timestamp, c.timestampUnit(n, f)}
 		}
 	}
@@ -124,9 +127,10 @@ func (c *Converter) timeUnit(n int64, f record.Field) record.TimeUnit {
 	case n > dayMillis*1000 && !c.fromPostgreSQL():
 		return record.Nanoseconds
 	case n > dayMillis:
+		c.learn(f, record.Microseconds)
 	case hasPrecision(f) && f.Declared.Size <= 3:
 		return record.Milliseconds
-	case !hasPrecision(f) && n > 0:
+	case !hasPrecision(f) && n > 0 && c.units[f.Name] == record.UnitBySize:
 		c.warn(n, f, record.Microseconds)
 	}
 	return record.Microseconds
@@ -134,26 +138,44 @@ func (c *Converter) timeUnit(n int64, f record.Field) record.TimeUnit {
 
 func (c *Converter) fromPostgreSQL() bool { return c.origin == "" || c.origin == "postgresql" }
 
-// timestampUnit depends on the database, because a timestamp without a stated precision has six digits in PostgreSQL, but at most three in MySQL and SQL Server.
+// timestampUnit returns the unit that the column's precision implies. Without a precision, the column's earlier values decide, and then the database: its
+// default is six digits in PostgreSQL, but at most three in MySQL and SQL Server.
 func (c *Converter) timestampUnit(n int64, f record.Field) record.TimeUnit {
-	beyond := func(limit int64) bool { return !c.fromPostgreSQL() && (n >= limit || n <= -limit) }
-	millis := !c.fromPostgreSQL()
-	if hasPrecision(f) {
-		millis = f.Declared.Size <= 3
-	}
+	beyond := func(limit int64) bool { return n >= limit || n <= -limit }
 	switch {
-	case beyond(lastMillis * 1000):
+	case beyond(lastMillis*1000) && !c.fromPostgreSQL():
 		return record.Nanoseconds
+	case hasPrecision(f) && f.Declared.Size > 3:
+		return record.Microseconds
+	case hasPrecision(f) && n >= year1973*1000 && n < year2100*1000 && beyond(lastMillis): // the upstream column is more precise
+		return record.Microseconds
+	case hasPrecision(f):
+		return record.Milliseconds
 	case beyond(lastMillis):
-	case millis:
-		if n > 2*recentTo && n < lastMillis-dayMillis || n >= recentFrom*1000 && n < recentTo*1000 {
+		c.learn(f, record.Microseconds)
+		return record.Microseconds
+	case c.units[f.Name] != record.UnitBySize:
+		return c.units[f.Name]
+	case !c.fromPostgreSQL():
+		if n > 2*year2100 && n < lastMillis-dayMillis {
 			c.warn(n, f, record.Milliseconds)
 		}
 		return record.Milliseconds
-	case !hasPrecision(f) && n >= recentFrom && n < recentTo:
+	case n >= year2020 && n < year2035: // much more likely a TIMESTAMP(3) of today than a time between 19 and 24 January 1970
+		c.learn(f, record.Milliseconds)
+		c.warn(n, f, record.Milliseconds)
+		return record.Milliseconds
+	case n >= year1973 && n < year2100:
 		c.warn(n, f, record.Microseconds)
 	}
 	return record.Microseconds
+}
+
+func (c *Converter) learn(f record.Field, unit record.TimeUnit) {
+	if c.units == nil {
+		c.units = map[string]record.TimeUnit{}
+	}
+	c.units[f.Name] = unit
 }
 
 func (c *Converter) warn(n int64, f record.Field, unit record.TimeUnit) {
@@ -164,8 +186,8 @@ func (c *Converter) warn(n int64, f record.Field, unit record.TimeUnit) {
 		c.warned = map[string]bool{}
 	}
 	c.warned[f.Name] = true
-	c.Warn(fmt.Sprintf("column %q: the records have no schema, so %d was read in %s, as the type %s implies; if the upstream column has another precision, "+
-		"recreate the table with that precision, or set value.converter.schemas.enable=true in the Debezium connector", f.Name, n, unit, f.TypeName()))
+	c.Warn(fmt.Sprintf("column %q: the records have no schema and the column has no precision, so %d was read in %s; if that is wrong, recreate the table with "+
+		"the upstream precision, such as %s(3), or set value.converter.schemas.enable=true in the Debezium connector", f.Name, n, unit, f.Type))
 }
 
 // withEra rewrites the years of ISO 8601 that PostgreSQL's syntax lacks: +12345 is 12345, and -0043 is 44 BC.
