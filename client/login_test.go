@@ -43,7 +43,13 @@ func TestPlaintextLogin(t *testing.T) {
 		var refused *fault.Error
 		h := &handshake{insecure.NewCredentials(), &o.login, func(e *fault.Error) { refused = e }}
 		_, _, err := h.ClientHandshake(context.Background(), "", farConn{from: c.from, to: c.to})
-		if Reason(err) != c.want || (refused == nil) != (err == nil) {
+		if (refused == nil) != (err == nil) {
+			t.Fatalf("the handshake returns %v, but reports %v", err, refused)
+		}
+		if refused != nil { // callers get this error, since gRPC does not pass the handshake's on
+			err = refused
+		}
+		if Reason(err) != c.want {
 			t.Errorf("%s to %s with %d options: %v, want %q", c.from, c.to, len(c.opts), err, c.want)
 		}
 	}

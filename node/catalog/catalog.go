@@ -108,7 +108,10 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 	for _, v := range st.PlainViews {
 		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql}
 	}
-	c.setPolicy(nil)
+	if len(st.Access.GetRoles()) > 0 { // the policy then depends on the definitions too; see derived
+		prev = nil
+	}
+	c.setPolicy(prev)
 	c.remember()
 	c.rememberCalls()
 	return c, nil

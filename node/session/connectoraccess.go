@@ -55,8 +55,13 @@ func (s *Session) mayResume(st *syntax.AlterConnector) error {
 	if err := s.owns(st.Name); err != nil || st.Paused {
 		return err
 	}
+	return s.mayRun(st.Name)
+}
+
+// mayRun refuses to use a source or sink whose owner has lost the privileges on its connection or its input.
+func (s *Session) mayRun(name string) error {
 	for _, u := range s.n.catalog().Unauthorized() {
-		if u.Name == st.Name {
+		if u.Name == name {
 			return u.Refusal
 		}
 	}

@@ -39,12 +39,12 @@ func (s *Session) resync(ctx context.Context, st *syntax.Resync, out output) (st
 // mayVerify requires ownership, because VERIFY loads the other system and reads it with the connector's credentials. The sample keys of a sink also
 // require SELECT on its input.
 func (s *Session) mayVerify(st *syntax.Verify) error {
-	return cmp.Or(s.owns(st.Name), s.mayReadInput(st.Name))
+	return cmp.Or(s.owns(st.Name), s.mayReadInput(st.Name), s.mayRun(st.Name))
 }
 
 // mayResync is mayVerify for RESYNC, whose errors can contain rows.
 func (s *Session) mayResync(st *syntax.Resync) error {
-	return cmp.Or(s.owns(st.Name), s.mayReadInput(st.Name))
+	return cmp.Or(s.owns(st.Name), s.mayReadInput(st.Name), s.mayRun(st.Name))
 }
 
 // mayReadInput requires SELECT on the input of a sink. It accepts the names of other objects.

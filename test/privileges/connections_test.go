@@ -60,7 +60,9 @@ func TestUsageDoesNotChooseTheDestination(t *testing.T) {
 		c.admin.do("REVOKE %s FROM dev", grant)
 		c.admin.awaits("SHOW SINKS", "paused", true)
 		c.admin.awaits("SHOW PROBLEMS", "GRANT "+grant+" TO dev", true)
-		dev.refused("42501", "GRANT "+grant+" TO dev", "ALTER SINK s RESUME")
+		for _, sql := range []string{"ALTER SINK s RESUME", "ALTER SINK s RESYNC", "VERIFY SINK s"} {
+			dev.refused("42501", "GRANT "+grant+" TO dev", sql)
+		}
 		c.admin.do("GRANT %s TO dev", grant)
 		dev.do("ALTER SINK s RESUME")
 	}
