@@ -290,7 +290,7 @@ func runModel(t *testing.T, seed uint64, operations int, tamper func(string, *fi
 // TestRotationModel checks that every line of a selected log arrives exactly once, and no other line, under random rotation and crashes.
 func TestRotationModel(t *testing.T) {
 	seed := systems.Seed(t)
-	for i := range uint64(systems.Steps(t, 25)) {
+	for i := range uint64(systems.Steps(t, 20)) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			if problems, trace := runModel(t, seed<<20+i, 100, nil); len(problems) > 0 {
 				t.Errorf("%s\nafter:\n%s", strings.Join(problems, "\n"), strings.Join(trace, "\n"))

@@ -256,10 +256,11 @@ func (s *scan) mayHold(c *candidate, t *tracked) bool {
 	if !nearby(c, t) {
 		return false
 	}
-	style, _ := rotationOf(t.Origin, c.path)
+	style, label := rotationOf(t.Origin, c.path)
 	if style == infixed && !isGzip(c.path) {
-		_, err := os.Lstat(t.Origin) // copytruncate leaves the log in place
-		return err == nil && !s.excluded(c, t.Path)
+		// app-2.log is more likely another log than a copy of app.log, unless app.log still exists as it does after copytruncate.
+		_, err := os.Lstat(t.Origin)
+		return (err == nil || datedLabel.MatchString(label)) && !s.excluded(c, t.Path)
 	}
 	return style == suffixed || isGzip(c.path)
 }

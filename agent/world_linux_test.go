@@ -98,11 +98,6 @@ func (w *world) must(err error) {
 
 func (w *world) path(name string) string { return filepath.Join(w.dir, name) }
 
-func (w *world) exists(name string) bool {
-	_, err := os.Lstat(w.path(name))
-	return err == nil
-}
-
 // start starts the agent, which does nothing until it is stepped.
 func (w *world) start() {
 	w.in = newFiles(w.cfg, nil, "", &w.queue, slog.New(slog.DiscardHandler))
