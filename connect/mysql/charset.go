@@ -23,6 +23,7 @@ type charset struct {
 	name       string
 	conn       *conn
 	characters map[string]character // by their bytes
+	identical  [256]bool            // the bytes that are known to be their own conversion
 }
 
 type character struct {
@@ -55,6 +56,10 @@ func (c *charset) decode(ctx context.Context, text []byte, key bool) ([]byte, er
 	default:
 		out = make([]byte, 0, len(text)+8)
 		for len(text) > 0 {
+			if c.identical[text[0]] {
+				out, text = append(out, text[0]), text[1:]
+				continue
+			}
 			n := c.width(text)
 			ch, cached := c.characters[string(text[:n])]
 			if !cached {
@@ -119,6 +124,7 @@ func (c *charset) learn(ctx context.Context, text []byte) error {
 	for i, raw := range unknown {
 		converted, back := rows[0][2*i], rows[0][2*i+1]
 		replaced := converted == "?" && raw != "?" || converted == string(utf8.RuneError) && back != raw
+		c.identical[raw[0]] = len(raw) == 1 && raw[0] < utf8.RuneSelf && converted == raw
 		c.characters[raw] = character{text: converted, valid: utf8.RuneCountInString(converted) == 1 && !replaced, reversible: back == raw}
 	}
 	return nil

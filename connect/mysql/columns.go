@@ -180,6 +180,17 @@ func (o *origin) isRoundedBy(f record.Field) bool {
 	return false
 }
 
+// exceeds reports whether this column may have values that are too large for a Millrace column of the same type.
+func (o *origin) exceeds(f record.Field) bool {
+	switch f.Declared.Kind {
+	case record.DeclaredVarchar:
+		return f.Declared.Size > 0 && o.Size > int(f.Declared.Size)
+	case record.DeclaredSmallint, record.DeclaredInteger, record.DeclaredNumeric:
+		return !f.Declared.Widens(o.field().Declared)
+	}
+	return false
+}
+
 // keepsKeysApart reports whether different values remain different in a Millrace column.
 func (o *origin) keepsKeysApart(f record.Field) bool {
 	return f.Type == o.field().Type || f.Type != record.Boolean && f.Type != record.Double && f.Type != record.JSONB

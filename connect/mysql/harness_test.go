@@ -38,11 +38,14 @@ var flavors = []flavor{
 	{"mysql-9", "mysql", []string{"VERSION=9"}, false},
 }
 
-func eachFlavor(t *testing.T, test func(t *testing.T, f flavor)) {
+func eachFlavor(t *testing.T, test func(t *testing.T, f flavor)) { mainlyOn(t, "", test) }
+
+// mainlyOn is like eachFlavor, but the standard set runs the test only on the server with the given script, to save time.
+func mainlyOn(t *testing.T, script string, test func(t *testing.T, f flavor)) {
 	systems.Require(t)
 	for _, f := range flavors {
 		t.Run(f.name, func(t *testing.T) {
-			if !f.standard {
+			if !f.standard || script != "" && script != f.script {
 				systems.RequireAll(t)
 			}
 			t.Parallel()

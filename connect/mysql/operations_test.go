@@ -26,7 +26,7 @@ func (u *upstream) await(query, want string) {
 const countReaders = "SELECT count(*) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'"
 
 func TestSystemHundredTables(t *testing.T) {
-	eachFlavor(t, func(t *testing.T, f flavor) {
+	mainlyOn(t, "mariadb", func(t *testing.T, f flavor) {
 		u := newUpstream(t, f.start(t))
 		c := newCluster(t, u.address, u.database)
 		var names, updates []string
@@ -54,7 +54,7 @@ func TestSystemHundredTables(t *testing.T) {
 // TestSystemSnapshotUnderLoad kills the node during a snapshot while rows change. An open transaction must not delay the snapshot, and a locked table must not
 // delay another table.
 func TestSystemSnapshotUnderLoad(t *testing.T) {
-	eachFlavor(t, func(t *testing.T, f flavor) {
+	mainlyOn(t, "mysql", func(t *testing.T, f flavor) {
 		u := newUpstream(t, f.shared(t))
 		c := newCluster(t, u.address, u.database)
 		const rows = 40_000
@@ -137,7 +137,7 @@ func TestSystemSemisynchronousCommit(t *testing.T) {
 }
 
 func TestSystemLostLog(t *testing.T) {
-	eachFlavor(t, func(t *testing.T, f flavor) {
+	mainlyOn(t, "mysql", func(t *testing.T, f flavor) {
 		u := newUpstream(t, f.start(t))
 		c := newCluster(t, u.address, u.database)
 		u.run("CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE live (id INT PRIMARY KEY)")
@@ -192,7 +192,7 @@ func TestSystemLostLog(t *testing.T) {
 
 // TestSystemFailover moves a capture to a replica whose binary log has other coordinates.
 func TestSystemFailover(t *testing.T) {
-	eachFlavor(t, func(t *testing.T, f flavor) {
+	mainlyOn(t, "mariadb", func(t *testing.T, f flavor) {
 		primary := newUpstream(t, f.start(t))
 		gtids := f.script == "mariadb" || strings.Contains(fmt.Sprint(f.env), withGTIDs)
 		f.env = append(slices.Clone(f.env), "OPTIONS=--server-id=2")
@@ -231,7 +231,7 @@ func TestSystemFailover(t *testing.T) {
 
 // TestSystemRequirements applies each remedy that CREATE TABLE recommends, starting from a user without privileges.
 func TestSystemRequirements(t *testing.T) {
-	eachFlavor(t, func(t *testing.T, f flavor) {
+	mainlyOn(t, "mariadb", func(t *testing.T, f flavor) {
 		u := newUpstream(t, f.start(t))
 		c := newCluster(t, u.address, u.database)
 		u.run("CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE t (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES p (id) ON DELETE CASCADE)")

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +37,8 @@ type reader struct {
 }
 
 func newReader(c *capture, s *server, to connect.CaptureIntake) *reader {
-	r := &reader{capture: c, server: s, to: to, checkAt: time.Now().Add(checkCycle)}
+	r := &reader{capture: c, server: s, to: to, checkAt: time.Now().Add(minCheckInterval)}
+	r.checked = rand.IntN(1 + len(c.spec.Tables)) // a capture that is reopened often must not always check the same tables
 	for i := range c.spec.Tables {
 		if table := &c.spec.Tables[i]; !table.Inactive {
 			f, err := newFeed(table, s.fold(c.names[i]), to.Table(i))

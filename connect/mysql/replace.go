@@ -49,7 +49,7 @@ func (s *sink) register(ctx context.Context) error {
 	}
 	filled, err := s.Filled(ctx)
 	if err != nil || filled && !shared {
-		return err
+		return ignoreUnavailable(err) // a sink that only inserts needs no SELECT privilege
 	}
 	return s.setSoleWriter(ctx, !shared)
 }

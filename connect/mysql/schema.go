@@ -138,7 +138,8 @@ func (f *feed) fit(ctx context.Context, d *definition) error {
 		}
 		// A column that the user declared with another type is left alone.
 		widened := was != nil && was.typeText() != now.typeText() && evolveType(was, now) != incompatible && c.Type == was.field().Type && now.Type != "json"
-		if field := now.field(); widened || now.isRoundedBy(c) && c.Type == field.Type {
+		resync := f.phase == unplaced && old != nil && now.exceeds(c)
+		if field := now.field(); widened || (resync || now.isRoundedBy(c)) && c.Type == field.Type {
 			if field.Name = c.Name; field.Type != c.Type {
 				// A column cannot change from an integer to NUMERIC. The upper half of BIGINT UNSIGNED becomes dead letters.
 				field = record.Field{Name: c.Name, Type: c.Type}
@@ -199,6 +200,12 @@ func (r *reader) redefine(ctx context.Context, f *feed) error {
 		f.stop("%v", refusal)
 		return r.endUnit(ctx)
 	}
+	if stale != "" { // committed first, because the reason may not be evident once fit has altered the table
+		f.invalidate(stale)
+		if err = r.endUnit(ctx); err != nil || f.phase != following {
+			return err
+		}
+	}
 	if err = f.fit(ctx, d); err != nil {
 		return r.handleTableError(ctx, f, err)
 	}
@@ -211,9 +218,7 @@ func (r *reader) redefine(ctx context.Context, f *feed) error {
 		}
 	}
 	f.state.Definition, f.state.Captured, f.state.Altered, f.dirty = d, columnNames(f.Columns), nil, true
-	if r.bind(f); stale != "" {
-		f.invalidate(stale)
-	}
+	r.bind(f)
 	return r.endUnit(ctx)
 }
 

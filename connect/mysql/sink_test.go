@@ -307,6 +307,23 @@ func testSinkKeepsOthersRows(t *testing.T, given map[string]string, c *conn) {
 	expect(t, ask(t, c, "SELECT * FROM t"), "1\n7")
 }
 
+func TestSystemSinkWithFewPrivileges(t *testing.T) { onBoth(t, testSinkWithFewPrivileges) }
+
+// The grants that sufficed before the table of owners existed still suffice.
+func testSinkWithFewPrivileges(t *testing.T, given map[string]string, c *conn) {
+	ask(t, c, "CREATE TABLE t (id INT)")
+	newTarget(t, given, c, "t", "id bigint").write(true, []string{"1"})
+	user := given["database"] + "@'127.0.0.1'"
+	given["user"] = given["database"]
+	ask(t, c, "CREATE USER "+user+" IDENTIFIED BY 'root'")
+	ask(t, c, "GRANT INSERT ON t TO "+user)
+	for _, table := range []string{progressTable, ownersTable} {
+		ask(t, c, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+table+" TO "+user)
+		newTarget(t, given, c, "t", "id bigint").write(true, []string{"2"})
+	}
+	expect(t, ask(t, c, "SELECT * FROM t"), "1\n2\n2")
+}
+
 func TestConfig(t *testing.T) {
 	for options, want := range map[string]string{
 		"url=mysql://app@db/shop": "app@db:3306/shop", "jdbc.url=jdbc:mysql://db:7/shop user=app": "app@db:7/shop", "host=db port=7 user=app database=x": "app@db:7/x",

@@ -10,7 +10,7 @@ import (
 )
 
 func TestSystemSinkOracle(t *testing.T) {
-	eachFlavor(t, func(t *testing.T, f flavor) {
+	mainlyOn(t, "mysql", func(t *testing.T, f flavor) {
 		server := f.start(t)
 		u := newUpstream(t, server)
 		p := proxy.Start(t, u.address)

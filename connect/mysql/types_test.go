@@ -154,7 +154,7 @@ func checkJSONDoubles(t *testing.T, c cluster, u *upstream) {
 
 // TestSystemSnapshotKeys reads tables of several chunks whose keys are ordered differently from their texts.
 func TestSystemSnapshotKeys(t *testing.T) {
-	eachFlavor(t, func(t *testing.T, f flavor) {
+	mainlyOn(t, "mysql", func(t *testing.T, f flavor) {
 		u := newUpstream(t, f.shared(t))
 		c := newCluster(t, u.address, u.database)
 		keys := map[string]string{
