@@ -236,7 +236,7 @@ func (c *capture) Scan(ctx context.Context, each func(connect.Record) error) (fu
 	if err != nil {
 		return nil, err
 	}
-	if err = checkDeclaration(name, d, table); err != nil {
+	if err = (&feed{CapturedTable: table, upstream: name}).unfit(d); err != nil {
 		return nil, err
 	}
 	if _, err = s.run(ctx, "SET SESSION lock_wait_timeout = 60"); err != nil {

@@ -139,12 +139,9 @@ func (f *feed) fit(ctx context.Context, d *definition) error {
 		// A column that the user declared with another type is left alone.
 		widened := was != nil && was.typeText() != now.typeText() && evolveType(was, now) != incompatible && c.Type == was.field().Type && now.Type != "json"
 		resync := f.phase == unplaced && old != nil && now.exceeds(c)
-		if field := now.field(); widened || (resync || now.isRoundedBy(c)) && c.Type == field.Type {
-			if field.Name = c.Name; field.Type != c.Type {
-				// A column cannot change from an integer to NUMERIC. The upper half of BIGINT UNSIGNED becomes dead letters.
-				field = record.Field{Name: c.Name, Type: c.Type}
-			}
-			wanted, altered.Columns[i] = append(wanted, field), field
+		if widened || (resync || now.isRoundedBy(c)) && c.Type == now.field().Type {
+			altered.Columns[i] = widen(c, now.field())
+			wanted = append(wanted, altered.Columns[i])
 		}
 	}
 	if err := altered.unfit(d); err != nil {
@@ -154,6 +151,20 @@ func (f *feed) fit(ctx context.Context, d *definition) error {
 		return nil
 	}
 	return f.intake.Alter(ctx, wanted)
+}
+
+// widen returns a column that holds its present values and those of an upstream column.
+func widen(c, upstream record.Field) record.Field {
+	have, need := c.Declared, upstream.Declared
+	switch {
+	case c.Type != upstream.Type: // an integer cannot become NUMERIC, so the upper half of BIGINT UNSIGNED becomes dead letters
+		need = record.Declared{}
+	case have.Kind == record.DeclaredNumeric && need.Kind == record.DeclaredNumeric:
+		need.Scale = max(have.Scale, need.Scale)
+		need.Size = need.Scale + max(have.Size-have.Scale, upstream.Declared.Size-upstream.Declared.Scale)
+	}
+	c.Declared = need
+	return c
 }
 
 // newColumns returns the upstream columns to add. A table that omits an earlier upstream column has a deliberate selection, and gets none.
