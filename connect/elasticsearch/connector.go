@@ -23,7 +23,7 @@ func Connector() *connect.Connector {
 			connect.Option{Name: "api_key", Secret: true, Help: "instead of user and password: the encoded key"}),
 		Sink: []connect.Option{
 			{Name: "index", Aliases: []string{"table"}, Required: true, Help: "created when the first document comes, unless the server forbids it"},
-			{Name: "exact_keys", Kind: connect.Bool, Default: "false", Help: "whether a NULL in a key of several columns differs from an empty text in _id; true for new sinks"},
+			{Name: "exact_keys", Kind: connect.Bool, Default: "false", Help: "whether NULL in a key differs from an empty text and from 0 in _id; true for new sinks"},
 		},
 		Target: func(o connect.Options) (string, string) {
 			return "index", strings.TrimSuffix(o.Text("url"), "/") + "/" + o.Text("index")

@@ -88,7 +88,12 @@ func (s *sink) Notice() string { return strings.Join(s.notices, "; ") }
 
 // NewDefaults implements connect.Defaulter.
 func (s *sink) NewDefaults() map[string]string {
-	if slices.ContainsFunc(s.spec.Key, func(i int) bool { return s.spec.Columns[i].Type == record.Text }) && len(s.spec.Key) > 1 {
+	// Without the option, NULL is the same as an empty text in a key of several columns, and the same as 0 in a NUMERIC column.
+	ambiguous := func(i int) bool {
+		t := s.spec.Columns[i].Type
+		return t == record.Numeric || t == record.Text && len(s.spec.Key) > 1
+	}
+	if slices.ContainsFunc(s.spec.Key, ambiguous) {
 		return map[string]string{"exact_keys": "true"}
 	}
 	return nil
@@ -140,7 +145,7 @@ func (s *sink) documentID(change *connect.Change) (string, error) {
 		key[i] = change.Row[c]
 	}
 	id := connect.RowKey(key)
-	if len(key) > 1 && s.spec.Options.Bool("exact_keys") {
+	if s.spec.Options.Bool("exact_keys") && (len(key) > 1 || key[0].Null && key[0].Type == record.Numeric) {
 		id = keyWithNulls(key)
 	}
 	if len(id) == 0 || len(id) > longestID { // the server would reject the whole request
@@ -149,7 +154,7 @@ func (s *sink) documentID(change *connect.Change) (string, error) {
 	return string(id), nil
 }
 
-// keyWithNulls is connect.RowKey of several columns, with null instead of an empty string for NULL.
+// keyWithNulls returns a key as a JSON array of texts, as connect.RowKey does for several columns, but with null for NULL.
 func keyWithNulls(key []record.Value) []byte {
 	id := []byte{'['}
 	for i, v := range key {

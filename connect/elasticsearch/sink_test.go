@@ -221,6 +221,28 @@ func TestKeys(t *testing.T) {
 	}
 }
 
+func TestNullKeys(t *testing.T) {
+	null, zero := record.Value{Type: record.Numeric, Null: true}, record.Value{Type: record.Numeric, Bytes: []byte("0.0")}
+	for _, test := range []struct {
+		exact, want string
+		key         []record.Value
+	}{
+		{"true", `[null]`, []record.Value{null}},
+		{"true", `0`, []record.Value{zero}},
+		{"true", `[null,"0"]`, []record.Value{null, zero}},
+		{"false", `["0","0"]`, []record.Value{null, zero}}, // the format of existing indices
+	} {
+		o, err := connect.ParseOptions(Connector().Sink, map[string]string{"index": "a", "exact_keys": test.exact})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &sink{spec: connect.SinkSpec{Options: o, Key: []int{0, 1}[:len(test.key)]}}
+		if got, err := s.documentID(&connect.Change{Row: test.key}); got != test.want || err != nil {
+			t.Errorf("got %s (%v), want %s", got, err, test.want)
+		}
+	}
+}
+
 // TestAnswers: what an index says of single documents.
 func TestAnswers(t *testing.T) {
 	for _, test := range []struct {

@@ -84,3 +84,14 @@ func TestSystemDuplicateKeys(t *testing.T) {
 	})
 	s.verify(s.URL(), "2 0 0 1")
 }
+
+// TestSystemManyDeadLetters checks that the limit on dead letters keeps some of a snapshot, all of whose rows have the same tick.
+func TestSystemManyDeadLetters(t *testing.T) {
+	s := newScenario(t)
+	s.SQL("CREATE TABLE t (k bigint PRIMARY KEY, v numeric); INSERT INTO t SELECT i, %s FROM generate_series(1, 11200) i", strings.Repeat("7", 40))
+	s.SQL("CREATE SINK s FROM t WITH (connection = m, collection = 'c')")
+	sinkcheck.CatchUp(t, s.Node)
+	if got := s.SQL("SELECT count(*) BETWEEN 10000 AND 11000, count(*) FROM dead_letters('s')")[0]; got[0] != "t" {
+		t.Errorf("%s dead letters are kept, want about 10,000", got[1])
+	}
+}

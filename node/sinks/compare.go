@@ -3,6 +3,7 @@ package sinks
 import (
 	"context"
 	"hash/maphash"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/connect"
@@ -144,14 +145,16 @@ func (c *comparison) findExtra(ctx context.Context) error {
 
 // keyText returns the key of a row for messages.
 func (w *Work) keyText(row []record.Value) string {
-	key := make([]record.Value, len(w.Sink.Key))
+	parts := make([]string, len(w.Sink.Key))
 	for i, column := range w.Sink.Key {
-		key[i] = row[column]
+		if parts[i] = string(record.AppendTextValue(nil, row[column])); row[column].Null {
+			parts[i] = "NULL"
+		}
 	}
-	if len(key) == 1 && key[0].Null {
-		return "NULL"
+	if len(parts) == 1 {
+		return parts[0]
 	}
-	return string(connect.RowKey(key))
+	return "(" + strings.Join(parts, ", ") + ")"
 }
 
 // A keyFilter has filterBits bits (16 MiB) and sets filterHashes of them per key. With 10 million keys, it has 0.4% false positives.

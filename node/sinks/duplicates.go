@@ -44,14 +44,14 @@ func (s *session) reportDuplicates(ctx context.Context) error {
 	r := &refuser{session: s, ctx: ctx}
 	for _, key := range keys {
 		// The change is a deletion so that the dead letter shows only the key. Its ID is the same in every session, so it is stored once.
-		c := &connect.Change{Delete: true, Row: make([]record.Value, len(s.Sink.Columns)), Tick: uint64(s.Created), Number: hashed(connect.RowKey(key))}
-		if d.reported[c.Number] || len(d.reported) == maxReported {
-			continue
-		}
-		d.reported[c.Number] = true
+		c := &connect.Change{Delete: true, Row: make([]record.Value, len(s.Sink.Columns)), Tick: uint64(s.Created)}
 		for i, column := range s.Sink.Key {
 			c.Row[column] = key[i]
 		}
+		if c.Number = hashed([]byte(s.keyText(c.Row))); d.reported[c.Number] || len(d.reported) == maxReported {
+			continue
+		}
+		d.reported[c.Number] = true
 		if err := r.refuse(c, errDuplicateKey); err != nil {
 			return err
 		}

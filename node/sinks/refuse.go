@@ -86,9 +86,3 @@ func (s *session) loadDeadLetters(ctx context.Context) error {
 	s.dead = dead
 	return nil
 }
-
-// checkRepairable records whether RESYNC is supported, which decides for how long dead letters are reported.
-func (s *session) checkRepairable(ctx context.Context) {
-	_, err := s.comparer(ctx, s.sink)
-	s.repairable.Store(fault.KindOf(err) != fault.Unsupported)
-}

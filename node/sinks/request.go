@@ -100,10 +100,14 @@ func (w *Writer) submit(ctx context.Context, r *request) (answer, error) {
 			}
 			next = w.channels().next
 		case <-poll.C:
-			if status := w.Status(); next != nil && status.Retries >= before+requestAttempts {
+			if err := w.unsupported.Load(); err != nil {
+				return answer{}, *err
+			}
+			// The writer is also woken after the last attempt, so that a failed request does not leave it waiting.
+			status := w.Status()
+			if w.Retry(); next != nil && status.Retries >= before+requestAttempts {
 				return answer{}, &FailingError{status.Error}
 			}
-			w.Retry()
 		case <-w.channels().ended.Done():
 			return answer{}, ErrWriterEnded
 		case <-ctx.Done():
@@ -112,8 +116,20 @@ func (w *Writer) submit(ctx context.Context, r *request) (answer, error) {
 	}
 }
 
+// checkSupport records whether the sink supports VERIFY and RESYNC. Asking the writer's own sink avoids a second connection, which would make some
+// brokers disconnect the first.
+func (s *session) checkSupport(ctx context.Context) {
+	if _, err := s.comparer(ctx, s.sink); fault.KindOf(err) == fault.Unsupported {
+		s.unsupported.Store(&err)
+	}
+}
+
 // serve answers the pending request. The target is as of s.at.
 func (s *session) serve(ctx context.Context) error {
+	if err := s.unsupported.Load(); err != nil {
+		s.reply(answer{err: *err})
+		return nil
+	}
 	if s.pending.resync {
 		return s.resync(ctx)
 	}
@@ -137,12 +153,6 @@ func (s *session) reply(a answer) {
 
 // resync writes all rows, and has the sink delete all others.
 func (s *session) resync(ctx context.Context) error {
-	if _, err := s.comparer(ctx, s.sink); fault.KindOf(err) == fault.Unsupported {
-		s.reply(answer{err: err})
-		return nil
-	} else if err != nil {
-		return err
-	}
 	if err := s.sameTarget(ctx); err != nil {
 		return err
 	}

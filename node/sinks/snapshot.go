@@ -22,7 +22,7 @@ func (s *session) whole(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, gathers := s.sink.(connect.Gatherer); s.at != 0 || s.keepsTick || s.repairable.Load() || gathers {
+	if _, gathers := s.sink.(connect.Gatherer); s.at != 0 || s.keepsTick || s.unsupported.Load() == nil || gathers {
 		return s.writeWhole(ctx, &connect.Commit{Tick: uint64(tick), Previous: uint64(s.at)})
 	}
 	return s.pinnedSnapshot(ctx, tick)

@@ -38,9 +38,9 @@ type Writer struct {
 	rows    atomic.Uint64
 	refused atomic.Uint64
 
-	repairable atomic.Bool // the sink supports RESYNC
-	once       sync.Once   // initializes requests
-	requests   requests
+	unsupported atomic.Pointer[error] // why the sink does not support VERIFY and RESYNC; nil if it does, or if that is not known yet
+	once        sync.Once             // initializes requests
+	requests    requests
 
 	mu    sync.Mutex
 	since time.Time // when the batch that is being written was handed over; zero: none is
@@ -82,7 +82,7 @@ func (w *Writer) Status() Status {
 	s.State, s.Error, s.At, s.Retries = w.health.Report()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.dead.Count > 0 && (w.repairable.Load() || time.Since(w.dead.At) < reportDeadFor) {
+	if w.dead.Count > 0 && (w.unsupported.Load() == nil || time.Since(w.dead.At) < reportDeadFor) {
 		s.DeadLetters = w.dead.Count
 	}
 	if w.dead.Count > 0 && (s.Error == "" || s.State == connect.Running && w.dead.At.After(s.At)) {
@@ -147,7 +147,7 @@ func (w *Writer) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.checkRepairable(ctx)
+	s.checkSupport(ctx)
 	if s.at, s.keepsTick = s.progress.Tick, kept; kept {
 		s.at = max(ids.Tick(tick), s.progress.From)
 	}

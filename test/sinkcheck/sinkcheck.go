@@ -1,7 +1,9 @@
-// Package sinkcheck is the test that the sink of every connector passes: a view's changes are written by writers that are killed between and within
-// their writes, and by some that don't know yet that another one has taken over; then the target has the view's rows, and no others.
+// Package sinkcheck has the tests that every sink passes.
 //
-// MILLRACE_SINKCHECK=long writes 200,000 changes over 5,000 keys, else it is few.
+// Run tests a connector in this process. Writers are killed between and within their writes, and some continue after another writer has taken over. The
+// target must then have exactly the rows of the view. Oracle tests a connector in the real binary, with extreme values and faults on both sides.
+//
+// MILLRACE_SEED and MILLRACE_SCALE change the seed and the length of both.
 package sinkcheck
 
 import (
@@ -9,7 +11,6 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/systems"
 )
 
 // Columns are those of the view: the target must have them. The first one is its key.
@@ -75,11 +77,7 @@ type check struct {
 
 // Run runs the test.
 func Run(t *testing.T, target Target) {
-	seed, changes, keys := uint64(1), 6000, 200
-	if os.Getenv("MILLRACE_SINKCHECK") == "long" {
-		seed, changes, keys = uint64(time.Now().UnixNano()), 200_000, 5000
-	}
-	t.Logf("seed %d: %d changes over %d keys", seed, changes, keys)
+	seed, changes, keys := systems.Seed(t), systems.Steps(t, 6000), min(systems.Steps(t, 200), 5000)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := &check{T: t, target: target, rng: rng, history: newHistory(rng, changes, keys), whole: true}
 	if target.Rule == Atomic {
