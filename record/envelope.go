@@ -46,7 +46,7 @@ func (e *Envelope) Open(value []byte) ([]byte, error) {
 			return rest, nil
 		}
 		return nil, fault.SQL(fault.Invalid, "22P02", "the record isn't JSON: it is written with schema %d of a schema registry, in Avro or protobuf. "+
-			"Protobuf is read with format = 'protobuf'; Avro with connector = 'kafka' and a registry that knows this schema, which fits the record", binary.BigEndian.Uint32(value[1:]))
+			"Protobuf is read with format = 'protobuf'; Avro with format = 'avro', and by a source with a registry that has a schema that fits the record", binary.BigEndian.Uint32(value[1:]))
 	case e.format == "json" && string(value) == "null": // as Connect writes deletions without schemas
 		return nil, nil
 	case e.format == "json" && !e.whole:

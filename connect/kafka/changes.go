@@ -2,7 +2,10 @@ package kafka
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
+	"slices"
+	"strconv"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -17,6 +20,7 @@ type changes struct {
 	debezium *debezium.Converter // nil if the records are plain rows
 	keyOf    func(value []byte) ([]byte, bool)
 	payload  *record.Envelope
+	integer  bool // the primary key is one integer column
 }
 
 func newChanges(spec *connect.SourceSpec) (*changes, error) {
@@ -27,6 +31,10 @@ func newChanges(spec *connect.SourceSpec) (*changes, error) {
 	}
 	keyOf, err := record.NewKeyExtractor(def)
 	c := &changes{keyOf: keyOf, payload: record.NewEnvelope(def)}
+	if len(spec.Key) == 1 {
+		at := spec.Columns.Index(spec.Key[0])
+		c.integer = at >= 0 && spec.Columns[at].Type == record.BigInt
+	}
 	if spec.Options.Text("envelope") == "debezium" {
 		c.debezium = debezium.ForTable(def)
 	}
@@ -43,28 +51,48 @@ func (c *changes) convert(r *connect.Record) debezium.Kind {
 	}
 	if r.Value = nil; r.Key == nil {
 		r.Value, r.Invalid = []byte{}, connect.ErrNoKey
+	} else if key, ok := c.plainKey(r.Key); ok {
+		r.Key = key
 	} else {
-		r.Key = c.plainKey(r.Key)
+		r.Value, r.Invalid = r.Key, errKeyFields
 	}
 	return debezium.Delete
 }
 
-// plainKey returns the row key for the key of a tombstone: a JSON object with the key's columns, a value in Kafka Connect's wrapper, or the text itself.
-func (c *changes) plainKey(key []byte) []byte {
+var errKeyFields = errors.New("the key of a tombstone lacks a column of the table's primary key; name the primary key's columns as the key's fields")
+
+// plainKey returns the row key for the key of a tombstone: a JSON object with the key's columns, a value in Kafka Connect's wrapper, a binary integer,
+// or the text itself. It reports false for an object with other fields, which need not identify a row.
+func (c *changes) plainKey(key []byte) ([]byte, bool) {
+	if n, ok := binaryInteger(key); ok && c.integer {
+		return strconv.AppendInt(nil, n, 10), true
+	}
 	value, err := c.payload.Open(key)
 	switch {
 	case err != nil || len(value) == 0:
-	case value[0] == '{':
-		if row, ok := c.keyOf(value); ok {
-			return append([]byte{}, row...)
-		}
+	case value[0] == '{' && jsontext.Value(value).IsValid():
+		row, ok := c.keyOf(value)
+		return append([]byte{}, row...), ok
 	case len(value) < len(key):
 		if text, err := jsontext.AppendUnquote([]byte{}, value); err == nil {
-			return text
+			return text, true
 		}
-		return value
+		return value, true
 	}
-	return key
+	return key, true
+}
+
+// binaryInteger reads what Kafka's IntegerSerializer and LongSerializer write. A key of printable characters is taken for text.
+func binaryInteger(key []byte) (int64, bool) {
+	switch {
+	case !slices.ContainsFunc(key, func(b byte) bool { return b < ' ' || b > '~' }):
+		return 0, false
+	case len(key) == 4:
+		return int64(int32(binary.BigEndian.Uint32(key))), true
+	case len(key) == 8:
+		return int64(binary.BigEndian.Uint64(key)), true
+	}
+	return 0, false
 }
 
 var errNoRowKey = errors.New("the deletion has the table's primary key neither in its key nor in \"before\"; declare the upstream table's primary key")

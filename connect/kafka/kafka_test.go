@@ -50,6 +50,10 @@ func TestChanges(t *testing.T) {
 		{"debezium", `{"ID":7}`, `{"id":7,"__deleted":"true"}`, "row 7 gone"},
 		{"none", `{"schema":{"type":"string"},"payload":"7"}`, "", "row 7 gone"},
 		{"none", "", "", "dead letter"},
+		{"none", "\x00\x00\x00\x00\x00\x00\x00\x07", "", "row 7 gone"},
+		{"none", "\xff\xff\xff\xfe", "", "row -2 gone"},
+		{"none", "12345678", "", "row 12345678 gone"},
+		{"none", `{"other":7}`, "", "dead letter"},
 	} {
 		spec := connect.SourceSpec{Name: "t", Columns: columns, Key: []string{"id"}, Table: true, Options: options(t, map[string]string{"envelope": c.envelope})}
 		of, err := newChanges(&spec)

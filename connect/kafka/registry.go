@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record/avro"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 // registry answers, so that what a record becomes doesn't depend on whether it is there at the moment.
 type schemas struct {
 	client *web.Client
-	known  map[uint32]*avroType // nil: a schema that isn't Avro
+	known  map[uint32]*avro.Decoder // nil: a schema that isn't Avro
 	// Ids that were waited for in vain. A schema may get one of them later, so that they are asked for again with each record, but not waited for.
 	unknown map[uint32]bool
 	wait    time.Duration // unknownFor
@@ -51,7 +52,7 @@ func newSchemas(o connect.Options) (*schemas, error) {
 	if errors.As(err, &wrong) {
 		wrong.Option = "registry"
 	}
-	return &schemas{client: client, known: map[uint32]*avroType{}, unknown: map[uint32]bool{}, wait: unknownFor}, err
+	return &schemas{client: client, known: map[uint32]*avro.Decoder{}, unknown: map[uint32]bool{}, wait: unknownFor}, err
 }
 
 // answer is a schema as the registry sends it.
@@ -86,11 +87,11 @@ func (s *schemas) check(ctx context.Context) error {
 }
 
 // schema returns the one with an id; nil: there is none, or its records can't be read.
-func (s *schemas) schema(ctx context.Context, id uint32) (*avroType, error) {
+func (s *schemas) schema(ctx context.Context, id uint32) (*avro.Decoder, error) {
 	if t, ok := s.known[id]; ok {
 		return t, nil
 	}
-	var t *avroType
+	var t *avro.Decoder
 	deadline := time.Now().Add(s.wait)
 	for {
 		a, err := s.get(ctx, fmt.Sprintf("/schemas/ids/%d", id))
@@ -127,7 +128,7 @@ func (s *schemas) schema(ctx context.Context, id uint32) (*avroType, error) {
 }
 
 // compile fetches what a schema refers to. One that Avro's rules refuse has no readable records.
-func (s *schemas) compile(ctx context.Context, a *answer) (*avroType, error) {
+func (s *schemas) compile(ctx context.Context, a *answer) (*avro.Decoder, error) {
 	var uses []string
 	done := map[string]bool{}
 	var add func(*answer) error
@@ -157,11 +158,11 @@ func (s *schemas) compile(ctx context.Context, a *answer) (*avroType, error) {
 	} else if err != nil {
 		return nil, fault.Wrap(fault.KindOf(err), err, "the schema registry")
 	}
-	t, err := newAvroType(a.Schema, uses)
+	t, err := avro.Parse(a.Schema, uses)
 	if err != nil {
 		return nil, nil //nolint:nilerr // a dead letter shows the record
 	}
-	return t, nil
+	return avro.NewDecoder(t, nil, nil), nil
 }
 
 const headBytes = 5 // of Confluent's serializers: 0 and the schema's id
@@ -179,7 +180,7 @@ func (s *schemas) open(ctx context.Context, data []byte) ([]byte, error) {
 	if err != nil || t == nil {
 		return data, err
 	}
-	out, err := avroJSON(t, data[headBytes:])
+	out, err := t.AppendJSON(nil, data[headBytes:])
 	if err != nil {
 		return data, nil //nolint:nilerr // a dead letter shows the record
 	}
