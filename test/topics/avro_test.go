@@ -4,16 +4,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/big"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/avro"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/millrace/millrace/test/process"
 )
 
 func order(fields string) string {
@@ -63,16 +59,7 @@ func TestAvroInPlace(t *testing.T) {
 	n.deleteSubject("orders-value")
 	n.Restart()
 	check(n)
-
-	archive, restored := filepath.Join(t.TempDir(), "archive"), process.New(t)
-	for _, args := range [][]string{{"backup", archive, "--addr", n.GRPC}, {"restore", archive, "--data", restored.Dir}} {
-		if out, err := exec.Command(n.Program, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
-	n.Kill()
-	restored.Restart()
-	check(attach(t, restored))
+	check(n.restore())
 }
 
 // A view that is running meets schemas that nobody has read yet, among records that are not Avro.

@@ -15,13 +15,13 @@ func awaitReplicas(t *testing.T, n *node, count int) {
 	process.Eventually(t, func() error {
 		out, err := exec.Command(n.Program, "cluster", "status", "--json", "--addr", n.GRPC).Output()
 		var status struct {
-			Moves      int
+			Moves      []any
 			Partitions []struct {
 				InSync []string `json:"in_sync"`
 			}
 		}
-		if err != nil || json.Unmarshal(out, &status) != nil || status.Moves > 0 {
-			return fmt.Errorf("%s, %v", out, err)
+		if err != nil || json.Unmarshal(out, &status) != nil || len(status.Moves) > 0 {
+			return fmt.Errorf("%v: %s", err, out)
 		}
 		for _, p := range status.Partitions {
 			if len(p.InSync) != count {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -149,4 +151,18 @@ func (n *node) consume(topic string, count int) (records []*kgo.Record) {
 		records = append(records, fetches.Records()...)
 	}
 	return records
+}
+
+// restore backs the node up, kills it, and returns a new cluster that was restored from the backup.
+func (n *node) restore() *node {
+	n.t.Helper()
+	archive, restored := filepath.Join(n.t.TempDir(), "archive"), process.New(n.t)
+	for _, args := range [][]string{{"backup", archive, "--addr", n.GRPC}, {"restore", archive, "--data", restored.Dir}} {
+		if out, err := exec.Command(n.Program, args...).CombinedOutput(); err != nil {
+			n.t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	n.Kill()
+	restored.Restart()
+	return attach(n.t, restored)
 }

@@ -78,6 +78,7 @@ func TestTruncateStream(t *testing.T) {
 	n.Restart()
 	n.expect("SELECT n FROM logs", "[[2]]")
 	n.expect("SELECT * FROM total", "[[102]]")
+	n.restore().expect("SELECT * FROM total", "[[102]]")
 }
 
 func TestStreamPrivileges(t *testing.T) {
