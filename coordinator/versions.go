@@ -298,6 +298,16 @@ func (c *Coordinator) Knows(version uint32) bool {
 	return !older
 }
 
+// Upgraded is like Knows, but also false while this node has not heard from a live member, as just after its start. That member might be an older leader,
+// which would accept a command without raising the state's version.
+func (c *Coordinator) Upgraded(version uint32) bool {
+	st, peers := c.State(), c.gossip.Load()
+	return st.GetVersion() >= version || peers != nil && c.Knows(version) && !slices.ContainsFunc(st.GetMembers(), func(m *internalv1.Member) bool {
+		_, heard := peers.find(ids.NodeID(m.Id))
+		return !heard && m.Id != string(c.id.node) && m.State != removed && m.State != internalv1.MemberState_MEMBER_STATE_DEAD
+	})
+}
+
 // older returns the name of another node that doesn't know a version, if there is one.
 func (c *Coordinator) older(need uint32) (name string, ok bool) {
 	const unsaid = 3 // what those know that don't say it

@@ -26,7 +26,7 @@ func (n *Node) newSources() *sources.Runner {
 	return sources.New(sources.Deps{
 		Statements: n.sessions, Applied: &n.Applied, Commits: n.commits, Gateway: n.gateway, Follower: n.follower,
 		Legacy:   kafka.PositionReader{Server: n.kafka, Dial: dial},
-		Upgraded: func() bool { return n.coord.Knows(coordinator.SourcePositionsVersion) },
+		Upgraded: func() bool { return n.coord.Upgraded(coordinator.SourcePositionsVersion) },
 		TempDir:  reading.SpillDir(n.cfg.DataDir), MaxRecord: largestBatch - largestBatch/6 - batchOverhead,
 		MaxTransaction: min(max(n.budget.Total/10, n.cfg.QueryMemoryBytes), maxSourceTransaction), Log: n.log.With("part", "sources"),
 	})
