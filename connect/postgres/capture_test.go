@@ -109,7 +109,7 @@ func testRejectedTables(t *testing.T, p *pair) {
 			p.here("%s", create)
 			p.until("SELECT count(*) = 1 FROM pg_replication_slots WHERE active AND NOT temporary AND confirmed_flush_lsn IS NOT NULL")
 			p.up("UPDATE %s SET v = v + 10; DELETE FROM %[1]s WHERE id = 1", test.name)
-			p.same(test.name)
+			process.Eventually(t, func() error { return p.differs("SELECT id, v FROM " + test.name) })
 			p.here("DROP TABLE %s", test.name)
 			p.until("SELECT count(*) = 0 FROM pg_replication_slots")
 		})

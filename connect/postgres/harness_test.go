@@ -21,7 +21,7 @@ type pair struct {
 
 // startServer starts a server of a major version; "" is Debian's. Its data survives a kill without fsync, because the machine keeps running.
 func startServer(t testing.TB, version, settings string, env ...string) *systems.Server {
-	return systems.Start(t, "postgresql", append(env, "VERSION="+version, "SETTINGS=-c fsync=off -c TimeZone=UTC "+settings)...)
+	return systems.Start(t, "postgresql", append(env, "VERSION="+version, "SETTINGS=-c fsync=off -c TimeZone=GMT "+settings)...)
 }
 
 func newPair(t testing.TB, version string) *pair {

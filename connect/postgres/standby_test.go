@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -58,20 +59,26 @@ func TestSystemFailover(t *testing.T) {
 			p.connection("pg", "postgres://postgres@"+p.address()+","+next.address()+"/postgres?sslmode=disable&target_session_attrs=read-write")
 			p.capture("t")
 			p.same("t")
+			synchronizer := p.session(next.url) // the copy of a slot belongs to one session until the primary's slot has caught up with it
 			process.Eventually(t, func() error {
 				p.up("SELECT pg_log_standby_snapshot(), pg_current_xact_id()")
-				_, err := process.Query(next.url, "SELECT pg_sync_replication_slots(); SELECT 1 / count(*) FROM pg_replication_slots WHERE synced AND NOT temporary")
+				_, err := synchronizer.Exec(t.Context(), "SELECT pg_sync_replication_slots()").ReadAll()
+				if err == nil && len(next.up("SELECT 1 FROM pg_replication_slots WHERE synced AND NOT temporary")) == 0 {
+					err = errors.New("the slot is not synchronized")
+				}
 				return err
 			})
 			if lagging {
 				next.up("SELECT pg_promote()")
+			} else {
+				p.up("ALTER SYSTEM SET synchronized_standby_slots = 'standby'")
+				p.node.Kill() // the next WAL sender has the setting
+				p.up("SELECT pg_reload_conf()")
+				p.until("SELECT current_setting('synchronized_standby_slots') <> ''")
+				p.node.Restart()
 			}
 			p.up("INSERT INTO t VALUES (2)")
 			p.same("t")
-			if !lagging {
-				p.here("ALTER TABLE t PAUSE")
-				next.until("SELECT pg_last_wal_replay_lsn() >= '%s'", p.up("SELECT pg_current_wal_flush_lsn()")[0][0])
-			}
 			if err := p.server.Kill(); err != nil {
 				t.Fatal(err)
 			}
@@ -82,7 +89,6 @@ func TestSystemFailover(t *testing.T) {
 			} else {
 				next.up("SELECT pg_promote()")
 				next.up("INSERT INTO t VALUES (3)")
-				next.here("ALTER TABLE t RESUME")
 			}
 			if next.same("t"); strings.Contains(p.node.Log(), "taking a new snapshot") {
 				t.Error("the table took a new snapshot by itself")
