@@ -59,14 +59,14 @@ func TestSystemFailover(t *testing.T) {
 			p.connection("pg", "postgres://postgres@"+p.address()+","+next.address()+"/postgres?sslmode=disable&target_session_attrs=read-write")
 			p.capture("t")
 			p.same("t")
-			synchronizer := p.session(next.url) // the copy of a slot belongs to one session until the primary's slot has caught up with it
+			next.up("ALTER SYSTEM SET sync_replication_slots = on")
+			next.up("SELECT pg_reload_conf()")
 			process.Eventually(t, func() error {
-				p.up("SELECT pg_log_standby_snapshot(), pg_current_xact_id()")
-				_, err := synchronizer.Exec(t.Context(), "SELECT pg_sync_replication_slots()").ReadAll()
-				if err == nil && len(next.up("SELECT 1 FROM pg_replication_slots WHERE synced AND NOT temporary")) == 0 {
-					err = errors.New("the slot is not synchronized")
+				p.up("SELECT pg_log_standby_snapshot(), pg_current_xact_id()") // the primary's slot has to advance past the standby's new copy
+				if len(next.up("SELECT 1 FROM pg_replication_slots WHERE synced AND NOT temporary")) == 0 {
+					return errors.New("the slot is not synchronized")
 				}
-				return err
+				return nil
 			})
 			if lagging {
 				next.up("SELECT pg_promote()")
