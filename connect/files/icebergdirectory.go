@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"path"
 	"slices"
 	"strconv"
@@ -219,9 +220,28 @@ func (c *directoryCatalog) save(ctx context.Context, d document) error {
 		return err
 	}
 	if old := c.version - keptVersions - 1; old > 0 {
-		return c.store.Delete(ctx, c.file(old))
+		return c.deleteOwnVersion(ctx, old)
 	}
 	return nil
+}
+
+// ownPrefix begins every metadata file that save writes, because encoding/json sorts the keys. Iceberg's libraries begin with other keys.
+const ownPrefix = `{"current-schema-id":`
+
+// deleteOwnVersion deletes a metadata file unless another program wrote it.
+func (c *directoryCatalog) deleteOwnVersion(ctx context.Context, version int) error {
+	r, err := c.store.Open(ctx, c.file(version))
+	if errors.Is(err, ErrMissing) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer r.Close()
+	prefix, err := io.ReadAll(io.LimitReader(r, int64(len(ownPrefix))))
+	if err != nil || string(prefix) != ownPrefix {
+		return err
+	}
+	return c.store.Delete(ctx, c.file(version))
 }
 
 func (c *directoryCatalog) writeHint(ctx context.Context) error {

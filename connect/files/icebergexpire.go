@@ -64,7 +64,9 @@ func (t *icebergTable) deleteExpired(ctx context.Context) error {
 				dead[f.Path] = true
 			}
 		}
-		garbage = append(garbage, s.ManifestList)
+		if t.files.contains(s.ManifestList) {
+			garbage = append(garbage, s.ManifestList)
+		}
 	}
 	// The oldest remaining snapshot usually has all these manifests, which ends the search.
 	live := map[string]bool{}

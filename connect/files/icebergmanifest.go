@@ -120,10 +120,15 @@ func (t *tableFiles) resolve(url string) (string, error) {
 	return name, nil
 }
 
+// contains reports whether a file is in the table's directory. The metadata of a copied table refers to the original's files.
+func (t *tableFiles) contains(url string) bool {
+	name, err := t.resolve(url)
+	return err == nil && strings.HasPrefix(name, strings.TrimPrefix(t.folder+"/", "/")) && name == path.Clean(name)
+}
+
 // wrote reports whether this sink wrote a manifest or a data file.
 func (t *tableFiles) wrote(url string) bool {
-	name, err := t.resolve(url)
-	return err == nil && strings.HasPrefix(name, strings.TrimPrefix(t.folder+"/", "/")) && name == path.Clean(name) && strings.Contains(path.Base(name), "-"+t.tag+"-")
+	return t.contains(url) && strings.Contains(path.Base(url), "-"+t.tag+"-")
 }
 
 // readAvro decodes all records of a file. A nil schema selects the file's own.

@@ -35,6 +35,7 @@ func TestIcebergExpiry(t *testing.T) {
 	d := newDriver(t, newMemory(), byID, map[string]string{"format": "iceberg", "keep_snapshots": "5"})
 	d.m.files["out/data/foreign.parquet"] = []byte("x")
 	d.must(d.start(), d.write(1, true, 100))
+	d.m.files["out/metadata/v1.metadata.json"] = []byte(`{"format-version":2}`) // as if another program had created the table
 	tagged := d.metadata().CurrentSnapshot
 	d.edit(func(doc document) { doc.object("refs")["audit"] = map[string]any{"snapshot-id": tagged, "type": "tag"} })
 	want := map[int64]bool{100: true}
@@ -68,8 +69,11 @@ func TestIcebergExpiry(t *testing.T) {
 			}
 		}
 	}
-	if d.m.files["out/data/foreign.parquet"] == nil {
+	if d.m.files["out/data/foreign.parquet"] == nil || d.m.files["out/metadata/v1.metadata.json"] == nil {
 		t.Error("a file of another writer was deleted")
+	}
+	if d.m.files["out/metadata/v2.metadata.json"] != nil {
+		t.Error("the sink's old metadata remains")
 	}
 }
 
