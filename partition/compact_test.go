@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -178,5 +179,32 @@ func TestCompactionLeavesRows(t *testing.T) {
 	rs, err := n.readAll(0, 1, 0)
 	if err != nil || len(tableOf(t, rs)) != 10 {
 		t.Errorf("%d rows in %d records, %v", len(tableOf(t, rs)), len(rs), err)
+	}
+}
+
+// A row that a Kafka client sent with a serializer's prefix is still a row after compaction has copied it.
+func TestCompactionOpensEnvelopes(t *testing.T) {
+	c := newCluster(t, 1, 1, func(cfg *Config) {
+		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = time.Millisecond, 1<<10, 1
+	}).startAll()
+	c.setStreams(tableLog)
+	var b recordbatch.Builder
+	b.Reset(recordbatch.Plain(recordbatch.None))
+	b.Add(&recordbatch.Record{Key: []byte("old"), Value: []byte("\x00\x00\x00\x00\x01" + `{"k":"old","v":"kept"}`)})
+	body, err := b.Body()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.mustRecords(0, 1, body)
+	n, seq := c.primary(0), uint64(0)
+	eventually(t, "the first record is removed", func() bool {
+		seq++
+		c.must(0, 1, batchOf(1, seq, `{"k":"hot","v":"`+strings.Repeat("x", 200)+`"}`))
+		end, err := n.host.End(0, 1)
+		return err == nil && end.Start > 0
+	})
+	rs, err := n.readAll(0, 1, 0)
+	if err != nil || tableOf(t, rs)["old"] != "kept" {
+		t.Errorf("the rows are %v, %v", tableOf(t, rs), err)
 	}
 }
