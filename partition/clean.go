@@ -50,7 +50,9 @@ func compacts(def *internalv1.StreamDef) bool {
 }
 
 // CompactsOnly reports whether a topic's cleanup.policy has compact without delete. Such a topic keeps the last record of each key whatever its retention is.
-func CompactsOnly(def *internalv1.StreamDef) bool { return hasPolicy(def, "compact") && !hasPolicy(def, "delete") }
+func CompactsOnly(def *internalv1.StreamDef) bool {
+	return hasPolicy(def, "compact") && !hasPolicy(def, "delete")
+}
 
 func hasPolicy(def *internalv1.StreamDef, want string) bool {
 	for policy := range strings.SplitSeq(def.GetConfigs()["cleanup.policy"], ",") {
