@@ -51,7 +51,9 @@ type header struct {
 }
 
 // own tells whether the batch belongs to a transaction that this cluster commits: see commit.go. Its producer is the transaction's id.
-func (h *header) own() bool { return h.flags != 0 && (!h.kafka || h.producer != 0 && isOwn(h.producer)) }
+func (h *header) own() bool {
+	return h.flags != 0 && (!h.kafka || h.producer != 0 && isOwn(h.producer))
+}
 
 // idempotent tells whether the log remembers the batch's producer, so that a repeat is found.
 func (h *header) idempotent() bool { return h.producer != 0 && !h.own() }
