@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/klauspost/compress/snappy"
 
@@ -46,7 +47,7 @@ func Connector() *connect.Connector {
 				return nil, err
 			}
 			client, err := newClient(spec.Options)
-			return &sink{client: client, samples: samples, restarted: spec.Epoch > 1}, err
+			return &sink{client: client, samples: samples, restarted: spec.Epoch > 1, opened: time.Now()}, err
 		},
 	}
 }
@@ -79,13 +80,16 @@ const (
 	atOnce = 5000
 	// sortedBytes bounds the samples that are sorted together. It exceeds what a commit has, unless that is a large snapshot.
 	sortedBytes = 32 << 20
+	// ticksAhead allows for ticks that are ahead of this node's clock.
+	ticksAhead = 10 * time.Second
 )
 
 type sink struct {
 	client  *web.Client
 	samples samples
-	// restarted is true during the first commit of a writer that has taken over. That commit may repeat samples, which the server reports as out of order.
+	// restarted is true while a writer that has taken over may be repeating samples, which the server reports as out of order.
 	restarted bool
+	opened    time.Time
 }
 
 func (s *sink) Close() error {
@@ -124,7 +128,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if err := s.sendSorted(ctx, all, &refusals); err != nil {
 		return err
 	}
-	s.restarted = false
+	s.restarted = s.restarted && int64(c.Tick) < s.opened.Add(ticksAhead).UnixMicro()
 	return refusals.Report(c)
 }
 
