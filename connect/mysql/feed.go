@@ -23,6 +23,7 @@ type tableState struct {
 	Stale string `json:"stale,omitempty"`
 	// Prepared holds the changes of prepared XA transactions, by the digest of their ID.
 	Prepared map[string]*preparedChanges `json:"prepared,omitempty"`
+	Replay   *replay                     `json:"replay,omitempty"`
 }
 
 type phase int
@@ -31,6 +32,7 @@ const (
 	unplaced  phase = iota // the table starts from scratch, and its definition has not been read yet
 	waiting                // the reader has not reached the table's position
 	following              // the table receives the changes that the reader sees
+	skipping               // the table follows, but has already applied the current transaction
 	ended                  // the table failed or stopped
 )
 

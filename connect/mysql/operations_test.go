@@ -190,7 +190,7 @@ func TestSystemLostLog(t *testing.T) {
 	})
 }
 
-// TestSystemFailover moves a capture to a replica whose binary log has other coordinates.
+// TestSystemFailover moves a capture to a replica whose binary log has other coordinates, and begins with a transaction that the primary never had.
 func TestSystemFailover(t *testing.T) {
 	mainlyOn(t, "mariadb", func(t *testing.T, f flavor) {
 		primary := newUpstream(t, f.start(t))
@@ -204,7 +204,8 @@ func TestSystemFailover(t *testing.T) {
 		replica := newUpstream(t, f.start(t))
 		host, port, _ := strings.Cut(primary.address, ":")
 		if f.script == "mariadb" {
-			replica.run("RESET MASTER; FLUSH BINARY LOGS; CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %s, MASTER_USER = 'root', MASTER_PASSWORD = 'root'; START SLAVE", host, port)
+			replica.run("RESET MASTER; FLUSH BINARY LOGS; SET gtid_domain_id = 7; CREATE TABLE errant (id INT)")
+			replica.run("CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %s, MASTER_USER = 'root', MASTER_PASSWORD = 'root'; START SLAVE", host, port)
 		} else {
 			replica.run("FLUSH BINARY LOGS; CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %s, GET_SOURCE_PUBLIC_KEY = 1; START REPLICA USER = 'root' PASSWORD = 'root'", host, port)
 		}

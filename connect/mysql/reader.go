@@ -82,11 +82,24 @@ func (r *reader) has(p phase) bool {
 // oldest returns the waiting table with the oldest stored position, or nil.
 func (r *reader) oldest() (oldest *feed) {
 	for _, f := range r.feeds {
-		if f.phase == waiting && f.Position != "" && (oldest == nil || f.from.before(oldest.from.coordinates)) {
+		if f.phase != waiting || f.Position == "" {
+			continue
+		}
+		// After a failover, different GTID sets can have the same coordinates. The reader's set must not claim more than any table has.
+		if oldest == nil || f.from.before(oldest.from.coordinates) || f.from.coordinates == oldest.from.coordinates && r.isSubset(f.from.gtids, oldest.from.gtids) {
 			oldest = f
 		}
 	}
 	return oldest
+}
+
+func (r *reader) isSubset(gtids, of string) bool {
+	if gtids == of || gtids == "" {
+		return false
+	}
+	subset, err := logged.ParseGTIDSet(r.server.flavor(), gtids)
+	superset, superErr := logged.ParseGTIDSet(r.server.flavor(), of)
+	return err == nil && superErr == nil && superset.Contain(subset)
 }
 
 // seek opens the log at the oldest position of a waiting table, or at its end if all tables start from scratch.
@@ -175,7 +188,7 @@ func (r *reader) betweenTransactions(ctx context.Context) error {
 
 // join makes a table follow the log from the reader's place.
 func (r *reader) join(ctx context.Context, f *feed) error {
-	f.phase, f.dirty = following, f.State == "" || f.Position == ""
+	f.phase, f.dirty = following, f.dirty || f.State == "" || f.Position == ""
 	f.intake.Follow()
 	r.adoptPrepared(f)
 	if f.state.Altered == nil && !f.matchesDefinition() {
@@ -232,6 +245,7 @@ func (r *reader) handleLogError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
+	r.endTransaction()
 	const sameServerID = 4052 // MariaDB's code
 	switch code, text := codeOf(err), err.Error(); {
 	case code == sameServerID, strings.Contains(text, "same server_uuid/server_id"):

@@ -82,13 +82,16 @@ func (r *reader) resolvePositions(ctx context.Context) error {
 
 func (r *reader) resolveGTIDs(ctx context.Context, f *feed, located map[string]coordinates) error {
 	p := &f.from
-	if at, ok := located[p.gtids]; ok {
-		p.coordinates, p.created = at, 0
-		return nil
-	}
 	gtids, err := logged.ParseGTIDSet(r.server.flavor(), p.gtids)
 	if err != nil {
 		f.stop("the GTID set %q does not belong to this kind of server", p.gtids)
+		return nil
+	}
+	if err = r.noteReplay(ctx, f, gtids); err != nil {
+		return err
+	}
+	if at, ok := located[p.gtids]; ok {
+		p.coordinates, p.created = at, 0
 		return nil
 	}
 	executed, err := r.server.executed(ctx)

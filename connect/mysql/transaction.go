@@ -24,8 +24,8 @@ const (
 
 // transaction is the group of events that the reader is in.
 type transaction struct {
-	addGTID    func() // adds the transaction to the reader's GTIDs
-	explicit   bool   // the group ends with a commit or rollback, and not with its only statement
+	addGTID    func(to logged.GTIDSet) logged.GTIDSet // returns nil for an anonymous transaction
+	explicit   bool                                   // the group ends with a commit or rollback, and not with its only statement
 	xa         bool
 	xid        string // the digest of the XA ID, once it is known
 	start      savepoint
@@ -123,7 +123,7 @@ func (r *reader) abandon() error {
 	if t == nil {
 		return nil
 	}
-	r.txn = nil
+	r.endTransaction()
 	return t.rollbackTo(t.start)
 }
 
@@ -141,32 +141,37 @@ func (r *reader) begin(e event) error {
 		return err
 	}
 	t := r.current()
+	if tagged, ok := decoded.(*replication.GtidTaggedLogEvent); ok {
+		decoded = &tagged.GTIDEvent
+	}
 	switch g := decoded.(type) {
 	case *replication.MariadbGTIDEvent:
 		t.explicit, t.xa = !g.IsStandalone(), g.Flags&mariadbPreparedXA != 0
-		t.addGTID = func() { r.gtids.(*logged.MariadbGTIDSet).Sets[g.GTID.DomainID] = &g.GTID }
+		t.addGTID = func(to logged.GTIDSet) logged.GTIDSet {
+			to.(*logged.MariadbGTIDSet).Sets[g.GTID.DomainID] = &g.GTID
+			return to
+		}
 	case *replication.GTIDEvent:
-		t.addGTID = func() { r.addMySQLGTID(g) }
-	case *replication.GtidTaggedLogEvent:
-		t.addGTID = func() { r.addMySQLGTID(&g.GTIDEvent) }
+		t.addGTID = func(to logged.GTIDSet) logged.GTIDSet {
+			source, err := uuid.FromBytes(g.SID)
+			if err != nil || g.GNO == 0 { // after an anonymous transaction, GTIDs no longer identify the place
+				return nil
+			}
+			to.(*logged.MysqlGTIDSet).AddGTIDWithTag(source, g.Tag, g.GNO)
+			return to
+		}
 	}
-	return nil
-}
-
-func (r *reader) addMySQLGTID(g *replication.GTIDEvent) {
-	source, err := uuid.FromBytes(g.SID)
-	if err != nil || g.GNO == 0 { // after an anonymous transaction, GTIDs no longer identify the place
-		r.gtids = nil
-		return
-	}
-	r.gtids.(*logged.MysqlGTIDSet).AddGTIDWithTag(source, g.Tag, g.GNO)
+	return r.skipReplayed(func() logged.GTIDSet {
+		empty, _ := logged.ParseGTIDSet(r.server.flavor(), "") // cannot fail
+		return t.addGTID(empty)
+	})
 }
 
 // commit ends the transaction and its unit.
 func (r *reader) commit(ctx context.Context, e event) error {
 	t := r.current()
-	if r.txn = nil; t.addGTID != nil && r.gtids != nil {
-		t.addGTID()
+	if r.endTransaction(); t.addGTID != nil && r.gtids != nil {
+		r.gtids = t.addGTID(r.gtids)
 	}
 	r.noteCommit(t)
 	r.to.Behind(max(0, time.Since(time.Unix(int64(e.Timestamp)+1, 0)))) // the log has whole seconds
@@ -192,7 +197,7 @@ func (r *reader) emit(ctx context.Context, f *feed, changes []change) error {
 
 // invalidate schedules a new snapshot because of the current transaction. For XA, that has to wait until the transaction commits.
 func (r *reader) invalidate(f *feed, reason string) {
-	if t := r.current(); t.xa {
+	if t := r.current(); t.xa && f.phase == following {
 		t.markIncomplete(f)
 	} else {
 		f.invalidate(reason)
