@@ -84,7 +84,9 @@ var prefixes = []string{"/subjects/", "/schemas/", "/compatibility/", "/associat
 // TrimSlash removes a trailing slash from the API's paths, which Confluent's registry ignores. It must precede the check of privileges, which goes by the route.
 func TrimSlash(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if path := r.URL.EscapedPath(); strings.HasSuffix(path, "/") && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(path, p) }) {
+		path := r.URL.EscapedPath()
+		bare := path == "/compatibility/" || path == "/associations/" // no route lacks the slash, so the mux would redirect in a loop
+		if !bare && strings.HasSuffix(path, "/") && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(path, p) }) {
 			r = r.Clone(r.Context())
 			r.URL.Path, r.URL.RawPath = strings.TrimSuffix(r.URL.Path, "/"), strings.TrimSuffix(r.URL.RawPath, "/")
 		}
