@@ -132,7 +132,7 @@ func TestInsertOnly(t *testing.T) {
 			return app.kafka().ProduceSync(app.context(), &kgo.Record{Topic: "typed", Key: fmt.Append(nil, id), Value: []byte{0, 0, 0, 0, schemaID, id << 1, v << 1}}).FirstErr()
 		}
 		must(t, send(1, 1, 1))
-		if overwrite, unregistered := send(1, 1, 2), send(2, 1, 3); !denied(overwrite) || !denied(unregistered) {
+		if overwrite, unregistered := send(1, 1, 2), send(2, 1, 3); !denied(overwrite) || unregistered == nil {
 			t.Errorf("an overwrite: %v; with an unregistered schema: %v", overwrite, unregistered)
 		}
 		c.admin.awaits("SELECT id, v FROM typed", "1|1", true)

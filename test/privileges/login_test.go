@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -144,6 +145,25 @@ func TestDataDirectoryLoginIgnoresExpiredCertificates(t *testing.T) {
 	}
 	if out, err := run(t, nil, "sql", "--certs", dir, "--addr", n.GRPC, "-c", "SELECT 1"); err == nil || !strings.Contains(out, "admin.crt") || strings.Contains(out, "picker") {
 		t.Errorf("--certs: %v: %s", err, out)
+	}
+}
+
+func TestCertificateExpiryIsAMetric(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if out, err := run(t, nil, "certs", dir); err != nil {
+		t.Fatal(err, out)
+	}
+	n := process.Start(t, "--certs", dir)
+	config, err := certs.Client(dir, certs.Admin) // the certificate is the login, as in a browser
+	must(t, err)
+	req, err := http.NewRequest(http.MethodGet, "https://"+n.HTTP+"/metrics", nil)
+	must(t, err)
+	_, page := send(t, &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}, req)
+	for _, want := range []string{`expiry_timestamp_seconds{certificate="authority"} `, `expiry_timestamp_seconds{certificate="node"} `, "reload_errors_total 0", "fallbacks_total 0"} {
+		if !strings.Contains(page, "millrace_tls_"+want) {
+			t.Errorf("no millrace_tls_%s in the metrics", want)
+		}
 	}
 }
 

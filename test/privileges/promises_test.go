@@ -125,6 +125,9 @@ func TestRefusalsOfEveryProtocolAreAudited(t *testing.T) {
 	for _, entry := range []string{"DROP", "GET /metrics", "APPEND clicks", "GET /subjects", "DESCRIBE CLUSTER", "DRAIN NODE", "DeleteTopics clicks", "BACKUP"} {
 		c.admin.awaits(refusals, entry, true)
 	}
+	// One login each by PostgreSQL's and Kafka's protocol at most, and one entry for all the calls that log in by themselves.
+	c.admin.awaits("SELECT sum(times) BETWEEN 1 AND 3 FROM _audit WHERE role = 'reader' AND action = 'LOGIN'", "t", true)
+	c.admin.awaits("SHOW CREATE STREAM _audit", fmt.Sprintf("retention = '%d:00:00'", 90*24), true)
 }
 
 func TestCookieLastsTwelveHoursAndSurvivesRestart(t *testing.T) {
