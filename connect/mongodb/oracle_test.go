@@ -1,9 +1,11 @@
 package mongodb
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -195,7 +197,16 @@ func TestSystemForeignDocuments(t *testing.T) {
 func TestSystemDurableAcknowledgments(t *testing.T) {
 	server := systems.Start(t, "mongodb")
 	url, name, db := databaseOf(t, server)
-	sink, err := open(t, map[string]string{"url": url, "database": name, "collection": "c"}, sinkcheck.Columns[:1], 0)
+	// The periodic flush of the journal often hides a weak write concern, so the requests are inspected too.
+	var durable atomic.Int64
+	p := proxy.Start(t, strings.Trim(strings.TrimPrefix(url, "mongodb://"), "/"))
+	p.LoseReply(func(request []byte) bool {
+		if bytes.Contains(request, []byte(tickField)) && bytes.Contains(request, []byte("majority")) && bytes.Contains(request, []byte("\x08j\x00\x01")) {
+			durable.Add(1)
+		}
+		return false
+	})
+	sink, err := open(t, map[string]string{"url": "mongodb://" + p.Addr + "/", "database": name, "collection": "c"}, sinkcheck.Columns[:1], 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +228,7 @@ func TestSystemDurableAcknowledgments(t *testing.T) {
 		rows, err = documents(t, db.Collection("c"))
 		return err
 	})
-	if len(rows) != commits {
-		t.Errorf("%d of %d acknowledged documents survived", len(rows), commits)
+	if len(rows) != commits || durable.Load() != commits {
+		t.Errorf("of %d acknowledged documents, %d survived and %d were written with w: majority, j: true", commits, len(rows), durable.Load())
 	}
 }
