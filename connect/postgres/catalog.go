@@ -32,7 +32,7 @@ type attribute struct {
 	Generated bool   `json:"generated,omitempty"`
 	Array     bool   `json:"array,omitempty"`   // of elements that are separated by commas
 	Default   bool   `json:"default,omitempty"` // rows that are older than the column have a value in it
-	// Labels lists the enum labels and composite types that the type is built from. Changing them changes the text of stored values.
+	// Labels identifies the versions of the enum labels and composite types that the type is built from. Changing them changes the text of stored values.
 	Labels []string `json:"labels,omitempty"`
 
 	Captured bool `json:"captured,omitempty"` // the Millrace table has the column's values
@@ -138,7 +138,7 @@ const typeLabels = `CASE WHEN a.atttypid >= 16384 THEN ARRAY(
   WITH RECURSIVE part(oid) AS (SELECT a.atttypid UNION SELECT inside.oid FROM part JOIN pg_type y ON y.oid = part.oid, LATERAL (
     SELECT y.typelem UNION ALL SELECT y.typbasetype UNION ALL SELECT rngsubtype FROM pg_range WHERE rngtypid = y.oid
     UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = y.typrelid AND attnum > 0) inside(oid) WHERE inside.oid >= 16384)
-  SELECT e.oid || '=' || e.enumlabel FROM part JOIN pg_enum e ON e.enumtypid = part.oid
+  SELECT e.oid || '=' || e.xmin FROM part JOIN pg_enum e ON e.enumtypid = part.oid
   UNION ALL SELECT y.oid || '=' || ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = y.typrelid AND attnum > 0 ORDER BY attnum)::text
   FROM part JOIN pg_type y ON y.oid = part.oid AND y.typrelid <> 0 ORDER BY 1) END`
 

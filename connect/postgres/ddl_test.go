@@ -40,6 +40,7 @@ var upstreamChanges = []upstreamChange{
 	{name: "part_created", columns: partitioned, change: "CREATE TABLE @_3 PARTITION OF @ FOR VALUES FROM (10) TO (20); INSERT INTO @ VALUES (11, 1)"},
 	{name: "part_empty", columns: partitioned, change: "CREATE TABLE @_3 (LIKE @); ALTER TABLE @ ATTACH PARTITION @_3 FOR VALUES FROM (10) TO (20); UPDATE @ SET v = 1"},
 	{name: "part_truncated", columns: partitioned, change: "TRUNCATE @_1"},
+	{name: "part_emptied", columns: partitioned, change: "CREATE TABLE @_3 PARTITION OF @ DEFAULT; COMMIT; INSERT INTO @ VALUES (11, 1); TRUNCATE @_3"},
 	{name: "part_default", columns: partitioned, change: "ALTER TABLE @ ADD w int DEFAULT 7"},
 
 	{"recreated", "v int", "DROP TABLE @; CREATE TABLE @ (id int PRIMARY KEY, v int); INSERT INTO @ VALUES (7, 7)", "another table has taken its name", []string{"RESYNC"}},

@@ -52,6 +52,7 @@ func (v *verdict) compareStorage(s *state, u *upstream, changesOnly bool) {
 	for _, now := range u.Members {
 		if old.member(now.OID) == nil {
 			added = append(added, now)
+			rewritten = rewritten || now.File != 0 && now.File != now.OID // a table's first file is named after its OID
 		}
 	}
 	if slices.ContainsFunc(added, func(m member) bool { return slices.Contains(u.Attached, m.OID) }) {

@@ -104,7 +104,10 @@ func (s *sink) Notice() string {
 	for _, f := range s.spec.Columns {
 		c := s.to.target.column(f.Name)
 		a := attribute{Type: c.typ, Array: c.category == 'A'}
-		if to := a.field(); to.Type.Elem() != record.Text && to.Type.Elem() != record.BigInt && to.Type != record.JSONB && f.Type != record.Text && !holds(to, f) {
+		to := a.field()
+		// The target rejects a string or an integer that does not fit, instead of rounding it.
+		rejects := to.Type.Elem() == record.Text || to.Type.Elem() == record.BigInt || to.Type == record.Numeric && f.Type == record.BigInt
+		if !rejects && to.Type != record.JSONB && f.Type != record.Text && !holds(to, f) {
 			notices = append(notices, fmt.Sprintf("the target's column %s of type %s may round values of type %s", quote(f.Name), c.typ, f.TypeName()))
 		}
 	}

@@ -8,11 +8,21 @@ import (
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/proxy"
 	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/systems"
 )
 
-func TestSystemSinkOracle(t *testing.T) {
+func TestSystemSinkOracle(t *testing.T) { testSinkOracle(t, "") }
+
+func TestSystemSinkOracleOtherVersions(t *testing.T) {
+	systems.RequireAll(t)
+	for _, version := range []string{"13", "18"} {
+		t.Run(version, func(t *testing.T) { testSinkOracle(t, version) })
+	}
+}
+
+func testSinkOracle(t *testing.T, version string) {
 	t.Parallel()
-	p := &pair{TB: t, server: startServer(t, "", "")}
+	p := &pair{TB: t, server: startServer(t, version, "")}
 	p.url = p.server.Get("POSTGRESQL_URL")
 	p.up("CREATE PUBLICATION everything FOR ALL TABLES")
 	faulty := proxy.Start(t, p.address())
@@ -46,4 +56,20 @@ func TestSystemSinkOracle(t *testing.T) {
 			return run("DELETE FROM %s WHERE k0 = 'a'; UPDATE %[1]s SET version = -1 WHERE k0 = 'b'; INSERT INTO %[1]s (id, k0) VALUES (-1, 'extra')", table.Name)
 		},
 	}.Run(t)
+}
+
+// A crash empties an unlogged table, but not the sink's row of progress.
+func TestSystemSinkRefillsUnloggedTable(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, "")
+	p.up("CREATE UNLOGGED TABLE t (id int PRIMARY KEY)")
+	p.here("CREATE TABLE t (id int PRIMARY KEY)")
+	p.here("INSERT INTO t VALUES (1)")
+	p.here("CREATE SINK s FROM t WITH (connection = pg, table = 't', commit = '100ms')")
+	sinkcheck.CatchUp(t, p.node)
+	if err := p.server.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	p.here("INSERT INTO t VALUES (2)")
+	process.Eventually(t, func() error { return p.differs("SELECT * FROM t") })
 }
