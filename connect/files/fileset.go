@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/record"
 )
@@ -23,7 +24,8 @@ type fileSet struct {
 	waiting map[string][][]record.Value
 	checker encoder // discards its output; it finds waiting rows that the format cannot hold
 	rows    int64
-	number  int // of the next files of this tick
+	number  int    // of the next files of this tick
+	first   string // the first file that was stored, relative to the root
 	folder  []byte
 	row     []record.Value
 }
@@ -136,11 +138,16 @@ func (s *fileSet) write(ctx context.Context, e entry, repeated bool) error {
 		var err error
 		if f := s.open[folder]; f == nil {
 			_, err = putRows(ctx, s.store, name(folder), s.layout.encoder, slices.Values(s.waiting[folder]))
-		} else if f.rows > 0 { // otherwise all its rows were refused
+		} else if f.rows > 0 {
 			_, err = f.put(ctx, s.store, name(folder))
+		} else { // all its rows were refused
+			continue
 		}
 		if err != nil {
 			return err
+		}
+		if s.first == "" {
+			s.first = strings.TrimPrefix(name(folder), path.Clean(s.layout.root)+"/")
 		}
 	}
 	return s.close()

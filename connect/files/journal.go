@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,15 +30,23 @@ type entry struct {
 	// Name and Tag are the parts of those files' names. Earlier releases recorded neither, and used no tag.
 	Name string `json:"name,omitempty"`
 	Tag  string `json:"tag,omitempty"`
+	// Anchored is set once the journal has its anchor. First is the first file that the sink wrote, relative to its directory.
+	Anchored bool   `json:"anchored,omitempty"`
+	First    string `json:"first,omitempty"`
 }
 
 // journal is a sink's log, with one numbered file for each entry. Only one writer can create the next number, which fences all others. The last two entries
-// are kept, so an entry without its predecessor shows that the directory was deleted.
+// are kept.
+//
+// A recursive deletion first lists the files, so it misses the entries that a busy sink writes meanwhile. It cannot miss the anchor, a file that is written
+// once. The journal counts as deleted if the anchor or the predecessor of the last entry is missing.
 type journal struct {
 	store  Store
 	folder string
 	number uint64
 	last   entry
+	// anchorFound reports whether the last listing had the anchor.
+	anchorFound bool
 }
 
 var (
@@ -49,15 +58,28 @@ func (j *journal) name(number uint64) string {
 	return path.Join(j.folder, fmt.Sprintf("%020d.json", number))
 }
 
-// load reads the last entry. The number is 0 if there is no journal.
-func (j *journal) load(ctx context.Context) error {
+func (j *journal) anchor() string { return path.Join(j.folder, "anchor") }
+
+func (j *journal) lostAnchor() bool { return j.last.Anchored && !j.anchorFound }
+
+// load reads the last entry. It returns false if there is no journal, or only the remains of a deleted one.
+func (j *journal) load(ctx context.Context) (intact bool, err error) {
 	numbers, err := j.numbers(ctx)
 	if err != nil || len(numbers) == 0 {
-		return err
+		return false, err
 	}
-	if n := numbers[len(numbers)-1]; n > 1 && !slices.Contains(numbers, n-1) {
-		return j.delete(ctx, numbers)
-	}
+	err = j.readLast(ctx, numbers)
+	return !j.lostAnchor() && (j.number == 1 || slices.Contains(numbers, j.number-1)), err
+}
+
+// remove deletes the journal.
+func (j *journal) remove(ctx context.Context) error {
+	numbers, err := j.numbers(ctx)
+	j.number, j.last = 0, entry{}
+	return errors.Join(err, j.delete(ctx, numbers), j.store.Delete(ctx, j.anchor()))
+}
+
+func (j *journal) readLast(ctx context.Context, numbers []uint64) error {
 	j.number = numbers[len(numbers)-1]
 	for _, number := range slices.Backward(numbers) {
 		text, err := readAll(ctx, j.store, j.name(number))
@@ -79,7 +101,9 @@ func (j *journal) load(ctx context.Context) error {
 // numbers lists the entries in ascending order.
 func (j *journal) numbers(ctx context.Context) ([]uint64, error) {
 	var numbers []uint64
+	j.anchorFound = false
 	err := j.store.List(ctx, j.folder, func(e Entry) error {
+		j.anchorFound = j.anchorFound || e.Name == j.anchor()
 		if n, err := strconv.ParseUint(strings.TrimSuffix(path.Base(e.Name), ".json"), 10, 64); err == nil && e.Name == j.name(n) {
 			numbers = append(numbers, n)
 		}
@@ -99,6 +123,12 @@ func (j *journal) delete(ctx context.Context, numbers []uint64) error {
 
 // append writes the next entry. It returns errFenced or errDeleted if this writer must stop.
 func (j *journal) append(ctx context.Context, e entry) error {
+	if !j.last.Anchored {
+		if err := j.store.Put(ctx, j.anchor(), strings.NewReader("1"), 1); err != nil {
+			return err
+		}
+	}
+	e.Anchored, e.First = true, cmp.Or(j.last.First, e.First)
 	text, err := json.Marshal(e)
 	if err != nil {
 		return err
@@ -115,7 +145,7 @@ func (j *journal) append(ctx context.Context, e entry) error {
 		return err
 	case len(numbers) > 0 && numbers[len(numbers)-1] > next: // a stalled writer can create a number that was already cleaned up
 		return errFenced
-	case j.number > 0 && !slices.Contains(numbers, j.number):
+	case !j.anchorFound || j.number > 0 && !slices.Contains(numbers, j.number):
 		return errDeleted
 	}
 	j.number, j.last = next, e
@@ -126,7 +156,7 @@ func (j *journal) append(ctx context.Context, e entry) error {
 func (j *journal) probe(ctx context.Context) error {
 	numbers, err := j.numbers(ctx)
 	switch {
-	case err != nil || slices.Contains(numbers, j.number):
+	case err != nil || slices.Contains(numbers, j.number) && !j.lostAnchor():
 		return err
 	case len(numbers) > 0 && numbers[len(numbers)-1] > j.number:
 		return errFenced

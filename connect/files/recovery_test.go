@@ -67,6 +67,24 @@ func TestDeletedDirectory(t *testing.T) {
 	}
 }
 
+// TestDeletionMissesNewFiles lets the sink commit between the listing of a recursive deletion and the deletions.
+func TestDeletionMissesNewFiles(t *testing.T) {
+	d := newDriver(t, newMemory(), nil, asJSON)
+	d.must(d.start(), d.write(1, false, 1))
+	listed := d.m.names()
+	d.must(d.write(2, false, 2), d.write(3, false, 3))
+	for i, name := range listed {
+		if i == len(listed)-1 { // the journal is gone, and the first data file is not
+			d.fails(d.idle(), "was deleted")
+			d.fails(d.start(), "to have all rows written again")
+			d.expect(1, 2, 3)
+		}
+		d.m.remove(name)
+	}
+	d.must(d.start(), d.write(4, false, 1, 2, 3))
+	d.expect(1, 2, 3)
+}
+
 func TestPartlyDeletedDirectory(t *testing.T) {
 	eachFormat(t, func(t *testing.T, d *driver) {
 		d.must(d.start(), d.write(1, false, 1))

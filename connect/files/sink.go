@@ -8,6 +8,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -151,13 +152,12 @@ func (s *sink) Check(ctx context.Context) error {
 func (s *sink) Notice() string { return strings.Join(s.notices, "; ") }
 
 func (s *sink) Position(ctx context.Context) (uint64, bool, error) {
-	if err := s.journal.load(ctx); err != nil {
-		return 0, true, err
+	intact, err := s.journal.load(ctx)
+	if err == nil && !intact {
+		err = s.startOver(ctx)
 	}
-	if s.journal.number == 0 {
-		if err := s.checkNoOwnFiles(ctx); err != nil {
-			return 0, true, err
-		}
+	if err != nil {
+		return 0, true, err
 	}
 	last := s.journal.last
 	if last.Epoch > s.spec.Epoch {
@@ -179,17 +179,40 @@ func (s *sink) Position(ctx context.Context) (uint64, bool, error) {
 	return last.Tick, true, nil
 }
 
-// checkNoOwnFiles prevents a restart from the beginning from duplicating rows. It deletes nothing, because the stream may no longer have those rows.
-func (s *sink) checkNoOwnFiles(ctx context.Context) error {
-	own := regexp.MustCompile(`-\d{16}-\d+-` + tagOf(s.spec.ID) + `(r\d+)?\.`)
-	return s.store.List(ctx, s.layout.root, func(e Entry) error {
-		if name := path.Base(e.Name); hidden(name) || !own.MatchString(name) {
+// deletionTime is how long a recursive deletion may take from its listing until the sink notices it.
+const deletionTime = 5 * time.Minute
+
+// startOver prepares a directory without a journal, in which the sink's earlier files would duplicate rows.
+//
+// It deletes only files that escaped a deletion of the whole directory: the sink's first file must be gone, and all that remain must be recent. Otherwise
+// it fails, because the stream may no longer have the rows of those files.
+func (s *sink) startOver(ctx context.Context) error {
+	last, own := s.journal.last, regexp.MustCompile(`-(\d{16})-\d+-`+tagOf(s.spec.ID)+`(r\d+)?\.`)
+	if last.Epoch > s.spec.Epoch {
+		return errFenced
+	}
+	var escaped []string
+	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
+		match := own.FindStringSubmatch(path.Base(e.Name))
+		if match == nil || hidden(path.Base(e.Name)) {
+			return nil
+		}
+		tick, _ := strconv.ParseUint(match[1], 10, 64) // it has 16 digits
+		if last.Anchored && e.Name != path.Join(s.layout.root, last.First) && tick+uint64(deletionTime.Microseconds()) > last.Tick {
+			escaped = append(escaped, e.Name)
 			return nil
 		}
 		// This is retried soon, because the directory may be in the middle of being deleted.
 		return fault.New(fault.Unavailable, "the sink's journal %s was deleted, but files such as %s remain; delete or move the sink's files to have all rows written again",
 			s.store.URL(s.journal.folder), s.store.URL(e.Name))
 	})
+	for i := 0; i < len(escaped) && err == nil; i++ {
+		err = s.store.Delete(ctx, escaped[i])
+	}
+	if err != nil || s.journal.number == 0 {
+		return err
+	}
+	return s.journal.remove(ctx)
 }
 
 // deleteUnfinished deletes the files that the journal's last entry announces.
@@ -348,7 +371,7 @@ func (s *sink) write(ctx context.Context, tick uint64) error {
 func (s *sink) noteWritten(ctx context.Context, tick uint64) error {
 	s.again, s.set.number, s.probed = 0, 0, s.now()
 	s.roll.wrote()
-	err := s.journal.append(ctx, entry{Epoch: s.spec.Epoch, Tick: tick, Round: s.journal.last.Round})
+	err := s.journal.append(ctx, entry{Epoch: s.spec.Epoch, Tick: tick, Round: s.journal.last.Round, First: s.set.first})
 	if errors.Is(err, errDeleted) && s.journal.last.Writing != 0 { // these files may have been written after the deletion
 		return errors.Join(err, s.deleteUnfinished(ctx))
 	}
@@ -358,7 +381,4 @@ func (s *sink) noteWritten(ctx context.Context, tick uint64) error {
 func (s *sink) Close() error { return errors.Join(s.set.close(), s.store.Close()) }
 
 // Drop deletes the sink's journal. The files remain.
-func (s *sink) Drop(ctx context.Context) error {
-	numbers, err := s.journal.numbers(ctx)
-	return errors.Join(err, s.journal.delete(ctx, numbers))
-}
+func (s *sink) Drop(ctx context.Context) error { return s.journal.remove(ctx) }
