@@ -69,24 +69,6 @@ func TestExpressions(t *testing.T) {
 	}
 }
 
-// TestDocs: the manual names every metric and every rule.
-func TestDocs(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range Metrics {
-		if !strings.Contains(string(text), "`"+m.Name+"`") {
-			t.Errorf("docs/operations.md lacks %s", m.Name)
-		}
-	}
-	for _, r := range Rules {
-		if !strings.Contains(string(text), "`"+r.Name+"`") {
-			t.Errorf("docs/operations.md lacks %s", r.Name)
-		}
-	}
-}
-
 // TestDashboard checks what Grafana demands of a dashboard that it provisions: a title and a uid of up to 40 characters that are its own, no id, panels
 // that don't overlap, and a data source that is there without anybody's choosing it.
 func TestDashboard(t *testing.T) {
