@@ -43,6 +43,7 @@ func eachFlavor(t *testing.T, test func(t *testing.T, f flavor)) { mainlyOn(t, "
 // mainlyOn is like eachFlavor, but the standard set runs the test only on the server with the given script, to save time.
 func mainlyOn(t *testing.T, script string, test func(t *testing.T, f flavor)) {
 	systems.Require(t)
+	t.Parallel()
 	for _, f := range flavors {
 		t.Run(f.name, func(t *testing.T) {
 			if !f.standard || script != "" && script != f.script {

@@ -82,7 +82,7 @@ func TestSystemCaptureOracle(t *testing.T) {
 		}
 		o.check()
 		if reads, wrong := stop(); reads == 0 || wrong > 0 {
-			t.Errorf("%d of %d reads saw a part of a transaction", wrong, reads)
+			t.Errorf("%d of %d reads saw a part of a transaction; debit had %d new snapshots", wrong, reads, o.snapshots("debit"))
 		}
 		o.plantMistakes()
 	})
@@ -268,6 +268,7 @@ func (o *oracle) watchSum() (stop func() (reads, wrong int)) {
 			if rows, err := o.sum(); err == nil { // the node may be restarting
 				if reads++; rows[0][0] != "0" {
 					wrong++
+					o.t.Logf("the sum is %s at %s", rows[0][0], time.Now().Format(time.StampMilli))
 				}
 			}
 		}
