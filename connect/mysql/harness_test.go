@@ -169,11 +169,17 @@ func (c cluster) connect(address, database string) {
 	c.SQL("CREATE CONNECTION db WITH (type = 'mysql', url = 'mysql://root@%s/%s', password = SECRET pw)", address, database)
 }
 
+// run executes a statement. It waits while the table is in use by an ALTER TABLE, which may be the connector's.
 func (c cluster) run(statement string) {
 	c.t.Helper()
-	if _, err := c.Try(statement); err != nil {
-		c.t.Fatalf("%s: %v", statement, err)
-	}
+	process.Eventually(c.t, func() error {
+		_, err := c.Try(statement)
+		var refused *pgconn.PgError
+		if err != nil && (!errors.As(err, &refused) || refused.Code != "55006") {
+			c.t.Fatalf("%s: %v", statement, err)
+		}
+		return err
+	})
 }
 
 // refusal returns the message and the hint with which a statement fails.

@@ -231,8 +231,8 @@ func (o *oracle) loseReply() {
 // resync changes rows while the snapshot runs.
 func (o *oracle) resync() {
 	o.t.Log("resync")
-	o.catchUp(o.up, "items")
 	done := make(chan error, 1)
+	o.check() // no ALTER TABLE of the connector's is under way afterwards
 	go func() {
 		_, err := o.Try("ALTER TABLE items RESYNC")
 		done <- err
@@ -250,7 +250,7 @@ func (o *oracle) truncate() {
 }
 
 func (o *oracle) sum() ([][]string, error) {
-	return o.Try("SELECT (SELECT sum(amount) FROM debit) + (SELECT sum(amount) FROM credit)")
+	return o.Try("SELECT coalesce((SELECT sum(amount) FROM debit), 0) + coalesce((SELECT sum(amount) FROM credit), 0)")
 }
 
 // watchSum reads the sum of the transfers until stop is called.
