@@ -21,7 +21,7 @@ import (
 
 const root = "../.."
 
-var rewrite = flag.Bool("rewrite", false, "update the output blocks of the pages")
+var rewrite = flag.Bool("rewrite", false, "update the results that the pages show")
 
 var fencedBlock = regexp.MustCompile("(?ms)^```([^\n]*)\n(.*?)^```$")
 
