@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -44,15 +45,22 @@ func eachFlavor(t *testing.T, test func(t *testing.T, f flavor)) { mainlyOn(t, "
 func mainlyOn(t *testing.T, script string, test func(t *testing.T, f flavor)) {
 	systems.Require(t)
 	t.Parallel()
+	// The tests mostly wait, so each runs on two servers at once without counting against -parallel.
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 2)
 	for _, f := range flavors {
-		t.Run(f.name, func(t *testing.T) {
-			if !f.standard || script != "" && script != f.script {
-				systems.RequireAll(t)
-			}
-			t.Parallel()
-			test(t, f)
+		running.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			t.Run(f.name, func(t *testing.T) {
+				if !f.standard || script != "" && script != f.script {
+					systems.RequireAll(t)
+				}
+				test(t, f)
+			})
 		})
 	}
+	running.Wait()
 }
 
 func (f flavor) shared(t testing.TB) *systems.Server { return systems.Shared(t, f.script, f.env...) }
