@@ -133,13 +133,14 @@ func TestConfig(t *testing.T) {
 		join = ["127.0.0.1:1", "127.0.0.1:2"]
 		partitions = 16
 		pprof = true
+		trace-share = 0.25
 		max-record = "1MiB"
 		max_staleness = "3s"
 		name = "from-file"`, "--name", "from-flag")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if cfg.DataDir != "/tmp/x" || strings.Join(cfg.Join, " ") != "127.0.0.1:1 127.0.0.1:2" || cfg.Partitions != 16 || !cfg.PProf ||
+	if cfg.DataDir != "/tmp/x" || strings.Join(cfg.Join, " ") != "127.0.0.1:1 127.0.0.1:2" || cfg.Partitions != 16 || !cfg.PProf || cfg.TraceShare != 0.25 ||
 		cfg.MaxRecordBytes != 1<<20 || cfg.MaxStaleness != 3*time.Second || cfg.Name != "from-flag" {
 		t.Errorf("%+v", cfg)
 	}
@@ -149,7 +150,7 @@ func TestConfig(t *testing.T) {
 		`config = "x"`:           `unknown key "config"`,
 		`ephemeral = true`:       `unknown key "ephemeral"`,
 		`partitions = "many"`:    `key "partitions"`,
-		`partitions = 1.5`:       `key "partitions": want`,
+		`partitions = 1.5`:       `key "partitions": invalid argument "1.5"`,
 		`join = [1]`:             `want a list of strings`,
 		"name = \"x\"\n[more]":   `unknown key "more"`,
 		"name = \"x\"\nname = =": `toml:2`,

@@ -76,7 +76,7 @@ func configText(value any) (string, error) {
 	switch v := value.(type) {
 	case string:
 		return v, nil
-	case bool, int64:
+	case bool, int64, float64:
 		return fmt.Sprint(v), nil
 	case []any:
 		parts := make([]string, len(v))
