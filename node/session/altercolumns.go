@@ -120,7 +120,7 @@ func (s *Session) applyColumns(ctx context.Context, table string, def *millracev
 	if err != nil {
 		return err
 	}
-	if err := s.dropReaders(ctx, readers, out); err != nil {
+	if err := s.dropReaders(ctx, readers, cmd, out); err != nil {
 		return err
 	}
 	notices, err := s.alter(ctx, cmd)

@@ -109,13 +109,23 @@ func (n *Server) readersOfColumns(c *catalog.Snapshot, relation string, changes 
 	return gone, nil
 }
 
-// dropReaders drops what reads a column that goes with CASCADE, and what reads that.
-func (s *Session) dropReaders(ctx context.Context, names []string, out output) error {
+// dropReaders drops the objects that depend on a column dropped with CASCADE. The drop cannot be undone, so both it and the column change
+// are first applied to a copy of the catalog: a statement that the catalog rejects drops nothing.
+func (s *Session) dropReaders(ctx context.Context, names []string, change *internalv1.AlterColumns, out output) error {
 	if len(names) == 0 {
 		return nil
 	}
 	before := s.n.catalog()
-	res, err := s.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{Names: names, IfExists: true, Cascade: true}}})
+	drop := &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{Names: names, IfExists: true, Cascade: true}}}
+	after, _, err := coordinator.Try(before.State, drop)
+	if err != nil {
+		return err
+	}
+	change.Unaffected = s.n.unaffected(before, change.Name, change.Changes)
+	if _, _, err := coordinator.Try(after, &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: change}}); err != nil {
+		return err
+	}
+	res, err := s.Propose(ctx, drop)
 	if err != nil {
 		return err
 	}
