@@ -6,5 +6,5 @@
 // One RPC service a file. No decision about data is taken here: which records are committed is package partition's
 // business, who holds what is package coordinator's.
 //
-// DESIGN.md groups the files by what they serve, and says what a statement tries again and who asks for what.
+// DESIGN.md groups the files by purpose.
 package node

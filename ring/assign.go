@@ -25,7 +25,7 @@ type Node struct {
 //     zones as the zones' sizes allow.
 //   - No node holds more than 1.10 of its fair share of replicas, rounded up, nor of primaries. The fair share is by
 //     weight, as far as zones and "one replica of a partition per node" allow (see shares).
-//   - A node that comes or goes moves little else (see DESIGN.md for what was measured, and why not less).
+//   - A node that comes or goes moves little else (see Movement in DESIGN.md).
 func Assign(nodes []Node, partitions, replicas int) [][]ids.NodeID {
 	out := make([][]ids.NodeID, max(partitions, 0))
 	members := canonical(nodes)
