@@ -343,6 +343,8 @@ func (n *Node) announce(ctx, gctx context.Context, ready func(Addresses) error) 
 	defer poll.Stop()
 	for {
 		if ok, _ := n.ready(); ok {
+			tick, _ := n.coord.LastTick()
+			n.written.Start(tick)
 			n.served.Store(true)
 			n.health.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
 			n.log.Info("ready", "name", n.coord.Name(), "id", n.id, "after", time.Since(n.started).Round(time.Millisecond))

@@ -250,7 +250,7 @@ func (o *oracle) truncate() {
 }
 
 func (o *oracle) sum() ([][]string, error) {
-	return o.Try("SELECT coalesce((SELECT sum(amount) FROM debit), 0) + coalesce((SELECT sum(amount) FROM credit), 0)")
+	return o.Try("SELECT (SELECT sum(amount) FROM debit) + (SELECT sum(amount) FROM credit)")
 }
 
 // watchSum reads the sum of the transfers until stop is called.

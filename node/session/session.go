@@ -499,6 +499,9 @@ func (s *Session) tickFor(ctx context.Context, p *plan.Plan, wanted ids.Tick) (*
 	}
 	if past || pinned > 0 {
 		wanted = 0
+	} else if s.maxStaleness <= s.n.Limits.MaxStaleness {
+		// After a crash, tables and views replay their logs from a checkpoint. Reading them meanwhile would lose acknowledged writes from sight.
+		minTick = max(minTick, ids.Tick(s.n.Written.start.Load()))
 	}
 	if len(inputs) == 0 {
 		inputs = []reading.Input{{}} // of no object: the tick that all partitions have closed
