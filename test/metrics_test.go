@@ -152,7 +152,7 @@ func TestMetrics(t *testing.T) {
 		CREATE MATERIALIZED VIEW shares AS SELECT a, count(*) AS n, sum(10 / a) AS x FROM clicks GROUP BY a`)
 	sql(t, s.grpc, fmt.Sprintf(`CREATE CONNECTION itself WITH (type = 'kafka', url = '%s');
 		CREATE STREAM echo (a BIGINT) WITH (connection = itself, topic = 'silent', format = 'json');
-		CREATE SINK written FROM kept WITH (connection = itself, topic = 'written')`, s.kafka))
+		CREATE SINK written FROM kept WITH (connection = itself, topic = 'kept_changes')`, s.kafka))
 	sendText(t, s.grpc, "clicks", strings.Repeat(`{"a":1}`+"\n", 20)+`{"a":0}`+"\n"+`{"a":"x"}`+"\n")
 	sql(t, s.grpc, "SELECT * FROM shares")
 	if cli(t, nil, "sql", "--addr", s.grpc, "-c", "SELECT * FROM nothing").code == 0 {

@@ -431,7 +431,7 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-// offsets.retention.minutes moves the expiry in both directions.
+// The setting offsets.retention.minutes moves the expiry in both directions.
 func TestOffsetRetentionSetting(t *testing.T) {
 	k := newGroupKit(t)
 	if _, _, err := k.srv.journal.Partition(t.Context(), "g"); err != nil {
