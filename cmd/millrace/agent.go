@@ -32,53 +32,62 @@ type agentOptions struct {
 func (a *app) agentCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "agent",
-		Short: "Collect files, the journal, syslog, events and figures on this machine, and send them",
-		Long: `Agent follows log files through their rotation, and the journal of systemd, takes syslog, MQTT, and what speaks the protocols of Fluentd, Graylog (GELF)
-and StatsD, measures the machine and runs commands, and sends what comes to streams, which it makes where they are missing:
-texts to logs, figures to metrics. While the cluster is away
-records wait in the folder --data, up to --buffer for each stream. Lines of files are in their stream exactly once, whoever
-stops and when.
+		Short: "Collect logs and metrics on this machine and send them to a cluster",
+		Long: `Collect logs and metrics on this machine and send them to streams. The agent follows log files
+across rotation, reads the systemd journal, subscribes to MQTT topics, collects host metrics and
+runs commands. It also listens for syslog, Fluentd, Graylog (GELF) and StatsD messages.
 
---config names a TOML file for everything that the flags don't have; both may be given:
+By default, log messages go to the stream "logs" and metrics go to the stream "metrics". The agent
+creates missing streams. While the cluster is unreachable, it buffers records in the --data
+directory, up to --buffer for each stream. Each line of a file is appended exactly once, even if the
+agent or a node stops.
 
-  addr = ["127.0.0.1:7070"]
+--config names a TOML file, which supports more settings than the flags. You can combine the file
+with flags. The comments in this example list the other keys of each section:
+
+  addr = ["127.0.0.1:7070"]         # also: host
   data = "/var/lib/millrace-agent"
   buffer = "1GiB"
-  token_file = "/etc/millrace-agent.token"   # or user and password_file, or certs, a folder; those are for TLS too
+  token_file = "/etc/millrace-agent.token"
+  # Instead of a token, use user and password_file, or certs (a directory; also enables TLS).
 
-  [[file]]
-  paths = ["/var/log/*.log"]        # exclude, stream, format = "text" | "json" | "container", from = "start" | "end", encoding
-  multiline = "auto"                # stack traces; "off"; or a regular expression that first lines match
+  [[file]]                          # also: exclude, stream, encoding
+  paths = ["/var/log/*.log"]
+  format = "text"                   # or "json" or "container"
+  from = "start"                    # or "end"
+  multiline = "auto"                # joins stack traces; or "off", or a regular expression
+                                    # that matches the first line of a message
 
-  [[journal]]                       # of systemd
-  units = ["nginx.service"]         # without it all; from, directory, stream, format
+  [[journal]]                       # also: from, directory, stream, format
+  units = ["nginx.service"]         # default: all systemd units
 
-  [[syslog]]
-  listen = "udp://127.0.0.1:5514"   # or tcp://, tls:// with certs and client_certs, as below too; stream
+  [[syslog]]                        # also: stream
+  listen = "udp://127.0.0.1:5514"   # or tcp:// or tls://
+  # Every section with listen supports tls://, with the keys certs and client_certs.
 
-  [[fluentd]]
-  listen = "tcp://127.0.0.1:24224"  # stream, format, shared_key_file
+  [[fluentd]]                       # also: stream, format, shared_key_file
+  listen = "tcp://127.0.0.1:24224"
 
-  [[gelf]]
-  listen = "udp://127.0.0.1:12201"  # or tcp://; stream, format
+  [[gelf]]                          # also: stream, format
+  listen = "udp://127.0.0.1:12201"  # or tcp://
 
-  [[socket]]
-  listen = "tcp://127.0.0.1:5000"   # lines, text or JSON; stream, format
+  [[socket]]                        # also: stream, format
+  listen = "tcp://127.0.0.1:5000"   # accepts lines of text or JSON
 
-  [[statsd]]
-  listen = "udp://127.0.0.1:8125"   # or tcp://; stream
+  [[statsd]]                        # also: stream
+  listen = "udp://127.0.0.1:8125"   # or tcp://
   every = "10s"
 
-  [[mqtt]]
-  url = "mqtt://127.0.0.1:1883"     # topics, user, password_file, client_id, stream, format
+  [[mqtt]]                          # also: user, password_file, client_id, stream, format
+  url = "mqtt://127.0.0.1:1883"
   topics = ["sensors/#"]
 
-  [[metrics]]
-  every = "10s"                     # stream
+  [[metrics]]                       # also: stream
+  every = "10s"
 
-  [[command]]
-  run = "df -h"                     # stream, format
-  every = "1 minute"                # without it the command goes on, and is begun again where it ends`,
+  [[command]]                       # also: stream, format
+  run = "df -h"
+  every = "1 minute"                # default: run continuously, and restart on exit`,
 		Example: `  millrace agent --file '/var/log/*.log' --journal --metrics
   millrace agent --file /var/log/nginx/access.json --format json --stream access
   millrace agent --syslog udp://127.0.0.1:5514 --mqtt mqtt://127.0.0.1:1883/sensors/#
@@ -101,7 +110,7 @@ stops and when.
 	}
 	check := &cobra.Command{
 		Use:     "check",
-		Short:   "Tell what an agent with these settings would do, and what is in its way",
+		Short:   "Check the agent's settings and report problems, without collecting anything",
 		Example: "  millrace agent check --config /etc/millrace-agent.toml",
 		Args:    cobra.NoArgs,
 	}
@@ -123,25 +132,25 @@ func (a *app) agentFlags(c *cobra.Command) func() (agent.Config, agentOptions, e
 	f := c.Flags()
 	f.SortFlags = false
 	data, host, buffer := cfg.Data, cfg.Host, byteSize64(cfg.Buffer)
-	f.StringVar(&o.config, "config", "", "TOML file with everything that can be set")
-	f.StringArrayVar(&o.files, "file", nil, "files to follow, also a pattern such as '/var/log/*.log'; may be repeated")
-	f.StringVar(&o.stream, "stream", "", "stream of --file, --journal, --syslog, --fluentd, --gelf, --socket, --mqtt and --command (default logs)")
-	f.StringVar(&o.format, "format", "", "text: a line is the column message; json: it is a record; container: files of Docker or Kubernetes (default text)")
-	f.BoolVar(&o.journal, "journal", false, "follow the journal of systemd")
-	f.StringArrayVar(&o.syslog, "syslog", nil, "where to take syslog, udp://, tcp:// or tls://HOST:PORT; may be repeated")
-	f.StringArrayVar(&o.fluentd, "fluentd", nil, "where to take what Fluentd, Fluent Bit and Docker forward, tcp:// or tls://HOST:PORT; may be repeated")
-	f.StringArrayVar(&o.gelf, "gelf", nil, "where to take GELF, udp://, tcp:// or tls://HOST:PORT; may be repeated")
-	f.StringArrayVar(&o.socket, "socket", nil, "where to take lines, text or JSON, udp://, tcp:// or tls://HOST:PORT; may be repeated")
-	f.StringArrayVar(&o.statsd, "statsd", nil, "where to take StatsD's figures, to the stream metrics, udp://, tcp:// or tls://HOST:PORT; may be repeated")
-	f.StringArrayVar(&o.mqtt, "mqtt", nil, "broker and topic, mqtt://HOST:PORT/TOPIC; may be repeated")
-	f.BoolVar(&o.metrics, "metrics", false, "measure this machine, to the stream metrics")
-	f.StringArrayVar(&o.commands, "command", nil, "command whose lines are taken, as long as it runs; may be repeated")
-	f.StringVar(&data, "data", data, "folder of positions and of what waits for the cluster")
+	f.StringVar(&o.config, "config", "", "TOML configuration file")
+	f.StringArrayVar(&o.files, "file", nil, "file to follow, or a pattern such as '/var/log/*.log'; may be repeated")
+	f.StringVar(&o.stream, "stream", "", "destination stream for --file, --journal, --syslog, --fluentd, --gelf, --socket, --mqtt and --command (default logs)")
+	f.StringVar(&o.format, "format", "", "input format: text (each line goes to the message column), json (each line is a record) or container (Docker or Kubernetes log files) (default text)")
+	f.BoolVar(&o.journal, "journal", false, "follow the systemd journal")
+	f.StringArrayVar(&o.syslog, "syslog", nil, "address to listen on for syslog: udp://, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.fluentd, "fluentd", nil, "address to listen on for Fluentd, Fluent Bit and Docker: tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.gelf, "gelf", nil, "address to listen on for GELF: udp://, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.socket, "socket", nil, "address to listen on for lines of text or JSON: udp://, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.statsd, "statsd", nil, "address to listen on for StatsD metrics, which go to the metrics stream: udp://, tcp:// or tls://HOST:PORT; may be repeated")
+	f.StringArrayVar(&o.mqtt, "mqtt", nil, "MQTT broker and topic to subscribe to, as mqtt://HOST:PORT/TOPIC; may be repeated")
+	f.BoolVar(&o.metrics, "metrics", false, "send this machine's host metrics to the metrics stream")
+	f.StringArrayVar(&o.commands, "command", nil, "command to run; its output lines are collected while it runs; may be repeated")
+	f.StringVar(&data, "data", data, "directory for read positions and buffered records")
 	addr := addrFlag(c)
-	f.Var(&buffer, "buffer", "what may wait there for each stream")
-	f.StringVar(&host, "host", host, "this machine's name in records")
-	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
-	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
+	f.Var(&buffer, "buffer", "maximum size of the disk buffer for each stream")
+	f.StringVar(&host, "host", host, "host name to store in records")
+	f.StringVar(&o.logLevel, "log-level", "info", "minimum level of log messages: debug, info, warn or error")
+	f.StringVar(&o.logFormat, "log-format", "text", "format of log messages: text or json")
 	return func() (agent.Config, agentOptions, error) {
 		if o.config != "" {
 			if err := cfg.ReadFile(o.config); err != nil {

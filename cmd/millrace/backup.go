@@ -18,16 +18,21 @@ import (
 func (a *app) backupCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup URL",
-		Short: "Back a running cluster up to a folder or a bucket",
-		Long: `Backup writes a consistent copy of a running cluster to an archive: a directory, or a bucket of an S3-compatible store. Producers and readers
-continue meanwhile. Later backups to the same archive are incremental, and each can be restored on its own. A file is reused only after its
-SHA-256 has been verified; the contents of a damaged or missing file are copied from the cluster again.
+		Short: "Back up a running cluster to a directory or an S3 bucket",
+		Long: `Write a consistent copy of a running cluster to an archive. An archive is a directory, or a bucket
+of an S3-compatible store. Producers and readers keep running during the backup.
 
-A directory is on the machine that runs the command, and only its owner can read it. For S3, the keys, the region and the server come from
-$AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY, $AWS_REGION and $AWS_ENDPOINT_URL, or from ~/.aws/credentials. Add ?credentials=aws to the URL to use
-the whole AWS credential chain, which includes the IAM role of the pod, task or instance.
+Later backups to the same archive are incremental, and each can be restored on its own. A file is
+reused only after its SHA-256 checksum has been verified. The contents of a damaged or missing file
+are copied from the cluster again.
 
-If authentication is on, a backup requires a superuser. The exit status is 0 only if the backup is complete, so cron can run it:
+A directory archive is on the machine that runs this command, and only its owner can read it. For
+S3, the keys, the region and the endpoint come from $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY,
+$AWS_REGION and $AWS_ENDPOINT_URL, or from ~/.aws/credentials. Add ?credentials=aws to the URL to
+use the whole AWS credential chain, which includes the IAM role of the pod, task or instance.
+
+If authentication is on, a backup requires a superuser. The exit status is 0 only if the backup is
+complete, so you can run the command from cron:
 
   0 * * * *  millrace backup s3://bucket/prod --addr db1:7070 && millrace backup prune s3://bucket/prod --keep 30d`,
 		Example: `  millrace backup /backup/prod
@@ -92,7 +97,7 @@ If authentication is on, a backup requires a superuser. The exit status is 0 onl
 func (a *app) backupListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "list URL",
-		Short:   "List the backups of an archive, oldest first",
+		Short:   "List the backups in an archive, oldest first",
 		Example: "  millrace backup list s3://bucket/prod",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -141,14 +146,15 @@ func (a *app) backupPruneCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prune URL --keep TIME",
 		Short: "Remove old backups from an archive",
-		Long: `Prune removes the backups that are older than --keep, and the files that no remaining backup needs. For each cluster it keeps the newest
-backup, and the newest one without known damage. Files of an interrupted backup are removed after a day.`,
+		Long: `Remove the backups that are older than --keep, and the files that no remaining backup needs. For
+each cluster, the newest backup and the newest backup without known damage are always kept. The
+files of an interrupted backup are removed after a day.`,
 		Example: `  millrace backup prune s3://bucket/prod --keep 30d
   millrace backup prune /backup/prod --keep 12h --dry-run`,
 		Args: cobra.ExactArgs(1),
 	}
-	keep := c.Flags().String("keep", "", "how long backups are kept: 30d, 8w, 12h")
-	dry := c.Flags().Bool("dry-run", false, "only tell what would be removed")
+	keep := c.Flags().String("keep", "", "how long to keep backups, such as 12h, 30d or 8w")
+	dry := c.Flags().Bool("dry-run", false, "show what would be removed, without removing it")
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *keep == "" {

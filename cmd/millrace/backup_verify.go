@@ -13,20 +13,24 @@ import (
 func (a *app) backupVerifyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "verify URL",
-		Short: "Read an archive, and find what is damaged or missing",
-		Long: `Verify reads every file that the archive's backups need and compares its SHA-256. It names what is damaged, missing or written by
-a newer version of Millrace, with the backups that can't be restored for it, and exits with 1 then. No cluster is needed.
+		Short: "Check an archive for damaged or missing files",
+		Long: `Read every file that the archive's backups need, and verify its SHA-256 checksum. If a file is
+damaged, is missing or was written by a newer version of Millrace, the command lists the file and
+the backups that cannot be restored without it, and exits with status 1. No running cluster is
+needed.
 
-With --rehearse it also restores the newest backup, or that of --backup, into a temporary node on this machine, has it compute all views anew from the logs, and compares
-the rows of each stream, table and view with those that the cluster had when the backup was made. That needs room for all data: --temp says where.`,
+With --rehearse, the command also restores the newest backup, or the one named by --backup, into a
+temporary node on this machine. That node recomputes all views from the logs. The command then
+compares the rows of each stream, table and view with the rows that the cluster had at the time of
+the backup. A rehearsal needs enough free space for all the data; use --temp to choose the location.`,
 		Example: `  millrace backup verify s3://bucket/prod
   millrace backup verify /backup/prod --backup 20261220T194501Z-c0ffee42 --rehearse --temp /big/disk`,
 		Args: cobra.ExactArgs(1),
 	}
 	f := c.Flags()
-	id := f.String("backup", "", "look at one backup, as millrace backup list names it (default all)")
-	rehearse := f.Bool("rehearse", false, "restore it, and compare what comes out")
-	temp := f.String("temp", "", "folder for the temporary node (default that of the system)")
+	id := f.String("backup", "", "verify only this backup, as named by millrace backup list (default all)")
+	rehearse := f.Bool("rehearse", false, "also restore the backup into a temporary node and compare its rows")
+	temp := f.String("temp", "", "directory for the temporary node (default: the system's temporary directory)")
 	asJSON := f.Bool("json", false, "print the result as a JSON object, and progress on stderr")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		from, err := backup.Open(args[0])

@@ -16,17 +16,19 @@ func (a *app) certsCommand() *cobra.Command {
 	var revoke string
 	c := &cobra.Command{
 		Use:   "certs DIR",
-		Short: "Make the certificates of nodes and clients",
-		Long: `Certs makes what nodes and clients need for TLS: an authority of the cluster's own, a node's certificate for the hosts that
-are given, the key of gossip, and a client's certificate for the role admin. What is there already stays; the authority is never made anew.
+		Short: "Create TLS certificates for nodes and clients",
+		Long: `Create the files that nodes and clients need for TLS in DIR: a certificate authority (CA) for the
+cluster, a node certificate for the given hosts, the gossip encryption key, and a client certificate
+for the role admin. Existing files are kept unless you pass --renew. The CA is never replaced.
 
-In a folder with certificates of another authority (ca.crt, node.crt, node.key) it makes what is missing, the key of gossip.`,
-		Example: `  millrace certs ./certs --host db1 --host db2 --host 10.0.0.5   # one folder for all nodes
-  millrace certs ./db3 --ca ./certs --host db3                   # a node with a certificate of its own
+If DIR already contains certificates from another CA (ca.crt, node.crt and node.key), the command
+creates only the missing gossip key.`,
+		Example: `  millrace certs ./certs --host db1 --host db2 --host 10.0.0.5   # one directory for all nodes
+  millrace certs ./db3 --ca ./certs --host db3                   # a separate certificate for one node
   millrace certs ./certs --user app                              # for clients that log in as app
-  millrace certs ./web1 --ca ./certs --server --host web1        # for an agent that takes logs over TLS
-  millrace certs ./certs --renew                                 # the nodes' certificate; with --user, a client's
-  millrace certs ./certs --revoke ./certs/app.crt                # nodes that read this folder end its connections`,
+  millrace certs ./web1 --ca ./certs --server --host web1        # for an agent that receives logs over TLS
+  millrace certs ./certs --renew                                 # renew the node certificate (or a client's, with --user)
+  millrace certs ./certs --revoke ./certs/app.crt                # nodes that use ./certs disconnect this client`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if revoke != "" {
@@ -37,12 +39,12 @@ In a folder with certificates of another authority (ca.crt, node.crt, node.key) 
 	}
 	f := c.Flags()
 	f.SortFlags = false
-	f.StringSliceVar(&r.Hosts, "host", nil, "name or IP address at which a node is reached; repeat it for more")
-	f.BoolVar(&r.Server, "server", false, "make the certificate of a program that is no node and takes connections, such as an agent")
-	f.StringVar(&r.User, "user", "", "make a client's certificate, for this role")
-	f.StringVar(&r.Authority, "ca", "", "folder of the authority that signs (default DIR)")
-	f.BoolVar(&r.Renew, "renew", false, "make new certificates and keys in the place of those that are there")
-	f.StringVar(&revoke, "revoke", "", "add a certificate's serial number to DIR/revoked")
+	f.StringSliceVar(&r.Hosts, "host", nil, "host name or IP address of a node; may be repeated")
+	f.BoolVar(&r.Server, "server", false, "create a server certificate for a program that is not a node, such as an agent")
+	f.StringVar(&r.User, "user", "", "create a client certificate for this role")
+	f.StringVar(&r.Authority, "ca", "", "directory of the CA that signs the certificates (default DIR)")
+	f.BoolVar(&r.Renew, "renew", false, "replace existing certificates and their keys")
+	f.StringVar(&revoke, "revoke", "", "certificate to revoke; its serial number is added to DIR/revoked")
 	c.MarkFlagsMutuallyExclusive("revoke", "host")
 	c.MarkFlagsMutuallyExclusive("revoke", "user")
 	c.MarkFlagsMutuallyExclusive("revoke", "renew")

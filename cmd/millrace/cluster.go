@@ -19,7 +19,7 @@ import (
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cluster",
-		Short: "Look at a cluster and change its membership",
+		Short: "Inspect a cluster and change its membership",
 		Example: `  millrace cluster status
   millrace cluster drain n2
   millrace cluster remove n2`,
@@ -31,13 +31,13 @@ func (a *app) clusterCommand() *cobra.Command {
 func (a *app) statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show nodes, partitions and what moves between them",
+		Short: "Show nodes, partitions and partition moves",
 		Example: `  millrace cluster status
   millrace cluster status --json | jq '.nodes[] | {name, state, primaries}'`,
 		Args: cobra.NoArgs,
 	}
 	addr := addrFlag(c)
-	asJSON := c.Flags().Bool("json", false, "print one JSON object")
+	asJSON := c.Flags().Bool("json", false, "print the status as a JSON object")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cl, err := connect(c.Context(), *addr)
 		if err != nil {
@@ -234,16 +234,16 @@ func humanBytes(n uint64) string {
 func (a *app) drainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drain NODE",
-		Short: "Move everything off a node, so that it can be stopped",
-		Long: `Drain moves all replicas and primaries off a node and waits until it can be stopped; it shows the progress on stderr.
-Ctrl-C ends the waiting, not the draining.`,
+		Short: "Move all partitions off a node so that it can be stopped",
+		Long: `Move all replicas and primaries off a node, and wait until the node can be stopped. Progress is
+printed on stderr. Ctrl-C stops waiting, but the drain continues.`,
 		Example: `  millrace cluster drain n2
   millrace cluster drain n2 --no-wait`,
 		Args: cobra.ExactArgs(1),
 	}
 	addr := addrFlag(c)
-	asJSON := c.Flags().Bool("json", false, "print progress and result as JSON objects")
-	noWait := c.Flags().Bool("no-wait", false, "return at once")
+	asJSON := c.Flags().Bool("json", false, "print progress and the result as JSON objects")
+	noWait := c.Flags().Bool("no-wait", false, "start the drain and return immediately")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		cl, err := connect(c.Context(), *addr)
 		if err != nil {
@@ -334,14 +334,14 @@ func awayOf(d *millracev1.DescribeResponse, moves []*millracev1.Move) string {
 func (a *app) removeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Take a dead or drained node out of the cluster",
+		Short: "Remove a dead or drained node from the cluster",
 		Example: `  millrace cluster remove n2
   millrace cluster remove n2 --force`,
 		Args: cobra.ExactArgs(1),
 	}
 	addr := addrFlag(c)
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object")
-	force := c.Flags().Bool("force", false, "remove it although it lives and isn't drained")
+	force := c.Flags().Bool("force", false, "remove the node even if it is alive and not drained")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		cl, err := connect(c.Context(), *addr)
 		if err != nil {
@@ -363,22 +363,26 @@ func (a *app) removeCommand() *cobra.Command {
 func (a *app) recoverCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover --partition P --node NODE --unsafe",
-		Short: "Give up what lost nodes had: force a partition's primary",
-		Long: `Recover makes NODE the primary of a partition whose in-sync replicas are all lost for good. What only they had is lost with
-that, acknowledged records too, and views may have counted such records already: create them anew to be exact. Without
---unsafe it says what would be lost and does nothing. It is refused while any in-sync replica lives: then nothing needs
-to be forced. Afterwards remove the lost nodes, which lets the replicas be made anew.
+		Short: "Force a new primary for a partition, accepting data loss",
+		Long: `Make NODE the primary of a partition whose in-sync replicas are all permanently lost. Records that
+only those replicas had are lost, including acknowledged records. Views may already have counted the
+lost records; recreate the views to make them exact.
 
-It also chooses where cluster status notes that a node keeps records which the partition's primary has lost: NODE is then one
-of the two, and what only the other has is given up.`,
+Without --unsafe, the command reports what would be lost and changes nothing. It fails while any
+in-sync replica is alive, because no recovery is needed then. After the recovery, remove the lost
+nodes so that the cluster can create new replicas.
+
+The command also resolves the conflict when millrace cluster status reports that a node holds
+records that the partition's primary has lost. In that case, NODE is either that node or the
+primary. Records that only the other of the two has are discarded.`,
 		Example: `  millrace cluster recover --partition 3 --node n3
   millrace cluster recover --partition 3 --node n3 --unsafe`,
 		Args: cobra.NoArgs,
 	}
 	addr := addrFlag(c)
-	partition := c.Flags().Uint32("partition", 0, "number of the partition, see millrace cluster status")
-	node := c.Flags().String("node", "", "name or id of the node that shall have it")
-	unsafe := c.Flags().Bool("unsafe", false, "do it, and lose what only the lost nodes had")
+	partition := c.Flags().Uint32("partition", 0, "partition number, as shown by millrace cluster status")
+	node := c.Flags().String("node", "", "name or ID of the node that becomes the primary")
+	unsafe := c.Flags().Bool("unsafe", false, "perform the recovery, and lose the records that only the lost nodes had")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !c.Flags().Changed("partition") || *node == "" {
 			return usagef("name the partition and the node: --partition P --node NODE")

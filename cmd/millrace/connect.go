@@ -40,7 +40,7 @@ type target struct {
 // addrFlag adds --addr and the flags for a login, and returns where their values will be.
 func addrFlag(c *cobra.Command) *target {
 	t := &target{}
-	c.Flags().StringSliceVar(&t.nodes, "addr", nil, "gRPC address of any node; repeat or separate by commas for alternatives (default "+defaultAddr+", or $"+addrEnv+")")
+	c.Flags().StringSliceVar(&t.nodes, "addr", nil, "gRPC address of any node; repeat the flag or use commas to list alternatives (default "+defaultAddr+", or $"+addrEnv+")")
 	t.loginFlags(c)
 	return t
 }
@@ -48,13 +48,13 @@ func addrFlag(c *cobra.Command) *target {
 // loginFlags adds the flags for a login. A command whose --data is something else has it before.
 func (t *target) loginFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&t.certs, "certs", "", "folder with ca.crt, for TLS, and perhaps a certificate to log in with, as millrace certs makes them (or $"+certsEnv+")")
-	f.StringVar(&t.user, "user", "", "role to log in as; its password is asked for unless it is in --password-file or $"+passwordEnv+" (or $"+userEnv+")")
-	f.StringVar(&t.passwordFile, "password-file", "", "file with the password in its first line")
-	f.StringVar(&t.tokenFile, "token-file", "", "file with a token to log in with, instead of a role and its password (or the token in $"+tokenEnv+")")
-	f.BoolVar(&t.insecure, "insecure", false, "send the password or token to other machines without TLS too, where others may read it")
+	f.StringVar(&t.certs, "certs", "", "directory with ca.crt for TLS and an optional client certificate, as created by millrace certs (default $"+certsEnv+")")
+	f.StringVar(&t.user, "user", "", "role to log in as; prompts for the password unless --password-file or $"+passwordEnv+" is set (default $"+userEnv+")")
+	f.StringVar(&t.passwordFile, "password-file", "", "file whose first line is the password")
+	f.StringVar(&t.tokenFile, "token-file", "", "file with a token to log in with instead of a role and password (default: the token in $"+tokenEnv+")")
+	f.BoolVar(&t.insecure, "insecure", false, "allow sending the password or token to another machine without TLS, where it can be intercepted")
 	if f.Lookup("data") == nil {
-		f.StringVar(&t.data, "data", "", "log in as superuser to the node that runs on this data folder, which you can read")
+		f.StringVar(&t.data, "data", "", "data directory of a running node; logs in to that node as a superuser, and requires read access to the directory")
 	}
 }
 

@@ -40,10 +40,11 @@ func newDemoCommand() *cobra.Command {
 	replay := demoReplay
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Three nodes, real flights as a live stream, views that update before your eyes",
-		Long: `Demo starts a cluster of three nodes on free loopback ports with its data in a temporary folder, replays 19 days of
-real US flights as a live stream, and shows three views of it. Halfway a fourth node joins. In the end it checks the
-views against a plain recomputation over the same flights. It takes about a minute; Ctrl-C ends it at any time.`,
+		Short: "Run a local demo cluster with live views of real flight data",
+		Long: `Start a three-node cluster on free loopback ports, with its data in a temporary directory. The demo
+replays 19 days of real US flights as a live stream and displays three views of it. A fourth node
+joins halfway through. At the end, the demo checks the views against a recomputation from the same
+flights. It takes about a minute; press Ctrl-C to stop it at any time.`,
 		Example: "  millrace demo\n  millrace demo --replay 3m",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -53,7 +54,7 @@ views against a plain recomputation over the same flights. It takes about a minu
 			return runDemo(cmd.Context(), cmd.OutOrStdout(), replay)
 		},
 	}
-	cmd.Flags().DurationVar(&replay, "replay", replay, "how long the flights take")
+	cmd.Flags().DurationVar(&replay, "replay", replay, "duration of the flight replay")
 	return cmd
 }
 

@@ -64,9 +64,10 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "millrace",
-		Short: "Millrace is a distributed stream database: durable streams, and SQL views that are always up to date",
-		Long: `Millrace is a distributed stream database: durable streams of records, and SQL views over them that are always up to
-date and consistent. One binary is the node (serve) and the client (everything else).`,
+		Short: "Millrace is a distributed streaming database with durable streams and continuously updated SQL views",
+		Long: `Millrace is a distributed streaming database. It stores durable streams of records, and keeps SQL
+views over them up to date and consistent. This binary is both the server (millrace serve) and the
+client (the other commands).`,
 		Example: `  millrace serve --data ./data
   millrace sql -c "CREATE STREAM bids (item TEXT, price BIGINT) WITH (format = 'json', key = 'item')"
   millrace send bids bids.jsonl
@@ -153,7 +154,7 @@ func unknownCommand(c *cobra.Command, name string) error {
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "help [COMMAND]",
-		Short:   "Help about a command",
+		Short:   "Show the help of a command",
 		Example: "  millrace help sql",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -15,31 +15,39 @@ import (
 func (a *app) recoverMajorityCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover-majority --data DIR --unsafe",
-		Short: "Offline: go on with one node when most voters are lost for good",
-		Long: `Recover-majority makes a node the only voter of its cluster. The node must be stopped; it isn't asked over the network, its data
-folder is changed. Use it when most of the cluster's voters have lost their disks, so that no leader can be elected any
-more, and never while the others could come back: two clusters would go on from one. What only the lost nodes knew of
-(tables and views made last, who was in sync with whom) is forgotten, and records may be lost with it that were acknowledged.
+		Short: "Recover offline from the permanent loss of a majority of voters",
+		Long: `Make a node the only Raft voter of its cluster. The node must be stopped: the command modifies its
+data directory and does not use the network.
 
-Without --unsafe it says what the folder knows and does nothing. If several nodes are left, run it on each like that and
-choose the one whose Raft log has the highest term, then index. Then:
+Use this command when a majority of the voters have lost their disks, so that no leader can be
+elected. Never use it if the lost nodes could return, because the cluster would split in two.
+Metadata that only the lost nodes had is discarded, such as recently created tables and views, and
+which replicas were in sync. Acknowledged records may be lost as a result.
 
-  1. millrace cluster recover-majority --data DIR --unsafe     on that node alone, while all are stopped
-  2. start it with its usual flags, then the others that are left
-  3. millrace cluster recover --partition P --node N --unsafe  for partitions that no node left has in sync
-  4. millrace cluster remove NODE                              for each lost node
-  5. start new nodes with --join
+Without --unsafe, the command reports the state of the data directory and changes nothing. If
+several nodes survive, run it that way on each of them. Choose the node whose Raft log has the
+highest term and, if the terms are equal, the highest index. Then follow these steps:
 
-A node that was made the only voter besides, or a lost one whose folder comes back after all, stops when it hears of the
-one that went on. With --follow it forgets its part in Raft, keeps its records, and follows that one from its next start on.`,
+  1. While all nodes are stopped, run this on the chosen node only:
+       millrace cluster recover-majority --data DIR --unsafe
+  2. Start that node with its usual flags, and then start the other surviving nodes.
+  3. For each partition that has no surviving in-sync replica, run:
+       millrace cluster recover --partition P --node N --unsafe
+  4. For each lost node, run:
+       millrace cluster remove NODE
+  5. Start replacement nodes with --join.
+
+If a second node was also made the only voter, or a lost node returns with its data directory, that
+node stops when it discovers the recovered node. Run this command on it with --follow. The node then
+discards its Raft state, keeps its records, and follows the recovered node from its next start.`,
 		Example: `  millrace cluster recover-majority --data ./data
   millrace cluster recover-majority --data ./data --unsafe
   millrace cluster recover-majority --data ./data --follow --unsafe`,
 		Args: cobra.NoArgs,
 	}
-	dir := c.Flags().String("data", "", "data folder of the stopped node")
-	unsafe := c.Flags().Bool("unsafe", false, "do it, and forget what only the lost nodes knew")
-	follow := c.Flags().Bool("follow", false, "follow the node that was made the only voter, instead of becoming it")
+	dir := c.Flags().String("data", "", "data directory of the stopped node")
+	unsafe := c.Flags().Bool("unsafe", false, "perform the recovery, and discard the metadata that only the lost nodes had")
+	follow := c.Flags().Bool("follow", false, "make this node follow the recovered node instead of becoming the only voter")
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object")
 	c.RunE = func(_ *cobra.Command, _ []string) error {
 		if *dir == "" {

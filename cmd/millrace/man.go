@@ -86,7 +86,7 @@ func manual(name string, c *cobra.Command) string {
 	}
 	if name == "millrace" {
 		section("EXIT STATUS")
-		b.WriteString("0: done; 1: the cluster said no; 2: wrong usage.\n")
+		b.WriteString("0 on success, 1 if the operation failed, 2 on a usage error.\n")
 	}
 	section("SEE ALSO")
 	above := "millrace"

@@ -32,23 +32,24 @@ func (a *app) monitoringCommand() *cobra.Command {
 	var o monitoringOptions
 	c := &cobra.Command{
 		Use:   "monitoring DIR",
-		Short: "Write a Grafana dashboard, and Prometheus' rules and configuration",
-		Long: `Monitoring writes into DIR what Prometheus and Grafana need to watch a cluster: a scrape configuration, alerting rules, and a dashboard with
-its provisioning. Files that are there already stay, and nothing is written then, unless --force is given.`,
+		Short: "Generate Prometheus configuration, alerting rules and a Grafana dashboard",
+		Long: `Write the files that Prometheus and Grafana need to monitor a cluster into DIR: a scrape
+configuration, alerting rules, and a dashboard with its provisioning files. If any of these files
+already exists, the command writes nothing unless you pass --force.`,
 		Example: `  millrace monitoring ./monitoring
   millrace monitoring ./monitoring --http 10.0.0.1:7080,10.0.0.2:7080,10.0.0.3:7080 --alertmanager 10.0.0.9:9093
-  millrace monitoring ./monitoring --addr 10.0.0.1:7070   # ask a node for the others
+  millrace monitoring ./monitoring --addr 10.0.0.1:7070   # discover all nodes from one node
   prometheus --config.file=monitoring/prometheus.yml`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return a.monitoring(c.Context(), args[0], o) },
 	}
 	f := c.Flags()
-	f.StringSliceVar(&o.http, "http", nil, "HTTP address of a node, as Prometheus reaches it; repeat or separate by commas (default "+defaultHTTP+")")
-	f.StringSliceVar(&o.cluster.nodes, "addr", nil, "gRPC address of any node, which is asked for the HTTP addresses of all")
-	f.StringSliceVar(&o.alertmanagers, "alertmanager", nil, "address of an Alertmanager, which tells people of alerts; repeat for each")
-	f.StringVar(&o.prometheus, "prometheus", "http://127.0.0.1:9090", "URL of Prometheus, as Grafana reaches it")
-	f.StringVar(&o.dashboards, "dashboards", "", "folder of the dashboard as Grafana finds it, where that isn't DIR/"+monitoring.DashboardFolder+", as in a container")
-	f.BoolVar(&o.force, "force", false, "overwrite files that are there")
+	f.StringSliceVar(&o.http, "http", nil, "HTTP address of a node, as seen from Prometheus; repeat the flag or use commas to list several (default "+defaultHTTP+")")
+	f.StringSliceVar(&o.cluster.nodes, "addr", nil, "gRPC address of any node, used to discover the HTTP addresses of all nodes")
+	f.StringSliceVar(&o.alertmanagers, "alertmanager", nil, "address of an Alertmanager that receives the alerts; may be repeated")
+	f.StringVar(&o.prometheus, "prometheus", "http://127.0.0.1:9090", "URL of Prometheus, as seen from Grafana")
+	f.StringVar(&o.dashboards, "dashboards", "", "dashboard directory as seen from Grafana, for example inside a container (default DIR/"+monitoring.DashboardFolder+")")
+	f.BoolVar(&o.force, "force", false, "overwrite existing files")
 	o.cluster.loginFlags(c)
 	return c
 }

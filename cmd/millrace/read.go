@@ -30,8 +30,9 @@ func (a *app) readCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "read STREAM",
 		Short: "Print the records of a stream",
-		Long: `Read prints the committed records of a stream, one a line, those of a partition in the order of their offsets. It ends
-with the records that were there when it started, unless --follow is given. Protobuf records are printed as JSON.`,
+		Long: `Print the committed records of a stream, one per line. The records of each partition are printed in
+offset order. The command stops after the records that existed when it started, unless you pass
+--follow. Protobuf records are printed as JSON.`,
 		Example: `  millrace read bids
   millrace read bids --json --from 10m --limit 5
   millrace read bids --from end --follow
@@ -41,11 +42,11 @@ with the records that were there when it started, unless --follow is given. Prot
 	}
 	addr := addrFlag(c)
 	f := c.Flags()
-	from := f.String("from", "start", "start, end, a time (RFC 3339), or how long ago, such as 90s, 10m or 2d")
-	follow := f.Bool("follow", false, "go on with what is appended later")
-	limit := f.Uint64("limit", 0, "end after so many records; 0: no limit")
-	dead := f.Bool("dead", false, "only the dead letters: records that don't decode, with the error")
-	asJSON := f.Bool("json", false, "print objects with partition, offset, tick, time, key and value")
+	from := f.String("from", "start", "position to start from: start, end, an RFC 3339 time, or an age such as 90s, 10m or 2d")
+	follow := f.Bool("follow", false, "keep printing records as they are appended")
+	limit := f.Uint64("limit", 0, "maximum number of records to print; 0 means no limit")
+	dead := f.Bool("dead", false, "print only dead letters (records that cannot be decoded), each with its error")
+	asJSON := f.Bool("json", false, "print each record as a JSON object with partition, offset, tick, time, key and value")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		options, err := readFrom(*from, time.Now())
 		if err != nil {

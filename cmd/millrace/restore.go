@@ -20,25 +20,33 @@ import (
 func (a *app) restoreCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore URL --data DIR [--node K --of N --peers HOST:PORT,...]",
-		Short: "Make data folders, or one stream or table, of a backup",
-		Long: `Restore makes a cluster's data folders of a backup, as if that cluster had been stopped at the backup's moment. Nothing runs
-meanwhile: start the nodes with millrace serve when all folders are there. There may be more or fewer nodes than before, and other
-addresses; partitions stay as many as they were.
+		Short: "Restore a cluster, or one stream or table, from a backup",
+		Long: `Create the data directories of a cluster from a backup, as if the cluster had been stopped at the
+time of the backup. The restore is offline: start the nodes with millrace serve after all
+directories have been restored. The number of nodes and their addresses may differ from the original
+cluster. The number of partitions stays the same.
 
-On each machine say which node it will be, and name the gossip addresses of all nodes, in the same order everywhere. The order in which the
-machines restore doesn't matter, and they may do it at once. Without --node one node gets everything.
+On each machine, pass its position with --node and the number of nodes with --of. List the gossip
+addresses of all nodes with --peers, in the same order on every machine. The machines can restore in
+any order, or concurrently. Without --node, a single node receives all the data.
 
-The new cluster has its own identity: it never mixes with the old one, should that still run. Streams, offsets, consumer groups, producers' sequences,
-roles and grants are as they were. Sources and sinks are paused, and alerts are silenced, so that a copy touches no other system: ALTER SINK name
-RESUME and DROP SILENCE number let them go on. With --live they do so by themselves: for a cluster that takes the lost one's place.
+The new cluster has its own identity, so it never merges with the original cluster if that is still
+running. Streams, offsets, consumer groups, producer sequence numbers, roles and grants are
+preserved.
 
-Retention is suspended, also with --live, because it would delete the records of an old backup at the first start. The command prints the
-statements that apply it again. With --apply-retention it is not suspended.
+Sources and sinks are paused and alerts are silenced, so that a copy does not affect other systems.
+Resume them with statements such as ALTER SINK name RESUME and DROP SILENCE number. If the new
+cluster replaces a lost one, pass --live to resume them automatically.
 
-The folder must be empty. A restore that was interrupted is begun anew by the same command.
+Retention is suspended, even with --live, because it would delete the records of an old backup at
+the first start. The command prints the statements that enable it again. Pass --apply-retention to
+keep retention enabled.
 
-With --only a single stream or table is restored into a running cluster, beside what is there, under the name that --as gives. Its records are appended
-anew, in the order of each partition, and so get new offsets and arrival times.`,
+The data directory must be empty. To restart an interrupted restore, run the same command again.
+
+With --only, the command restores a single stream or table into a running cluster, under the name
+given by --as. Existing objects are not changed. The records are appended again in the order of each
+partition, so they get new offsets and arrival times.`,
 		Example: `  millrace restore s3://bucket/prod --data ./data
   millrace restore s3://bucket/prod --data /var/lib/millrace --node 2 --of 3 --peers db1:7071,db2:7071,db3:7071
   millrace restore /backup/prod --only clicks --as clicks_old --addr db1:7070`,
@@ -47,17 +55,17 @@ anew, in the order of each partition, and so get new offsets and arrival times.`
 	plan := restore.Plan{Node: 1, Of: 1}
 	f := c.Flags()
 	f.SortFlags = false
-	f.StringVar(&plan.Data, "data", "", "folder that the node will have; it must be empty, or new")
-	f.IntVar(&plan.Node, "node", 1, "which of the nodes this is, from 1")
-	f.IntVar(&plan.Of, "of", 1, "how many nodes the cluster will have")
-	f.StringSliceVar(&plan.Peers, "peers", nil, "gossip addresses of all nodes, in order")
-	f.StringVar(&plan.Backup, "backup", "", "the backup, as millrace backup list names it (default the newest)")
-	f.IntVar(&plan.Replicas, "replicas", 0, "replicas of each partition (default as it was)")
-	f.StringSliceVar(&plan.Zones, "zones", nil, "--zone of all nodes, in order, so that replicas needn't move when they start")
-	f.BoolVar(&plan.Live, "live", false, "let sources, sinks and notifications go on at once")
+	f.StringVar(&plan.Data, "data", "", "data directory to restore into; must be empty or not exist")
+	f.IntVar(&plan.Node, "node", 1, "position of this node in --peers, starting at 1")
+	f.IntVar(&plan.Of, "of", 1, "number of nodes in the restored cluster")
+	f.StringSliceVar(&plan.Peers, "peers", nil, "gossip addresses of all nodes, in the same order on every machine")
+	f.StringVar(&plan.Backup, "backup", "", "backup to restore, as named by millrace backup list (default: the newest)")
+	f.IntVar(&plan.Replicas, "replicas", 0, "number of replicas of each partition (default: as in the backup)")
+	f.StringSliceVar(&plan.Zones, "zones", nil, "--zone of each node, in the order of --peers, so that replicas need not move after the nodes start")
+	f.BoolVar(&plan.Live, "live", false, "resume sources, sinks and notifications at the first start")
 	f.BoolVar(&plan.ApplyRetention, "apply-retention", false, "let retention delete old records at the first start, instead of suspending it")
-	only := f.String("only", "", "restore one stream or table, into a running cluster")
-	as := f.String("as", "", "with --only, the name that it gets")
+	only := f.String("only", "", "stream or table to restore into a running cluster, instead of restoring the whole backup")
+	as := f.String("as", "", "with --only, name of the restored stream or table")
 	addr := addrFlag(c)
 	asJSON := f.Bool("json", false, "print the result as a JSON object, and progress on stderr")
 	c.RunE = func(c *cobra.Command, args []string) error {

@@ -37,22 +37,28 @@ func (a *app) sendCommand() *cobra.Command {
 	o := sendOptions{batch: 512 << 10}
 	c := &cobra.Command{
 		Use:   "send STREAM [FILE|-]",
-		Short: "Append the records of a file or of stdin to a stream",
-		Long: `Send appends the records of a file. Each is acknowledged once it is on the disks of all in-sync replicas; send tries again until it is, and
-each is in the stream exactly once. Records of one key keep their order.
+		Short: "Append records from a file or stdin to a stream",
+		Long: `Append the records of a file, or of stdin, to a stream. A record is acknowledged when it is on the
+disks of all in-sync replicas. The command retries until then, and appends each record exactly once.
+Records with the same key keep their order.
 
-The file is JSON (an object a line, indented ones, an array, or a list within an object) or rows with a header that names the columns, separated
-by commas, semicolons, tabs or |. Gzip, zstd and bzip2 are unpacked; UTF-8 and UTF-16 are recognised, other encodings have to be named.
-What could be read in two ways, such as 01/02/2025, is refused before anything is sent, with the option that settles it.
+The input is JSON or CSV. JSON may be one object per line, consecutive indented objects, an array,
+or an array inside an object. CSV has a header that names the columns, and its delimiter is a comma,
+semicolon, tab or |. The command decompresses gzip, zstd and bzip2. It detects UTF-8 and UTF-16;
+other encodings require --encoding. If the input is ambiguous, such as the date 01/02/2025, the
+command fails before it sends anything and names the flag that resolves the ambiguity.
 
-A malformed line is reported and left out, the rest goes on. A record that is well-formed and doesn't suit the stream's columns is appended, but
-no query sees it (see millrace read --dead): send reports these too, and exits with 1 unless --dead says otherwise.
+A malformed line is reported and skipped. A well-formed record that does not match the stream's
+columns is appended as a dead letter, which queries do not see (see millrace read --dead). The
+command reports dead letters too; --dead changes how they are handled.
 
-The last line on stdout says what was acknowledged; a later statement with "SET min_tick = T" sees all of it. Send exits
-with 1 and the numbers of the lines when anything was rejected, doesn't decode or was not acknowledged.
+The last line on stdout reports what was acknowledged, and a tick T. After "SET min_tick = T", a
+statement sees all of those records. If any record was rejected, could not be decoded or was not
+acknowledged, the command prints the line numbers and exits with status 1.
 
---datagen makes the records instead: events of Nexmark, the benchmark of auctions and bids, of which the n-th is always the
-same. Of each event the columns that the stream has are sent.`,
+With --datagen, the command generates events of the Nexmark auction benchmark instead of reading
+input. The events are deterministic: event number n is always the same. Only the fields that match
+the stream's columns are sent.`,
 		Example: `  millrace send bids bids.jsonl
   millrace send bids bids.csv.gz
   tail -F app.log.json | millrace send logs - --rate 1000
@@ -70,17 +76,17 @@ same. Of each event the columns that the stream has are sent.`,
 	addr := addrFlag(c)
 	f := c.Flags()
 	o.file.register(f)
-	f.StringVar(&o.dead, "dead", deadReport, "records that don't decode: report (append them, exit with 1), accept (exit with 0) or reject (leave them out)")
-	f.Float64Var(&o.rate, "rate", 0, "records a second at most, evenly spread")
-	f.BoolVar(&o.asJSON, "json", false, "report as JSON objects: progress each 100 ms on stderr, the result on stdout")
-	f.DurationVar(&o.timeout, "timeout", time.Minute, "how long a record may take to be acknowledged")
-	f.StringVar(&o.compression, "compression", "s2", "of what goes to the stream: none, s2 or zstd")
-	f.Var(&o.batch, "batch-bytes", "uncompressed size of a full batch")
-	f.DurationVar(&o.linger, "linger", 5*time.Millisecond, "longest time that a record waits for its batch to fill")
-	f.StringVar(&o.generate.what, "datagen", "", "make events instead of reading: nexmark, nexmark:person, nexmark:auction or nexmark:bid")
-	f.Int64Var(&o.generate.events, "events", 1_000_000, "with --datagen: how many events, of all kinds, from which those of the kind are sent")
-	f.Int64Var(&o.generate.first, "first", 0, "with --datagen: number of the first event")
-	f.Int64Var(&o.generate.rate, "event-rate", 10_000, "with --datagen: events a second of event time")
+	f.StringVar(&o.dead, "dead", deadReport, "handling of records that cannot be decoded: report (append them, exit with 1), accept (append them, exit with 0) or reject (skip them)")
+	f.Float64Var(&o.rate, "rate", 0, "maximum number of records per second, evenly paced")
+	f.BoolVar(&o.asJSON, "json", false, "print JSON objects: progress on stderr every 100 ms, and the result on stdout")
+	f.DurationVar(&o.timeout, "timeout", time.Minute, "maximum time to wait for a record to be acknowledged")
+	f.StringVar(&o.compression, "compression", "s2", "compression of the batches sent to the stream: none, s2 or zstd")
+	f.Var(&o.batch, "batch-bytes", "maximum size of a batch before compression")
+	f.DurationVar(&o.linger, "linger", 5*time.Millisecond, "maximum time that a record waits for its batch to fill")
+	f.StringVar(&o.generate.what, "datagen", "", "generate events instead of reading input: nexmark, nexmark:person, nexmark:auction or nexmark:bid")
+	f.Int64Var(&o.generate.events, "events", 1_000_000, "with --datagen, number of events of all kinds to generate; only those of the chosen kind are sent")
+	f.Int64Var(&o.generate.first, "first", 0, "with --datagen, sequence number of the first event")
+	f.Int64Var(&o.generate.rate, "event-rate", 10_000, "with --datagen, number of events per second of event time")
 	c.Flags().SortFlags = false
 	c.RunE = func(c *cobra.Command, args []string) error {
 		path := "-"
@@ -131,16 +137,16 @@ const (
 )
 
 func (o *fileFlags) register(f *pflag.FlagSet) {
-	f.StringVar(&o.format, "format", "", "json or csv, which is rows with any separator (default: as the file begins, and by its name)")
-	f.StringVar(&o.encoding, "encoding", "", "of the text, such as windows-1252, latin1, cp850 or shift_jis (default: UTF-8, or UTF-16 where it is)")
-	f.StringVar(&o.delimiter, "delimiter", "", "between the fields of a row: comma, semicolon, tab, pipe or a character (default: found by the header)")
-	f.StringSliceVar(&o.columns, "columns", nil, "names of the file's columns, in order, where no line has them; an empty name leaves a column out")
-	f.IntVar(&o.skip, "skip", 0, "lines at the beginning that are left out")
-	f.StringSliceVar(&o.null, "null", nil, "text that stands for no value, besides an empty field, such as NULL or n/a; repeat it for more")
-	f.StringVar(&o.dates, "dates", "", "order of dates such as 01/02/2025: dmy, mdy or ymd")
-	f.StringVar(&o.decimal, "decimal", "", "mark before the fraction of numbers: comma or point")
-	f.StringVar(&o.unit, "time-unit", "", "of times that are numbers: s, ms, us, ns or days")
-	f.BoolVar(&o.ignoreUnknown, "ignore-unknown", false, "names that match no column are as they should be")
+	f.StringVar(&o.format, "format", "", "input format: json, or csv with any delimiter (default: detected from the file's content and name)")
+	f.StringVar(&o.encoding, "encoding", "", "character encoding of the input, such as windows-1252, latin1, cp850 or shift_jis (default: UTF-8, or UTF-16 if detected)")
+	f.StringVar(&o.delimiter, "delimiter", "", "CSV field delimiter: comma, semicolon, tab, pipe or a single character (default: detected from the header)")
+	f.StringSliceVar(&o.columns, "columns", nil, "column names, in order, for a file without a header; an empty name skips that column")
+	f.IntVar(&o.skip, "skip", 0, "number of lines to skip at the start of the input")
+	f.StringSliceVar(&o.null, "null", nil, "text to read as NULL in addition to an empty field, such as NULL or n/a; may be repeated")
+	f.StringVar(&o.dates, "dates", "", "field order of dates such as 01/02/2025: dmy, mdy or ymd")
+	f.StringVar(&o.decimal, "decimal", "", "decimal separator of numbers: comma or point")
+	f.StringVar(&o.unit, "time-unit", "", "unit of numeric timestamps: s, ms, us, ns or days")
+	f.BoolVar(&o.ignoreUnknown, "ignore-unknown", false, "accept field names that match no column, even if they look like misspelled column names")
 }
 
 // delimiters are the separators that have names.

@@ -41,13 +41,16 @@ func (a *app) serveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node",
-		Long: `Serve runs a node until it gets SIGTERM or Ctrl-C; it then hands its work over and stops. The first node, started
-without --join, makes a new cluster; others join it. A node that is started again on its data folder comes back as
-itself, whatever --join says. When it can serve, it prints one line on stdout:
+		Long: `Run a node. On SIGTERM or Ctrl-C, the node hands its work over to other nodes and stops.
+
+The first node, started without --join, creates a new cluster. Other nodes join it with --join. A
+node that restarts on an existing data directory keeps its identity and its cluster; --join then
+only supplies peer addresses. When the node is ready, it prints one line on stdout:
 
   millrace ready name=... grpc=HOST:PORT gossip=HOST:PORT http=HOST:PORT pg=HOST:PORT kafka=HOST:PORT auth=on|off tls=off|prefer|require
 
---config names a TOML file whose keys are the flags of this command without their dashes; flags win over it.`,
+--config names a TOML file whose keys are the flags of this command, without the leading dashes.
+Flags override the file.`,
 		Example: `  millrace serve --data ./data
   millrace serve --data ./n2 --listen 127.0.0.1:7170 --gossip 127.0.0.1:7171 --http 127.0.0.1:7180 --join 127.0.0.1:7071
   millrace serve --data ./data --listen 0.0.0.0:7070 --gossip 0.0.0.0:7071 --advertise 10.0.0.2 --join 10.0.0.1:7071 --certs ./certs
@@ -86,55 +89,55 @@ itself, whatever --join says. When it can serve, it prints one line on stdout:
 
 func serveFlags(f *pflag.FlagSet, cfg *node.Config, o *serveOptions) {
 	f.SortFlags = false
-	f.StringVar(&cfg.DataDir, "data", cfg.DataDir, "folder of the node's data; created if missing")
-	f.StringVar(&cfg.Listen, "listen", cfg.Listen, "HOST:PORT of gRPC, for clients and peers; port 0 picks a free one")
-	f.StringVar(&cfg.Gossip, "gossip", cfg.Gossip, "HOST:PORT of gossip among the nodes")
-	f.StringVar(&cfg.HTTP, "http", cfg.HTTP, "HOST:PORT of the web console, /healthz, /readyz and /metrics")
-	f.StringSliceVar(&cfg.ConsoleHosts, "console-host", nil, "name by which browsers may ask for the console, besides localhost, IP addresses and the machine's own name; may be repeated")
-	f.StringVar(&cfg.PG, "pg", cfg.PG, "HOST:PORT of PostgreSQL's protocol (default "+node.DefaultPG+", or a free port where that is taken)")
-	f.StringVar(&cfg.Kafka, "kafka", cfg.Kafka, "HOST:PORT of Kafka's protocol (default "+node.DefaultKafka+", or a free port where that is taken)")
-	f.StringVar(&cfg.KafkaAdvertise, "kafka-advertise", cfg.KafkaAdvertise, "HOST:PORT that Kafka's clients are told for this node (default: where it listens, by the name of --advertise)")
-	f.StringVar(&cfg.Advertise, "advertise", cfg.Advertise, "name or IP address at which other machines reach this one (default: where it listens, or its private address)")
-	f.StringSliceVar(&cfg.Join, "join", nil, "gossip address of any peer; may be repeated")
-	f.StringVar(&cfg.AdminPassword, "admin-password-file", "", "file with the password of the superuser admin, for a cluster that is made here; or $MILLRACE_ADMIN_PASSWORD_FILE")
-	f.StringVar(&cfg.Certs, "certs", "", "folder with the node's certificates, from millrace certs; without it there is no TLS")
-	f.Var(&cfg.TLS, "tls", "with --certs: require TLS on all ports, or prefer it and take plaintext too, while a live cluster moves to TLS")
+	f.StringVar(&cfg.DataDir, "data", cfg.DataDir, "data directory of the node; created if missing")
+	f.StringVar(&cfg.Listen, "listen", cfg.Listen, "HOST:PORT to listen on for gRPC clients and peers; port 0 picks a free port")
+	f.StringVar(&cfg.Gossip, "gossip", cfg.Gossip, "HOST:PORT to listen on for gossip between nodes")
+	f.StringVar(&cfg.HTTP, "http", cfg.HTTP, "HOST:PORT to listen on for the web console, /healthz, /readyz and /metrics")
+	f.StringSliceVar(&cfg.ConsoleHosts, "console-host", nil, "host name that browsers may use for the console, in addition to localhost, IP addresses and the machine's own name; may be repeated")
+	f.StringVar(&cfg.PG, "pg", cfg.PG, "HOST:PORT to listen on for PostgreSQL clients (default "+node.DefaultPG+", or a free port if that is in use)")
+	f.StringVar(&cfg.Kafka, "kafka", cfg.Kafka, "HOST:PORT to listen on for Kafka clients (default "+node.DefaultKafka+", or a free port if that is in use)")
+	f.StringVar(&cfg.KafkaAdvertise, "kafka-advertise", cfg.KafkaAdvertise, "HOST:PORT that this node advertises to Kafka clients (default: the --kafka address, with the host from --advertise)")
+	f.StringVar(&cfg.Advertise, "advertise", cfg.Advertise, "host name or IP address at which other machines reach this node (default: the listen address, or the machine's private address if listening on all interfaces)")
+	f.StringSliceVar(&cfg.Join, "join", nil, "gossip address of any node in the cluster to join; may be repeated")
+	f.StringVar(&cfg.AdminPassword, "admin-password-file", "", "file with the password of the superuser admin; used only when this node creates the cluster (default $MILLRACE_ADMIN_PASSWORD_FILE)")
+	f.StringVar(&cfg.Certs, "certs", "", "directory with the node's certificates, as created by millrace certs; TLS is off without it")
+	f.Var(&cfg.TLS, "tls", "TLS mode with --certs: require (TLS on all ports) or prefer (also accept plaintext, while a running cluster migrates to TLS)")
 	f.Lookup("tls").DefValue = certs.Require.String()
-	f.BoolVar(&cfg.Insecure, "insecure", false, "make a cluster that other machines reach although it has no certificates")
-	f.StringVar(&cfg.Name, "name", cfg.Name, "the node's name (default: host name and port)")
-	f.StringVar(&cfg.Zone, "zone", cfg.Zone, "failure domain; replicas of a partition are spread over zones")
-	f.IntVar(&cfg.Partitions, "partitions", cfg.Partitions, "partitions of a cluster that is made here; fixed then")
-	f.IntVar(&cfg.Replicas, "replicas", cfg.Replicas, "target number of replicas of a cluster that is made here")
-	f.StringVar(&o.config, "config", os.Getenv(configEnv), "TOML file with the same keys as these flags (default $"+configEnv+")")
+	f.BoolVar(&cfg.Insecure, "insecure", false, "allow creating a cluster that is reachable from other machines without TLS certificates")
+	f.StringVar(&cfg.Name, "name", cfg.Name, "name of the node (default: host name and gRPC port)")
+	f.StringVar(&cfg.Zone, "zone", cfg.Zone, "failure domain of the node; the replicas of a partition are spread across zones")
+	f.IntVar(&cfg.Partitions, "partitions", cfg.Partitions, "number of partitions; used only when this node creates the cluster, and cannot be changed later")
+	f.IntVar(&cfg.Replicas, "replicas", cfg.Replicas, "target number of replicas of each partition; used only when this node creates the cluster")
+	f.StringVar(&o.config, "config", os.Getenv(configEnv), "TOML configuration file whose keys are the names of these flags (default $"+configEnv+")")
 	f.Lookup("config").DefValue = ""
-	f.Var((*byteSize)(&cfg.MaxRecordBytes), "max-record", "largest record, such as 8MiB")
-	f.Var((*byteSize)(&cfg.MaxMessageBytes), "max-message", "largest gRPC message")
-	f.IntVar(&cfg.MaxConnections, "max-connections", cfg.MaxConnections, "connections on the gRPC port")
-	f.IntVar(&cfg.MaxPGConnections, "pg-connections", cfg.MaxPGConnections, "clients of PostgreSQL's protocol")
-	f.IntVar(&cfg.MaxKafkaConnections, "kafka-connections", cfg.MaxKafkaConnections, "clients of Kafka's protocol")
-	f.DurationVar(&cfg.MaxStaleness, "max-staleness", cfg.MaxStaleness, "how old an answer may be when the node is cut off")
-	f.DurationVar(&cfg.StatementTimeout, "statement-timeout", cfg.StatementTimeout, "how long a statement waits for the tick that it must see")
-	f.Var((*byteSize64)(&cfg.CacheBytes), "cache", "of --memory, the stores' block caches; 0: a thirty-second")
-	f.Var((*byteSize64)(&cfg.CopyRate), "copy-rate", "bytes a second that the node sends for moving partitions; 0: no limit")
-	f.Var((*byteSize64)(&cfg.CompactBytes), "compact", "size of a table's log in a partition from which on it is compacted by key; 0: never")
-	f.Var((*byteSize64)(&cfg.ShipRate), "ship-rate", "bytes a second of views' state that the node sends to other replicas")
-	f.IntVar(&cfg.CopiesPerNode, "copies", cfg.CopiesPerNode, "partitions that each node copies at once while they move")
-	f.Var((*byteSize64)(&cfg.Memory), "memory", "memory that the process stays within, for everything; 0: a quarter of the machine's or its control group's, 1 GiB if there is as much")
-	f.Var((*byteSize64)(&cfg.DiskReserve), "disk-reserve", "free space of the disk below which appends are refused; 0: none")
-	f.Var((*byteSize64)(&cfg.InFlightBytes), "in-flight", "of --memory, appends that may wait for the disk or replicas; 0: a sixty-fourth")
-	f.Var((*byteSize64)(&cfg.IngestBytes), "ingest-memory", "of --memory, appends of all clients that the node holds; 0: a sixteenth")
-	f.Var((*byteSize64)(&cfg.ConnInFlightBytes), "conn-in-flight", "of --ingest-memory, one connection's; 0: 16 MiB, if it is as much")
-	f.Var((*byteSize64)(&cfg.QueryMemoryBytes), "query-memory", "of --memory, rows that one ad-hoc statement may hold; 0: a tenth")
-	f.Var((*byteSize64)(&cfg.QueriesBytes), "query-memory-total", "of --memory, rows that all ad-hoc statements may hold; 0: a fifth")
-	f.Var((*byteSize)(&cfg.MaxStatementBytes), "max-statement", "largest text of SQL")
-	f.IntVar(&cfg.MaxReaders, "max-readers", cfg.MaxReaders, "reads of streams and subscriptions at once")
+	f.Var((*byteSize)(&cfg.MaxRecordBytes), "max-record", "maximum size of a record")
+	f.Var((*byteSize)(&cfg.MaxMessageBytes), "max-message", "maximum size of a gRPC message")
+	f.IntVar(&cfg.MaxConnections, "max-connections", cfg.MaxConnections, "maximum number of connections to the gRPC port")
+	f.IntVar(&cfg.MaxPGConnections, "pg-connections", cfg.MaxPGConnections, "maximum number of PostgreSQL client connections")
+	f.IntVar(&cfg.MaxKafkaConnections, "kafka-connections", cfg.MaxKafkaConnections, "maximum number of Kafka client connections")
+	f.DurationVar(&cfg.MaxStaleness, "max-staleness", cfg.MaxStaleness, "maximum age of the data that the node returns while it is isolated from the cluster")
+	f.DurationVar(&cfg.StatementTimeout, "statement-timeout", cfg.StatementTimeout, "maximum time that a statement waits for the tick that it must read")
+	f.Var((*byteSize64)(&cfg.CacheBytes), "cache", "part of --memory for the storage block caches; 0 means 1/32 of --memory")
+	f.Var((*byteSize64)(&cfg.CopyRate), "copy-rate", "maximum bytes per second that the node sends to move partitions; 0 means no limit")
+	f.Var((*byteSize64)(&cfg.CompactBytes), "compact", "size at which a table's log in one partition is compacted by key; 0 disables compaction")
+	f.Var((*byteSize64)(&cfg.ShipRate), "ship-rate", "maximum bytes per second of view state that the node sends to other replicas")
+	f.IntVar(&cfg.CopiesPerNode, "copies", cfg.CopiesPerNode, "number of partitions that each node copies concurrently when partitions move")
+	f.Var((*byteSize64)(&cfg.Memory), "memory", "total memory budget of the process; 0 means 1/4 of the machine's or cgroup's memory, but at least the smaller of 1 GiB and 3/4 of that memory")
+	f.Var((*byteSize64)(&cfg.DiskReserve), "disk-reserve", "free disk space below which the node rejects appends; 0 disables the reserve")
+	f.Var((*byteSize64)(&cfg.InFlightBytes), "in-flight", "part of --memory for appends that are waiting for the disk or for replicas; 0 means 1/64 of --memory, up to 64 MiB")
+	f.Var((*byteSize64)(&cfg.IngestBytes), "ingest-memory", "part of --memory for the pending appends of all clients; 0 means 1/16 of --memory, up to 256 MiB")
+	f.Var((*byteSize64)(&cfg.ConnInFlightBytes), "conn-in-flight", "part of --ingest-memory that one connection may use; 0 means 16 MiB, or --ingest-memory if that is smaller")
+	f.Var((*byteSize64)(&cfg.QueryMemoryBytes), "query-memory", "part of --memory for the rows of one ad hoc statement; 0 means 1/10 of --memory")
+	f.Var((*byteSize64)(&cfg.QueriesBytes), "query-memory-total", "part of --memory for the rows of all ad hoc statements together; 0 means up to 1/5 of --memory")
+	f.Var((*byteSize)(&cfg.MaxStatementBytes), "max-statement", "maximum size of a SQL text")
+	f.IntVar(&cfg.MaxReaders, "max-readers", cfg.MaxReaders, "maximum number of concurrent stream reads and subscriptions")
 	f.BoolVar(&cfg.PProf, "pprof", cfg.PProf, "serve /debug/pprof on the HTTP address")
-	f.StringVar(&cfg.Traces, "traces", "", "URL of an OpenTelemetry collector that is sent traces, such as http://127.0.0.1:4318")
-	f.Float64Var(&cfg.TraceShare, "trace-share", cfg.TraceShare, "of the ticks that are traced, from 0 to 1; the same on all nodes")
-	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
-	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
+	f.StringVar(&cfg.Traces, "traces", "", "URL of an OpenTelemetry collector to send traces to, such as http://127.0.0.1:4318")
+	f.Float64Var(&cfg.TraceShare, "trace-share", cfg.TraceShare, "fraction of ticks to trace, from 0 to 1; must be the same on all nodes")
+	f.StringVar(&o.logLevel, "log-level", "info", "minimum level of log messages: debug, info, warn or error")
+	f.StringVar(&o.logFormat, "log-format", "text", "format of log messages: text or json")
 	// For programs that start nodes for a while, such as the demo.
-	f.BoolVar(&o.ephemeral, "ephemeral", false, "stop when stdin ends, and remove the data folder then, and the one above if it is empty")
+	f.BoolVar(&o.ephemeral, "ephemeral", false, "stop when stdin is closed, then remove the data directory, and its parent if that is empty")
 	f.Lookup("ephemeral").Hidden = true
 }
 

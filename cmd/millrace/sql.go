@@ -20,10 +20,14 @@ import (
 func (a *app) sqlCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sql [FILE]",
-		Short: "Run SQL statements, or type them at a prompt",
-		Long: `Sql runs what -c and -f give, in their order, else the statements in FILE, else those on stdin; on a terminal it prompts for them.
-It stops at the first error. What SET sets, and that answers never go back in time, holds for the whole run, also when a
-node fails and another takes over. Commands such as \d and \x work in all of these places; \? lists them.`,
+		Short: "Run SQL statements or start an interactive prompt",
+		Long: `Run the statements given by -c and -f, in the order of the flags. Without these flags, the command
+reads statements from FILE, or from stdin if there is no FILE. If stdin is a terminal, it starts an
+interactive prompt. A non-interactive run stops at the first error.
+
+The whole run is one session, even if a node fails and another takes over: SET values stay in
+effect, and results never go back in time. Backslash commands such as \d and \x work with every kind
+of input; \? lists them.`,
 		Example: `  millrace sql
   millrace sql -c "SELECT count(*) FROM bids"
   millrace sql -c '\d'
@@ -33,11 +37,11 @@ node fails and another takes over. Commands such as \d and \x work in all of the
 		SuggestFor: []string{"psql", "query", "shell", "prompt"},
 	}
 	addr := addrFlag(c)
-	format := c.Flags().String("format", "table", "table, json or csv")
-	expanded := c.Flags().BoolP("expanded", "x", false, "a line for each column, not for each row, as \\x")
+	format := c.Flags().String("format", "table", "output format: table, json or csv")
+	expanded := c.Flags().BoolP("expanded", "x", false, "print each column on its own line, like \\x")
 	var steps []step
-	c.Flags().VarP(&stepFlag{steps: &steps}, "command", "c", "statements to run, separated by semicolons, or a command such as \\d; may be repeated")
-	c.Flags().VarP(&stepFlag{steps: &steps, file: true}, "file", "f", "file of statements to run, - for stdin; may be repeated")
+	c.Flags().VarP(&stepFlag{steps: &steps}, "command", "c", "statements to run, separated by semicolons, or a backslash command such as \\d; may be repeated")
+	c.Flags().VarP(&stepFlag{steps: &steps, file: true}, "file", "f", "file of statements to run, or - for stdin; may be repeated")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(steps) > 0 && len(args) > 0 {
 			return usagef("give statements with -c and -f, or in a file, not both; %q is taken for one", args[0])

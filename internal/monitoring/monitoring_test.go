@@ -147,19 +147,19 @@ var broken = []struct {
 	labels  map[string]string
 	summary string
 }{
-	{`millrace_leader{instance="a"} 0x20`, "1m", "MillraceNoLeader", nil, "The cluster has no leader: views stand still, and no node takes over from one that fails"},
-	{`up{job="millrace",instance="b"} 1x2 0x20`, "4m", "MillraceNodeGone", map[string]string{"instance": "b", "job": "millrace"}, "Node b doesn't answer"},
-	{`millrace_cluster_partitions{state="refusing"} 2x20`, "1m", "MillraceAppendsRefused", nil, "Partitions that take no appends, as too few of their replicas answer: 2"},
-	{`millrace_cluster_partitions{state="under_replicated"} 8x20`, "10m", "MillraceReplicasMissing", nil, "Partitions with fewer replicas in sync than wanted: 8"},
-	{`millrace_replicas_held{instance="a"} 1x20`, "1m", "MillraceReplicaHeld", map[string]string{"instance": "a"}, "a keeps acknowledged records that their primary lacks"},
-	{`millrace_views{state="failed"} 1x20`, "1m", "MillraceViewFailed", nil, "Views that have failed, or wait for a node that is missing: 1"},
-	{`millrace_view_lag_seconds{view="v",instance="a"} 31+60x20`, "2m", "MillraceViewBehind", map[string]string{"view": "v"}, "View v is 2m 31s behind"},
-	{`millrace_stream_dead_records_total{stream="s"} 0+2x20`, "10m", "MillraceRecordsDead", map[string]string{"stream": "s"}, "2% of the records that come into stream s don't decode"},
-	{`millrace_connector_up{name="out",kind="sink",instance="b"} 0x20`, "6m", "MillraceConnectorAway", map[string]string{"name": "out", "kind": "sink"}, "The sink out can't work with its other system"},
-	{`millrace_stream_quiet_seconds{stream="s",instance="b"} 0+60x20`, "6m", "MillraceSourceQuiet", map[string]string{"stream": "s"}, "Nothing has come into stream s for 6m 0s, longer than its quiet_after"},
-	{`millrace_stream_appended_records_total{stream="t"} 0+600x60 36000x60`, "75m", "MillraceSourceStopped", map[string]string{"stream": "t"}, "Nothing has come into stream t for 10 minutes, and an hour ago records came"},
-	{`millrace_disk_free_bytes{instance="a"} 1024x20`, "1m", "MillraceDiskLow", map[string]string{"instance": "a"}, "The disk of a is nearly full: 1kiB are left, and it soon takes no appends"},
-	{`millrace_disk_free_bytes{instance="c"} 100000-100x200`, "95m", "MillraceDiskFills", map[string]string{"instance": "c"}, "The disk of c is full within a day if it goes on like this"},
+	{`millrace_leader{instance="a"} 0x20`, "1m", "MillraceNoLeader", nil, "The cluster has no leader: views are not updated, and failover is not possible"},
+	{`up{job="millrace",instance="b"} 1x2 0x20`, "4m", "MillraceNodeGone", map[string]string{"instance": "b", "job": "millrace"}, "Node b is unreachable"},
+	{`millrace_cluster_partitions{state="refusing"} 2x20`, "1m", "MillraceAppendsRefused", nil, "Partitions that reject appends because too few replicas are reachable: 2"},
+	{`millrace_cluster_partitions{state="under_replicated"} 8x20`, "10m", "MillraceReplicasMissing", nil, "Partitions with fewer in-sync replicas than the target: 8"},
+	{`millrace_replicas_held{instance="a"} 1x20`, "1m", "MillraceReplicaHeld", map[string]string{"instance": "a"}, "Node a holds acknowledged records that the partition's primary does not have"},
+	{`millrace_views{state="failed"} 1x20`, "1m", "MillraceViewFailed", nil, "Views that have failed or are waiting for a missing node: 1"},
+	{`millrace_view_lag_seconds{view="v",instance="a"} 31+60x20`, "2m", "MillraceViewBehind", map[string]string{"view": "v"}, "View v is lagging by 2m 31s"},
+	{`millrace_stream_dead_records_total{stream="s"} 0+2x20`, "10m", "MillraceRecordsDead", map[string]string{"stream": "s"}, "2% of the records appended to stream s cannot be decoded"},
+	{`millrace_connector_up{name="out",kind="sink",instance="b"} 0x20`, "6m", "MillraceConnectorAway", map[string]string{"name": "out", "kind": "sink"}, "The sink out cannot exchange data with its external system"},
+	{`millrace_stream_quiet_seconds{stream="s",instance="b"} 0+60x20`, "6m", "MillraceSourceQuiet", map[string]string{"stream": "s"}, "No records have been appended to stream s for 6m 0s, which exceeds its quiet_after setting"},
+	{`millrace_stream_appended_records_total{stream="t"} 0+600x60 36000x60`, "75m", "MillraceSourceStopped", map[string]string{"stream": "t"}, "No records have been appended to stream t for 10 minutes, although it was receiving records an hour ago"},
+	{`millrace_disk_free_bytes{instance="a"} 1024x20`, "1m", "MillraceDiskLow", map[string]string{"instance": "a"}, "The disk of a is nearly full: 1kiB is free, and the node will soon reject appends"},
+	{`millrace_disk_free_bytes{instance="c"} 100000-100x200`, "95m", "MillraceDiskFills", map[string]string{"instance": "c"}, "The disk of c will be full within a day at the current rate"},
 	{`millrace_tls_expiry_timestamp_seconds{certificate="node",instance="a"} 90000x200`, "70m", "MillraceCertificateExpires", map[string]string{"instance": "a", "certificate": "node"}, "The certificate of a (node) expires in 23h 50m 0s"},
 }
 

@@ -1,38 +1,39 @@
-# Nodes. Shrinking by one or more drains those that go, as long as terminationGracePeriodSeconds allows; 0 stops all, and keeps their data.
+# Number of nodes. Scaling down drains the removed nodes for up to terminationGracePeriodSeconds.
+# Scaling to 0 stops all nodes and keeps their data.
 replicas: 3
 
 image:
   repository: millrace
-  tag: "" # the chart's appVersion
+  tag: "" # default: the chart's appVersion
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Flags of `millrace serve`. `partitions` and `replicas` (of each partition) count when the cluster is made.
+# Flags of `millrace serve`. `partitions` and `replicas` (of each partition) apply only when the cluster is created.
 serve:
   partitions: 8
   # zone: a
-  # memory: 8GiB; by default a quarter of the limit below
+  # memory: 8GiB # default: a quarter of resources.limits.memory
 
 certs:
-  # Secret with ca.crt, node.crt, node.key and gossip.key, as `millrace certs` writes them:
+  # Secret with ca.crt, node.crt, node.key and gossip.key, as created by `millrace certs`:
   #   millrace certs certs --host '*.millrace-peers.NAMESPACE.svc.cluster.local' --host millrace.NAMESPACE.svc.cluster.local
   #   kubectl create secret generic millrace-certs --from-file=certs/ca.crt --from-file=certs/node.crt --from-file=certs/node.key --from-file=certs/gossip.key
   secret: ""
-  # require, or prefer while a cluster that runs without certificates gets them
+  # TLS mode: require, or prefer while a running cluster migrates to TLS.
   mode: require
 
-# Who reaches the cluster's ports may do everything, as long as there are neither certificates nor roles. Without certificates this must be
-# said.
+# Must be true to run without certificates. If the cluster has neither certificates nor roles, any client
+# that can reach its ports has full access.
 insecure: false
 
-# Secret with the password of the role admin, when the cluster is made.
+# Secret with the password of the role admin. It is used only when the cluster is created.
 adminPassword:
   secret: ""
   key: password
 
 storage:
   size: 20Gi
-  class: "" # the default one
+  class: "" # empty: the default storage class
 
 resources:
   requests:
@@ -41,10 +42,10 @@ resources:
   limits:
     memory: 4Gi
 
-# The domain of the cluster's DNS.
+# DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
 
-# What a drain may take, when the StatefulSet shrinks. Restarts take seconds.
+# Maximum time to drain a node when the StatefulSet scales down. A restart takes only seconds.
 terminationGracePeriodSeconds: 3600
 
 service:
@@ -54,5 +55,5 @@ service:
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
-# By default no two pods share a machine, where that can be.
+# By default, pods are scheduled on different machines where possible.
 affinity: {}
