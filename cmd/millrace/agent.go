@@ -148,7 +148,8 @@ func (a *app) agentFlags(c *cobra.Command) func() (agent.Config, agentOptions, e
 	f.StringVar(&data, "data", data, "directory for read positions and buffered records")
 	addr := addrFlag(c)
 	f.Var(&buffer, "buffer", "maximum size of the disk buffer for each stream")
-	f.StringVar(&host, "host", host, "host name to store in records")
+	f.StringVar(&host, "host", host, "host name to store in records (default: this machine's)")
+	f.Lookup("host").DefValue = "" // so that the help is the same on every machine
 	f.StringVar(&o.logLevel, "log-level", "info", "minimum level of log messages: debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", "text", "format of log messages: text or json")
 	return func() (agent.Config, agentOptions, error) {
