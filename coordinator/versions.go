@@ -285,8 +285,11 @@ func checkKnown(what string, m proto.Message, has, knows uint32) error {
 }
 
 // checkMembers refuses a command that a node in the cluster doesn't know: it would stop there.
-func (l *leadership) checkMembers(need uint32) error {
-	if name, ok := l.c.older(need); ok {
+func (l *leadership) checkMembers(need uint32) error { return l.c.Require(need) }
+
+// Require is Knows for statements that cannot run on a cluster with an older node. The error names that node (OLDER_NODE).
+func (c *Coordinator) Require(version uint32) error {
+	if name, ok := c.older(version); ok {
 		return olderNode(name)
 	}
 	return nil

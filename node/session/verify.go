@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -14,6 +15,9 @@ var verifyFields = record.Schema{bigint("rows"), bigint("missing"), bigint("extr
 
 // verify compares a captured table or a sink with the other system.
 func (s *Session) verify(ctx context.Context, st *syntax.Verify, out output) (string, error) {
+	if err := s.n.Coord.Require(coordinator.SourcePositionsVersion); err != nil {
+		return "", err
+	}
 	compare := s.verifyTable
 	if st.Kind == syntax.ObjectSink {
 		compare = s.verifySink
@@ -30,6 +34,9 @@ func (s *Session) verify(ctx context.Context, st *syntax.Verify, out output) (st
 
 // resync repairs the differences that verify reports.
 func (s *Session) resync(ctx context.Context, st *syntax.Resync, out output) (string, error) {
+	if err := s.n.Coord.Require(coordinator.SourcePositionsVersion); err != nil {
+		return "", err
+	}
 	if st.Kind == syntax.ObjectSink {
 		return "ALTER SINK", s.resyncSink(ctx, st, out)
 	}
