@@ -37,7 +37,6 @@ func (s *clusterService) Describe(ctx context.Context, req *millracev1.DescribeR
 		return nil, err
 	}
 	if err := s.n.policy().Monitor(who, "the cluster's description"); err != nil {
-		s.n.auditor.refused(who, "DESCRIBE CLUSTER", "", err)
 		if req.Brief && fault.KindOf(err) == fault.Denied {
 			return forClientsOf(c), nil
 		}

@@ -110,7 +110,10 @@ func TestAuthenticationStaysOn(t *testing.T) {
 func TestRefusalsOfEveryProtocolAreAudited(t *testing.T) {
 	c, _, reader := office(t)
 	const refusals = "SELECT action || ' ' || coalesce(object, '') FROM _audit WHERE role = 'reader' AND outcome <> 'ok'"
+	reader.grpc() // A client asks for the nodes' addresses when it connects, which is no refusal.
 	reader.refused("42501", "", "DROP STREAM clicks")
+	c.admin.awaits(refusals, "DROP", true)
+	c.admin.awaits(refusals, "DESCRIBE CLUSTER", false)
 	for path, body := range map[string]string{"/metrics": "", "/ingest/clicks": `{"ms":1}`, "/subjects/clicks-value/versions": "", "/cluster": "", "/cluster/drain": "node=n1&typed=n1"} {
 		if status, _ := reader.http(path, body); status != http.StatusForbidden {
 			t.Errorf("%s: status %d", path, status)
