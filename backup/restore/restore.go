@@ -57,6 +57,7 @@ type Result struct {
 	Bytes      int64     `json:"bytes"`      // read from the archive
 	Paused     []string  `json:"paused"`     // sources and sinks
 	Silenced   []string  `json:"silenced"`   // alerts
+	Receivers  []string  `json:"receivers"`  // all of them: a backup has no credentials, and does not record which receivers had any
 	Seconds    float64   `json:"seconds"`
 	// Suspended lists the streams whose retention is suspended.
 	Suspended []Suspended `json:"retention_suspended"`
@@ -126,7 +127,10 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	r.folder = f
 	res := &Result{
 		Backup: m.Id, At: time.UnixMicro(int64(m.Tick)).UTC(), Cluster: cluster.State.ClusterId, OldCluster: m.ClusterId, Node: plan.Node, Of: plan.Of,
-		Paused: []string{}, Silenced: []string{}, Suspended: []Suspended{},
+		Paused: []string{}, Silenced: []string{}, Receivers: []string{}, Suspended: []Suspended{},
+	}
+	for _, r := range cluster.State.Receivers {
+		res.Receivers = append(res.Receivers, r.Name)
 	}
 	for _, s := range coordinator.SuspendedStreams(cluster.State) {
 		res.Suspended = append(res.Suspended, Suspended{s.Name, syntax.RetentionStatement(s.Name, s.RetentionUs, s.RetentionBytes)})

@@ -124,10 +124,14 @@ func writeRestored(w io.Writer, r *restore.Result, plan restore.Plan) error {
 	fmt.Fprintf(w, "node %d of %d of the new cluster %s; %d partitions, %s read in %s\n",
 		r.Node, r.Of, r.Cluster, r.Partitions, humanBytes(uint64(r.Bytes)), time.Duration(r.Seconds*float64(time.Second)).Round(100*time.Millisecond))
 	if len(r.Paused) > 0 {
-		fmt.Fprintf(w, "paused sources and sinks: %s; ALTER STREAM | TABLE | SINK name RESUME lets one go on\n", strings.Join(r.Paused, ", "))
+		fmt.Fprintf(w, "paused sources and sinks: %s; ALTER STREAM | TABLE | SINK name RESUME resumes one\n", strings.Join(r.Paused, ", "))
+	}
+	if len(r.Receivers) > 0 {
+		fmt.Fprintf(w, "receivers restored without credentials: %s; run CREATE OR REPLACE RECEIVER for each one that had a password, token, secret or secret URL\n",
+			strings.Join(r.Receivers, ", "))
 	}
 	if len(r.Silenced) > 0 {
-		fmt.Fprintf(w, "silenced alerts: %s; SHOW SILENCES, then DROP SILENCE number lets receivers hear again\n", strings.Join(r.Silenced, ", "))
+		fmt.Fprintf(w, "silenced alerts: %s; SHOW SILENCES, then DROP SILENCE number resumes notifications\n", strings.Join(r.Silenced, ", "))
 	}
 	if len(r.Suspended) > 0 {
 		fmt.Fprintln(w, "retention is suspended, so these streams grow until you run the following statements, which delete their old records:")

@@ -246,6 +246,7 @@ func TestWhatABackupContains(t *testing.T) {
 
 	n, output := restored(t, archive)
 	contains(t, output, "silenced alerts: never")
+	contains(t, output, "receivers restored without credentials: ")
 	if rows, err := as(n, "app", "secret", "SELECT id FROM t WHERE v = 'a'"); err != nil || fmt.Sprint(rows) != "[[1]]" {
 		t.Errorf("the role reads %v, %v", rows, err)
 	}
