@@ -65,7 +65,8 @@ var insteadOf = map[string]string{
 	"copy": "millrace send STREAM FILE loads a file, and millrace sql --format csv -c 'SELECT ...' > FILE writes one",
 	"c":    "a cluster is one database; millrace sql --addr HOST:PORT asks another cluster", "connect": "millrace sql --addr HOST:PORT asks another cluster",
 	"o": "millrace sql -c 'SELECT ...' > FILE writes to a file", "watch": "SUBSCRIBE TO view shows every change as it happens",
-	"dn": "there are no schemas but public", "du": "there are no users", "dg": "there are no users", "dp": "there are no users", "z": "there are no users",
+	"dn": "SELECT nspname FROM pg_namespace lists the schemas", "du": "SHOW ROLES lists the roles", "dg": "SHOW ROLES lists the roles",
+	"dp": "SHOW GRANTS lists the privileges", "z": "SHOW GRANTS lists the privileges",
 	"a": `\f csv gives rows without alignment`, "t": `\f csv gives rows without alignment`, "H": `\f takes table, json or csv`,
 	"set": "SET changes a setting, SHOW ALL lists them", "!": "leave for the shell with Ctrl-Z",
 }
