@@ -42,7 +42,10 @@ debian() {
     done
     [ ${#missing[@]} = 0 ] && return
     local get=(env RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y --no-install-recommends)
-    "${get[@]}" "${missing[@]}" || { apt-get update && "${get[@]}" "${missing[@]}"; }
+    (
+        flock 8 # the timeout covers only dpkg's lock, not that of apt-get update
+        "${get[@]}" "${missing[@]}" || { apt-get update && "${get[@]}" "${missing[@]}"; }
+    ) 8> "$cache/apt.lock"
 }
 
 # conda DIRECTORY PACKAGE[=VERSION]...: installs packages from conda-forge into $cache/DIRECTORY.
