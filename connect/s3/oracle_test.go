@@ -231,7 +231,9 @@ func (o *oracle) checkSources(unfit []int) error {
 
 // plantMistakes checks that the comparison notices a duplicated file, a lost file and a wrong value.
 func (o *oracle) plantMistakes() {
-	file := o.bucket.List("plain/to_plain")[0]
+	o.node.SQL("ALTER SINK to_plain PAUSE") // or it would refill a directory that the lost file leaves empty
+	files := o.bucket.List("plain/to_plain")
+	file := files[0]
 	content, err := o.bucket.Get(file)
 	if err != nil {
 		o.Fatal(err)
@@ -245,7 +247,11 @@ func (o *oracle) plantMistakes() {
 	expect("duplicated")
 	o.bucket.Delete("plain/copy.parquet")
 	o.bucket.Delete(file)
-	expect("missing")
+	if len(files) > 1 {
+		expect("missing")
+	} else {
+		expect("No files found") // after a late refill, one file has all rows
+	}
 	o.bucket.Put(file, content)
 	o.events[slices.IndexFunc(o.events, row.fitsParquet)].values[1].text = "1"
 	expect("in column big")
