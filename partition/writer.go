@@ -61,7 +61,10 @@ type writeGroup struct {
 	index map[*hosted]int // of ends
 	// prepared gets true once the large payloads are on the disk.
 	prepared chan bool
+	large    bool // it has such payloads
 }
+
+func (g *writeGroup) awaitPrepared() bool { return !g.large || <-g.prepared }
 
 func newLogWriter(store *storage.Store, groupBytes, maxQueued int) *logWriter {
 	return &logWriter{store: store, groupBytes: groupBytes, maxQueued: maxQueued, notify: make(chan struct{}, 1)}
@@ -183,10 +186,10 @@ func (w *logWriter) run(ctx context.Context) {
 	wg.Go(func() {
 		defer close(synced)
 		for g := range filled {
-			if !<-g.prepared || !w.persist(ctx, func() error { return w.store.Commit(g.batch, true) }) {
+			if !g.awaitPrepared() || !w.persist(ctx, func() error { return w.store.Commit(g.batch, true) }) {
 				g.batch.Close()
 				for g := range filled { // refuse the rest
-					<-g.prepared
+					g.awaitPrepared()
 					g.batch.Close()
 				}
 				return
@@ -201,19 +204,8 @@ func (w *logWriter) run(ctx context.Context) {
 			free <- g
 		}
 	})
-	w.fill(ctx, free, func(g *writeGroup) bool {
-		if g.batch.Large() == 0 {
-			g.prepared <- true
-		} else {
-			wg.Go(func() { g.prepared <- w.persist(ctx, func() error { return w.store.Prepare(g.batch) }) })
-		}
-		select {
-		case filled <- g:
-			return true
-		case <-ctx.Done():
-			<-g.prepared
-			return false
-		}
+	w.fill(ctx, free, filled, func(g *writeGroup) {
+		wg.Go(func() { g.prepared <- w.persist(ctx, func() error { return w.store.Prepare(g.batch) }) })
 	})
 	close(filled)
 	wg.Wait()
@@ -230,44 +222,53 @@ func (g *writeGroup) reset() {
 	clear(g.index)
 }
 
-// fill makes groups of what is queued.
-func (w *logWriter) fill(ctx context.Context, free <-chan *writeGroup, filled func(*writeGroup) bool) {
+// fill makes groups of what is queued. prepare starts to write a group's large payloads.
+//
+// A small group stays open until the previous commit ends. Otherwise it would have only the first write that arrived during that commit, and the
+// others would wait for one more fsync.
+func (w *logWriter) fill(ctx context.Context, free <-chan *writeGroup, filled chan<- *writeGroup, prepare func(*writeGroup)) {
 	var queue []queuedWrite // taken from w.queue
-	next := 0
-	for {
-		more := next < len(queue)
-		if !more {
-			clear(queue)
-			w.mu.Lock()
-			queue, w.queue = w.queue, queue[:0]
-			more = len(queue)+len(w.copies) > 0
-			w.mu.Unlock()
-			next = 0
-		}
-		if !more {
+	var g *writeGroup
+	for next := 0; ; {
+		if g == nil {
 			select {
-			case <-w.notify:
-				continue
+			case g = <-free:
 			case <-ctx.Done():
 				return
 			}
 		}
-		var g *writeGroup
-		select {
-		case g = <-free:
-		case <-ctx.Done():
-			return
+		if next == len(queue) {
+			clear(queue)
+			w.mu.Lock()
+			queue, w.queue, next = w.queue, queue[:0], 0
+			w.mu.Unlock()
 		}
-		first := next
-		for next < len(queue) && (g.batch.Len() < w.groupBytes || next > first && queue[next-1].joined) {
+		first, extends := next, len(g.ends) > 0
+		for next < len(queue) && (next == first || g.batch.Len() < w.groupBytes || queue[next-1].joined) {
 			g.add(&queue[next])
 			next++
 		}
 		w.release(queue[first:next])
-		if !w.addCopies(g) {
-			g.batch.Owed() // until it is committed no tick closes; what comes after it isn't taken while the disk is nearly full
+		// Until a group without copies is committed, no tick closes. It is owed even while the disk is nearly full, so no copies may join it later.
+		copies := !extends && w.addCopies(g)
+		to, more := filled, w.notify
+		if len(g.ends) == 0 {
+			to = nil
+		} else if !copies {
+			g.batch.Owed()
 		}
-		if !filled(g) {
+		if g.large = g.batch.Large() > 0; g.large || copies || to != nil && g.batch.Len() >= w.groupBytes {
+			more = nil
+		}
+		if g.large {
+			prepare(g)
+		}
+		select {
+		case to <- g:
+			g = nil
+		case <-more:
+		case <-ctx.Done():
+			g.awaitPrepared()
 			g.batch.Close()
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,18 +15,43 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// TestWriterOrder: whatever the queues, a replica's writes reach the disk in its order, and all of them do.
-func TestWriterOrder(t *testing.T) {
-	seed := firstSeed()
-	t.Logf("again with -sim.base=%d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 1))
+func writerStore(t *testing.T) *storage.Store {
 	o := storage.DefaultOptions()
 	o.FS, o.Logger, o.ReserveBytes, o.MemTableBytes, o.CacheBytes = vfs.NewMem(), quiet(), 0, 1<<20, 1<<20
 	store, err := storage.OpenLog("log", o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer store.Close()
+	t.Cleanup(func() { store.Close() })
+	return store
+}
+
+// TestWriterExtendsWaitingGroup checks that all writes that arrive during a commit share the next one.
+func TestWriterExtendsWaitingGroup(t *testing.T) {
+	store := writerStore(t)
+	batch := store.NewBatch()
+	defer batch.Close()
+	synctest.Test(t, func(t *testing.T) {
+		w, replica := newLogWriter(store, 16<<10, 1<<20), &hosted{}
+		free, filled := make(chan *writeGroup, 1), make(chan *writeGroup)
+		free <- &writeGroup{batch: batch, index: map[*hosted]int{}}
+		go w.fill(t.Context(), free, filled, nil)
+		for op := range uint64(3) {
+			w.enqueue(replica, []write{{op: op + 1, muts: []mutation{{key: []byte("k"), value: []byte("v")}}}}, false)
+			synctest.Wait()
+		}
+		if g := <-filled; g.ends[0].op != 3 {
+			t.Errorf("the group has %d of 3 writes", g.ends[0].op)
+		}
+	})
+}
+
+// TestWriterOrder: whatever the queues, a replica's writes reach the disk in its order, and all of them do.
+func TestWriterOrder(t *testing.T) {
+	seed := firstSeed()
+	t.Logf("again with -sim.base=%d", seed)
+	rnd := rand.New(rand.NewPCG(seed, 1))
+	store := writerStore(t)
 	const replicas, writes = 4, 3000
 	hosts := make([]*hosted, replicas)
 	name := map[*hosted]int{}
