@@ -181,6 +181,6 @@ func (t *target) storeOptions() store.Options {
 	cfg := &t.rt.cfg
 	return store.Options{
 		Store: t.rt.store, Node: string(cfg.NodeID), Partition: t.p, Codec: t.plan.codec, Last: t.plan.last, Prefix: t.prefix, Watch: t.watch,
-		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes,
+		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !t.rt.upgraded.Load(),
 	}
 }

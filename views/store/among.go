@@ -60,7 +60,14 @@ func (a *AsOf) Among(values [][]byte, columns, atOnce int, fn func(*record.Delta
 }
 
 func (a *AsOf) eachAmong(it *storage.Iter, wanted map[string]bool, undo *undo, out *record.Delta, atOnce int, hand func() error) error {
-	by := &entries{rows: a.o.rowsPrefix(), from: a.from}
+	inState, err := a.o.Codec.reader()
+	if err != nil {
+		return err
+	}
+	by, decode := &entries{rows: a.o.rowsPrefix(), from: a.from, inState: inState}, a.o.Codec.decode
+	if inState != nil {
+		decode = inState.one
+	}
 	skip := len(a.index.x.table.prefix)
 	from := bytes.Clone(a.index.x.table.prefix)
 	for v := range wanted {
@@ -73,7 +80,7 @@ func (a *AsOf) eachAmong(it *storage.Iter, wanted map[string]bool, undo *undo, o
 			if _, changed := undo.rows[string(key)]; changed {
 				continue
 			}
-			if err := a.o.Codec.decode(key, value, out); err != nil {
+			if err := decode(key, value, out); err != nil {
 				return err
 			}
 			if out.N >= atOnce {

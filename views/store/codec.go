@@ -37,7 +37,7 @@ type Codec struct {
 	// Layout keyed: which operator has the rows in its state; both nil: they are stored by themselves.
 	ranked  *rankedPlan
 	grouped *groupedPlan
-	// upserted is the prefix under which the state has a second copy of a table's rows; nil for a view.
+	// upserted is the prefix under which the state has a table's rows; nil for a view.
 	upserted []byte
 	// changes is the columns of the stage's output. With a retention it can have one more than schema: see retention.go.
 	changes   record.Schema
@@ -96,6 +96,8 @@ func (c *Codec) inState() (prefix []byte, ok bool) {
 		return c.ranked.prefix, true
 	case c.grouped != nil:
 		return c.grouped.prefix(), true
+	case c.upserted != nil:
+		return c.upserted, true
 	}
 	return nil, false
 }

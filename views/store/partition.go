@@ -41,6 +41,9 @@ type Options struct {
 	// UndoBytes bounds the encoded output deltas that a read takes back to reach an older tick.
 	UndoBytes int
 
+	// CopiesTables keeps a table readable by the previous release; see upserted.go.
+	CopiesTables bool
+
 	// Watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.
 	Watch func(more int64) error
 }
@@ -53,6 +56,8 @@ type Partition struct {
 	rows   *rowStore
 	deltas deltaLog
 	texts  texts
+
+	obsoleteCopy bool // see findObsoleteCopy
 
 	snapMu sync.Mutex // of snap and what it refers to
 	snap   *snapshot
@@ -70,6 +75,7 @@ func (p *Partition) clear() {
 	p.state = newStateTable(p.o.Store, p.o.Prefix(storage.SpaceState))
 	p.rows = newRowStore(p.state, p.o.Prefix(storage.SpaceRows), p.o.Codec)
 	p.rows.watch, p.rows.texts, p.rows.placer = p.o.Watch, &p.texts, p.o.Store.Place
+	p.rows.copies = p.o.CopiesTables && p.o.Codec.upserted != nil
 	p.deltas = deltaLog{prefix: p.o.Prefix(storage.SpaceDeltas), p: p.o.Partition, texts: &p.texts, placer: p.o.Store.Place}
 	if p.o.Codec.layout == appended {
 		p.deltas.rows = p.rows
@@ -119,7 +125,7 @@ func (p *Partition) Restore(m *internalv1.TargetProgress, created ids.Tick) (las
 	p.texts.stored = m.Version >= SharedTextsVersion
 	p.state.bytes = m.StateBytes
 	p.deltas.floor = ids.Tick(m.Floor)
-	if err := p.deltas.load(p.o.Store); err != nil {
+	if err := errors.Join(p.deltas.load(p.o.Store), p.findObsoleteCopy()); err != nil {
 		return 0, err
 	}
 	done := ids.Tick(m.Done)
@@ -185,7 +191,7 @@ func (p *Partition) ApplyHistory(created ids.Tick, out *record.Delta) error {
 // Silent tells whether ApplyHistory would do no more with rows than count them: the operators' state has them, and no index.
 func (p *Partition) Silent() bool {
 	_, ok := p.o.Codec.inState()
-	return ok && p.o.Last && len(p.rows.indexes) == 0
+	return ok && p.o.Codec.upserted == nil && p.o.Last && len(p.rows.indexes) == 0
 }
 
 // CountHistory is ApplyHistory of a Silent partition, for so many rows more.
@@ -288,6 +294,9 @@ func (p *Partition) Write(b *storage.Batch) {
 		b.DeleteRange(storage.PrefixRange(p.indexPrefix(id)))
 		b.Delete(p.indexMark(id))
 	}
+	if p.obsoleteCopy {
+		p.DropRows(b)
+	}
 	p.writeExpired(b)
 	p.rows.write(b)
 	p.state.write(b) // behind the rows, as its keys are: a batch that is in order is sorted at once
@@ -308,6 +317,7 @@ func (p *Partition) DropRows(b *storage.Batch) {
 
 // Written notes that the batch was committed. tight: there is no room in memory for more than the limit.
 func (p *Partition) Written(tight bool) {
+	p.obsoleteCopy = false
 	p.state.written(tight)
 	p.rows.written(tight)
 	p.deltas.written()

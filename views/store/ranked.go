@@ -96,6 +96,8 @@ func (c *Codec) reader() (stateRows, error) {
 		return &rankedReader{
 			codec: c, groups: dataflow.NewTopNRows(c.ranked.index, c.ranked.op), view: record.Delta{Cols: make([]record.Column, len(c.schema))},
 		}, nil
+	case c.upserted != nil:
+		return &upsertedReader{codec: c}, nil
 	case c.grouped != nil:
 		r, err := c.grouped.reader(c.schema)
 		if err != nil {

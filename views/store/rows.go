@@ -21,6 +21,8 @@ type rowStore struct {
 	texts *texts
 	// reader reads the rows that state has; nil: it wasn't needed yet.
 	reader stateRows
+	// copies: table has a second copy of those rows; see upserted.go.
+	copies bool
 
 	// layout appended: blocks not yet written
 	pending      []rowBlock
@@ -98,7 +100,7 @@ func (r *rowStore) apply(tick ids.Tick, d *record.Delta, own bool) (kept TickDel
 		if err := r.indexKeyed(d); err != nil {
 			return kept, err
 		}
-		if _, ok := r.codec.inState(); ok {
+		if _, ok := r.codec.inState(); ok && !r.copies {
 			for i := range d.N {
 				r.count += d.Weight(i)
 			}
@@ -525,11 +527,6 @@ func (r *rowStore) lastAppended(from storage.Reader) (ids.Tick, error) {
 
 // get appends the row with this key as it is now to d.
 func (r *rowStore) get(key []byte, d *record.Delta) error {
-	if r.codec.upserted != nil {
-		if known, err := r.getCached(key, d); known {
-			return err
-		}
-	}
 	table, entry, decode := r.table, key, r.codec.decode
 	if prefix, ok := r.codec.inState(); ok {
 		var err error
@@ -542,8 +539,8 @@ func (r *rowStore) get(key []byte, d *record.Delta) error {
 		if err != nil {
 			return err
 		}
-		entry = slices.Concat(prefix, group)
-		table, decode = r.state, r.reader.one
+		r.keyB = append(append(r.keyB[:0], prefix...), group...)
+		table, entry, decode = r.state, r.keyB, r.reader.one
 	}
 	value, known, ok := table.peek(entry)
 	switch {

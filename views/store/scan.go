@@ -191,7 +191,7 @@ func (s *Scan) takeStored() error {
 		if key, value, err = s.by.row(key, value); err != nil {
 			return err
 		}
-	case s.inState != nil:
+	case s.inState != nil && s.codec.upserted == nil:
 		err = s.takeGroup(key, value)
 		s.stored = err == nil && s.next()
 		return err

@@ -5,10 +5,11 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/storage"
 )
 
-// The operator that maintains a table has every row in its state, and the state is cached while the stored rows are not. Lookups therefore try the
-// cache and its filter of evicted keys first. Both copies change together, at the end of a tick.
+// The operator that maintains a table has every row in its state, so the table is read from there. Releases up to bf9dab99 read a second copy in
+// storage.SpaceRows. It is maintained while a node can be rolled back (Options.CopiesTables), and deleted when the partition is next loaded.
 
 // upsertPrefix returns the prefix of the state's keys if a plan ends with an upsert by the plan's key, and otherwise nil.
 func upsertPrefix(p *plan.Plan) []byte {
@@ -22,15 +23,46 @@ func upsertPrefix(p *plan.Plan) []byte {
 	return nil
 }
 
-// getCached appends a table's row to d if it exists. known is false if only the store can tell.
-func (r *rowStore) getCached(key []byte, d *record.Delta) (known bool, err error) {
-	r.keyB = append(append(r.keyB[:0], r.codec.upserted...), key...)
-	value, known, exists := r.state.peek(r.keyB)
-	if !exists {
-		return known || r.state.unstored(r.keyB), nil
+// upsertedReader implements stateRows for a table, in which each group is one row.
+type upsertedReader struct {
+	codec *Codec
+	row   *record.Delta // nil until each needs it
+}
+
+func (r *upsertedReader) group(key []byte) ([]byte, error) { return key, nil }
+
+func (r *upsertedReader) each(key, stored []byte, fn func(key []byte, d *record.Delta, i int) error) error {
+	if r.row == nil {
+		r.row = r.codec.newRows()
 	}
-	if err = record.DecodeRow(value, d, r.codec.all); err == nil {
-		d.N++
+	r.row.Reset()
+	if err := r.one(key, stored, r.row); err != nil {
+		return err
 	}
-	return true, err
+	return fn(key, r.row, 0)
+}
+
+func (r *upsertedReader) one(_, stored []byte, d *record.Delta) error {
+	if err := record.DecodeRow(stored, d, r.codec.all); err != nil {
+		return err
+	}
+	if d.N++; d.Weights != nil {
+		d.Weights = append(d.Weights, 1)
+	}
+	return nil
+}
+
+// findObsoleteCopy makes the next Write delete a table's second copy, if there is one that is no longer maintained.
+func (p *Partition) findObsoleteCopy() error {
+	if p.o.Codec.upserted == nil || p.rows.copies {
+		return nil
+	}
+	it, err := p.o.Store.Iter(storage.PrefixRange(p.rows.table.prefix))
+	if err != nil {
+		return err
+	}
+	if p.obsoleteCopy = it.First(); p.obsoleteCopy {
+		p.state.bytes /= 2 // the stored estimate is the sum of both copies
+	}
+	return it.Close()
 }
