@@ -31,8 +31,9 @@ func anyExpr(stages []Stage, is func(Expr) bool) bool {
 }
 
 // exprs returns the operator's expressions.
-func (op *Op) exprs() []*Expr {
-	var out []*Expr
+func (op *Op) exprs() []*Expr { return op.appendExprs(nil) }
+
+func (op *Op) appendExprs(out []*Expr) []*Expr {
 	all := func(list []Expr) {
 		for i := range list {
 			out = append(out, &list[i])
@@ -54,7 +55,7 @@ func (op *Op) exprs() []*Expr {
 	case op.Unnest != nil:
 		all(op.Unnest.Args)
 	case op.Match != nil:
-		out = op.Match.exprs()
+		out = append(out, op.Match.exprs()...)
 	case op.Aggregate != nil && op.Aggregate.Phase != AggPartial: // which shares the final phase's folds, and does not evaluate them
 		for _, a := range op.Aggregate.Aggs {
 			out = append(out, a.Fold.exprs()...)

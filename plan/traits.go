@@ -126,9 +126,25 @@ func (p *Plan) AppendOnly() []bool {
 
 // ReadsSystem tells whether an ad-hoc query reads PostgreSQL's catalog, or calls functions of it.
 func (p *Plan) ReadsSystem() bool {
-	return p.HasExpr(func(e Expr) bool { return e.Kind == ExprSystem }) || slices.ContainsFunc(p.Stages, func(s Stage) bool {
-		return slices.ContainsFunc(s.Ops, func(op Op) bool { return op.Scan != nil && op.Scan.Kind == ScanSystem })
-	})
+	exprs := make([]*Expr, 0, 16)
+	for i := range p.Stages {
+		for j := range p.Stages[i].Ops {
+			op := &p.Stages[i].Ops[j]
+			if op.Scan != nil && op.Scan.Kind == ScanSystem || slices.ContainsFunc(op.appendExprs(exprs), (*Expr).callsSystem) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (e *Expr) callsSystem() bool {
+	for i := range e.Args {
+		if e.Args[i].callsSystem() {
+			return true
+		}
+	}
+	return e.Kind == ExprSystem
 }
 
 // HasExpr reports whether any expression of the plan, at any depth, satisfies a condition.

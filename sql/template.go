@@ -17,8 +17,8 @@ import (
 // values alone. So a plan is made twice with values that nobody writes, of the same kind as those that came; where the two differ in nothing but the values, they
 // are a template, which has places for others.
 
-// template is a plan with places for values.
-type template struct {
+// Template is a plan with places for values. It is immutable.
+type Template struct {
 	change *Change // of INSERT, UPDATE and DELETE: the plan's; else nil
 	plan   *plan.Plan
 	consts []placeOf // constants of expressions
@@ -155,13 +155,13 @@ type planned struct {
 }
 
 // newTemplate returns the template of a statement, or nil, if its plan depends on its values in other ways.
-func newTemplate(kinds []valueKind, makes func([]record.Value) (planned, error)) *template {
+func newTemplate(kinds []valueKind, makes func([]record.Value) (planned, error)) *Template {
 	first := samples(kinds, 1)
 	p, err := makes(first)
 	if err != nil {
 		return nil
 	}
-	t := &template{change: p.change, plan: p.plan}
+	t := &Template{change: p.change, plan: p.plan}
 	found := make([]bool, len(kinds))
 	t.look(first, found)
 	if slices.Contains(found, false) {
@@ -175,7 +175,7 @@ func newTemplate(kinds []valueKind, makes func([]record.Value) (planned, error))
 }
 
 // look finds the places of values.
-func (t *template) look(values []record.Value, found []bool) {
+func (t *Template) look(values []record.Value, found []bool) {
 	is := func(v *record.Value) int {
 		i := slices.IndexFunc(values, func(sample record.Value) bool { return isSample(v, sample) })
 		if i >= 0 {
@@ -221,7 +221,7 @@ func (t *template) look(values []record.Value, found []bool) {
 }
 
 // with returns the plan with values in their places. It shares with the template what has none.
-func (t *template) with(values []record.Value) planned {
+func (t *Template) with(values []record.Value) planned {
 	p := *t.plan
 	p.Stages = slices.Clone(p.Stages)
 	for i := range p.Stages {
@@ -268,7 +268,7 @@ func valueFor(place, v record.Value) record.Value {
 	return v
 }
 
-func (t *template) exprs(all []plan.Expr, values []record.Value) (out []plan.Expr, other bool) {
+func (t *Template) exprs(all []plan.Expr, values []record.Value) (out []plan.Expr, other bool) {
 	out = all
 	for i := range all {
 		e, changed := t.expr(&all[i], values)
@@ -284,7 +284,7 @@ func (t *template) exprs(all []plan.Expr, values []record.Value) (out []plan.Exp
 }
 
 // expr returns an expression with values in their places; not other: it has none.
-func (t *template) expr(e *plan.Expr, values []record.Value) (out plan.Expr, other bool) {
+func (t *Template) expr(e *plan.Expr, values []record.Value) (out plan.Expr, other bool) {
 	out = *e
 	if e.Const != nil {
 		for _, p := range t.consts {
@@ -333,7 +333,7 @@ func (k *Kept) planBound(s syntax.Statement, c Catalog, makes func(syntax.Statem
 type madeTemplate struct {
 	of    *answers
 	kinds []valueKind
-	it    *template // nil: there is none
+	it    *Template // nil: there is none
 }
 
 // bindWritten is Bind for a statement whose client has written the values into its text.
@@ -359,29 +359,18 @@ func (k *Kept) fromTemplate(s syntax.Statement, c Catalog, makes func(syntax.Sta
 	if !ok {
 		return planned{}, false
 	}
-	k.mu.Lock()
-	tree := k.trees[of]
-	var there []madeTemplate
-	if tree != nil {
-		there = tree.templates
-	}
-	k.mu.Unlock()
-	if tree == nil {
+	tree, m := k.findTemplate(of, kinds, asked)
+	if tree == nil || m != nil && m.it == nil {
 		return planned{}, false
 	}
-	for _, m := range there {
-		if slices.Equal(m.kinds, kinds) && m.of.hold(asked) {
-			if m.it == nil {
-				return planned{}, false
+	if m != nil {
+		out := m.it.with(values)
+		if invariants.Enabled {
+			if now, err := makes(s, c); err == nil && !reflect.DeepEqual(now, out) && m.of.hold(asked) {
+				invariants.Failed("the plan from a statement's template differs from its actual plan: %+v, %+v", now, out)
 			}
-			out := m.it.with(values)
-			if invariants.Enabled {
-				if now, err := makes(s, c); err == nil && !reflect.DeepEqual(now, out) && m.of.hold(asked) {
-					invariants.Failed("the plan from a statement's template differs from its actual plan: %+v, %+v", now, out)
-				}
-			}
-			return out, true
 		}
+		return out, true
 	}
 	var said *answers
 	t := newTemplate(kinds, func(values []record.Value) (planned, error) {
@@ -398,4 +387,46 @@ func (k *Kept) fromTemplate(s syntax.Statement, c Catalog, makes func(syntax.Sta
 	}
 	tree.templates = append(slices.Clip(tree.templates), madeTemplate{said, kinds, t}) // others read the slice
 	return planned{}, false
+}
+
+// findTemplate returns a statement's cache entry, and what it has for these kinds of values and this catalog. Either may be nil.
+func (k *Kept) findTemplate(of syntax.Statement, kinds []valueKind, c sessionCatalog) (*keptTree, *madeTemplate) {
+	k.mu.Lock()
+	tree := k.trees[of]
+	var there []madeTemplate
+	if tree != nil {
+		there = tree.templates
+	}
+	k.mu.Unlock()
+	for i := range there {
+		if m := &there[i]; slices.Equal(m.kinds, kinds) && m.of.hold(c) {
+			return tree, m
+		}
+	}
+	return tree, nil
+}
+
+// TemplateOf returns the template from which PlanSelect would copy the plan of a query, or nil. It checks privileges as planning does.
+func (k *Kept) TemplateOf(s *syntax.Select, c Catalog) *Template {
+	asked, whole := c.(sessionCatalog)
+	if kinds, ok := kindsOf(s.Params); ok && whole && s.Bound != nil {
+		if _, m := k.findTemplate(s.Bound.Of, kinds, asked); m != nil {
+			return m.it
+		}
+	}
+	return nil
+}
+
+// Plan returns the template's plan, which has a distinct sample in place of each value. It must not be modified.
+func (t *Template) Plan() *plan.Plan { return t.plan }
+
+// FirstKey returns the key prefix of the scan with which the plan begins, with the values in their places.
+func (t *Template) FirstKey(values []record.Value) []record.Value {
+	key := slices.Clone(t.plan.Stages[0].Ops[0].Scan.KeyPrefix)
+	for _, k := range t.keys {
+		if k.stage == 0 && k.op == 0 {
+			key[k.column] = valueFor(key[k.column], values[k.value])
+		}
+	}
+	return key
 }

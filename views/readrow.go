@@ -13,20 +13,47 @@ import (
 // It fails in the cases that only Read handles: the partition's primary is on another node, or the values are not the whole key of a keyed view.
 // Its other errors are those of Read.
 func (rt *Runtime) ReadRow(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (*record.Delta, error) {
-	t, err := rt.find(view, p)
-	if err != nil {
-		return nil, err
-	}
-	if !t.view.hasKey(len(values)) || tick < t.view.created {
-		return nil, fault.New(fault.Unsupported, "view %q cannot be read by %d key columns at tick %d", t.view.name, len(values), tick)
-	}
-	key, err := t.plan.codec.Key(values)
+	t, key, err := rt.findRow(view, p, tick, values)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := t.await(ctx, tick); err != nil {
 		return nil, err
 	}
+	return t.row(tick, key)
+}
+
+// PeekRow is ReadRow without the wait. ok is false if ReadRow would wait or fail.
+func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (row *record.Delta, ok bool) {
+	t, key, err := rt.findRow(view, p, tick, values)
+	if err != nil || !t.reached(tick) || t.view.failure() != nil {
+		return nil, false
+	}
+	row, err = t.row(tick, key)
+	return row, err == nil
+}
+
+// findRow returns the target that has a row, and the row's encoded key.
+func (rt *Runtime) findRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (*target, []byte, error) {
+	t, err := rt.find(view, p)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !t.view.hasKey(len(values)) || tick < t.view.created {
+		return nil, nil, fault.New(fault.Unsupported, "view %q cannot be read by %d key columns at tick %d", t.view.name, len(values), tick)
+	}
+	key, err := t.plan.codec.Key(values)
+	return t, key, err
+}
+
+// reached reports whether the target is still running and has finished a tick.
+func (t *target) reached(tick ids.Tick) bool {
+	t.group.mu.Lock()
+	defer t.group.mu.Unlock()
+	return !t.group.ended(t) && t.group.doneOf(t) >= tick
+}
+
+func (t *target) row(tick ids.Tick, key []byte) (*record.Delta, error) {
 	row, err := t.points(tick, [][]byte{key})
 	if err != nil || row.N == 0 {
 		return nil, err

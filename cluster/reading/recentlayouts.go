@@ -21,14 +21,22 @@ type recentLayout struct {
 	catalog *catalogcache.Snapshot
 	table   *sql.Object
 	made    time.Time
-	layout  Layout
+	layout  *Layout
 }
 
 // recentLayout returns a layout at the newest tick that this node has at hand for a table, or nil. The caller may modify it.
 func (gw Gateway) recentLayout(ctx context.Context, table *sql.Object) *Layout {
+	if l := gw.sharedLayout(ctx, table); l != nil {
+		return new(*l)
+	}
+	return nil
+}
+
+// sharedLayout is recentLayout for a caller that does not modify the layout.
+func (gw Gateway) sharedLayout(ctx context.Context, table *sql.Object) *Layout {
 	c, slot := gw.n.catalog(), &gw.n.recent[ids.StreamID(table.ID)%ids.StreamID(len(gw.n.recent))]
 	if r := slot.Load(); r != nil && r.catalog == c && r.table == table && time.Since(r.made) < layoutReuse {
-		return new(r.layout)
+		return r.layout
 	}
 	made := time.Now()
 	tick := gw.atHand(ctx, table)
@@ -37,7 +45,7 @@ func (gw Gateway) recentLayout(ctx context.Context, table *sql.Object) *Layout {
 	}
 	l := gw.At(ctx, table, tick)
 	if l != nil {
-		slot.Store(&recentLayout{catalog: c, table: table, made: made, layout: *l})
+		slot.Store(&recentLayout{catalog: c, table: table, made: made, layout: l})
 	}
 	return l
 }

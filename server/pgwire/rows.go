@@ -34,7 +34,7 @@ func columnsOf(s record.Schema, l *record.Locale) []column {
 		out[i].name = f.Name
 		out[i].oid, out[i].mod = pgcatalog.TypeOf(f)
 		if style := (record.TextStyle{Declared: f.Declared, Locale: l}); style.Matters(f.Type) {
-			out[i].style = &style
+			out[i].style = new(style)
 		}
 	}
 	return out

@@ -161,8 +161,25 @@ func (c *changer) prepare() (err error) {
 	if c.generated, err = sql.PlanGenerated(c.ch.Table); err != nil {
 		return err
 	}
-	c.enc, err = record.NewEncoder(c.ch.Table.Stream)
+	c.enc, err = c.wr.encoder.of(c.ch.Table)
 	return err
+}
+
+// tableEncoder keeps the encoder of the table that a session has changed last.
+type tableEncoder struct {
+	table *sql.Object
+	enc   *record.Encoder
+}
+
+func (e *tableEncoder) of(table *sql.Object) (*record.Encoder, error) {
+	if e.table != table {
+		enc, err := record.NewEncoder(table.Stream)
+		if err != nil {
+			return nil, err
+		}
+		e.table, e.enc = table, enc
+	}
+	return e.enc, nil
 }
 
 func (c *changer) tag() string {

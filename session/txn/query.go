@@ -35,6 +35,9 @@ func (rd *Reader) Query(ctx context.Context, st *syntax.Select, out result.Outpu
 	if st.Lock != nil && rd.tc.tx.status == txOpen {
 		return rd.writer.LockingQuery(ctx, st, out)
 	}
+	if tag, err := rd.queryPoint(ctx, st, out); tag != "" {
+		return tag, err
+	}
 	watched := &result.Tracker{Output: out}
 	// This loop retries only expired ticks. Gateway.Query handles moved partitions, and PlanRead handles replaced views.
 	now := rd.tc.tx.status == txIdle // in a transaction, the read would have to be validated when the tick advances

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -61,6 +63,8 @@ type Reader struct {
 	FromZone     bool            // the setting read_from is 'zone'
 	calling      context.Context // of the running query over pg_catalog, whose functions may wait; nil if there is none
 
+	points map[*sql.Template]*reading.PointRead // nil for a template of another kind of query
+
 	engine  *Engine
 	catalog *catalogcache.Applied
 	auth    *authz.Principal
@@ -71,6 +75,8 @@ type Reader struct {
 
 // Writer runs the statements of a session that change rows.
 type Writer struct {
+	encoder tableEncoder
+
 	engine  *Engine
 	catalog *catalogcache.Applied
 	auth    *authz.Principal

@@ -20,6 +20,11 @@ func (rd *Reader) newestSeen() ids.Tick {
 	return max(rd.Seen, rd.MinTick, rd.engine.written.Newest(), 1)
 }
 
+// mayReadAsNow reports whether the session's settings let a query outside a transaction read an already closed tick.
+func (rd *Reader) mayReadAsNow() bool {
+	return rd.tc.DefaultIsolation != Serializable && rd.MaxStaleness >= time.Second
+}
+
 // isSingleRow reports whether a plan looks up or inserts one row by primary key, and does not depend on the tick.
 func isSingleRow(p *plan.Plan, table *sql.Object) bool {
 	if readsTick(p) || p.ReadsSystem() {
@@ -83,7 +88,7 @@ func (rd *Reader) singleRowLayout(ctx context.Context, p *plan.Plan, now bool) *
 			return nil
 		}
 		return rd.unchangedLayout(ctx, table)
-	case !now || rd.tc.DefaultIsolation == Serializable || rd.MaxStaleness < time.Second || readsTick(p):
+	case !now || !rd.mayReadAsNow() || readsTick(p):
 		return nil
 	}
 	return rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen())

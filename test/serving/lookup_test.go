@@ -62,6 +62,8 @@ func TestLookups(t *testing.T) {
 			agreeWithScans(connect(t, nodes[i%len(nodes)]), rand.New(rand.NewPCG(seed, uint64(i))), i, key)
 		}
 	})
+	t.Run("PlaceParameters", func(t *testing.T) { placeParameters(t, nodes[0]) })
+	t.Run("CheckConstraints", func(t *testing.T) { checkConstraints(t, nodes[0]) })
 	t.Run("SeeOtherSessions", func(t *testing.T) { seeOtherSessions(t, nodes[0]) })
 	t.Run("FollowTheCatalog", func(t *testing.T) { followTheCatalog(t, nodes[0]) })
 }
@@ -117,6 +119,15 @@ func agreeWithScans(c *client, rnd *rand.Rand, number int, key keyType) {
 		}
 	}
 	c.exec("COMMIT")
+	// A statement runs directly from its template only from its second execution on, and only outside a transaction.
+	for _, statement := range statements[:5] {
+		for _, value := range key.values {
+			want := c.query(sides[1].Replace(statement), value)
+			for range 2 {
+				expect(c.t, c.query(sides[0].Replace(statement), value), want)
+			}
+		}
+	}
 	if a, b := outcome(c.exec("SELECT * FROM t%d_0", number)), outcome(c.exec("SELECT * FROM t%d_1", number)); a != b {
 		c.t.Fatalf("%s: the tables differ:\n%.400q\n%.400q", key.columns, a, b)
 	}
@@ -141,6 +152,32 @@ func withLiteral(text string, value []byte) string {
 		return strings.ReplaceAll(text, "$1", "NULL")
 	}
 	return strings.ReplaceAll(text, "$1", "'"+string(value)+"'")
+}
+
+// placeParameters checks prepared lookups whose parameters are not simply the key in order.
+func placeParameters(t *testing.T, n *process.Node) {
+	c := connect(t, n)
+	c.exec("CREATE TABLE grid (x bigint, n bigint, y bigint, PRIMARY KEY (y, x))")
+	c.exec("INSERT INTO grid SELECT i / 5, i, i %% 5 FROM generate_series(0, 24) AS g (i)")
+	for _, query := range []string{
+		"SELECT n, y FROM grid WHERE %s(x = $1 AND y = $2)", "SELECT n FROM grid WHERE %s(y = $1 AND x = $2)",
+		"SELECT n FROM grid WHERE %s(x = $1 AND y = 3 AND x = $2)", "SELECT n, $2::bigint FROM grid WHERE %s(x = $1 AND y = $1)",
+		"SELECT n FROM grid WHERE %s(x = $1 AND y = 2 AND n > $2)", "SELECT n FROM grid WHERE %s(x = $1 AND y = 2) LIMIT $2",
+	} {
+		for i := range 30 {
+			expect(t, c.query(fmt.Sprintf(query, ""), i/5, i%5), c.query(fmt.Sprintf(query, "false IS DISTINCT FROM "), i/5, i%5))
+		}
+	}
+}
+
+// checkConstraints covers the lookups of stored rows through the indexes of constraints.
+func checkConstraints(t *testing.T, n *process.Node) {
+	c := connect(t, n)
+	c.exec("CREATE TABLE users (id bigint PRIMARY KEY, email text UNIQUE); CREATE TABLE posts (id bigint PRIMARY KEY, author text REFERENCES users (email))")
+	c.exec("INSERT INTO users SELECT i, 'user' || i FROM generate_series(1, 100) AS g (i)")
+	expect(t, c.query("INSERT INTO users VALUES (101, 'user7')"), "error 23505")
+	expect(t, c.query("INSERT INTO posts SELECT id, email FROM users"), "INSERT 0 100")
+	expect(t, c.query("DELETE FROM users WHERE id > 50"), "error 23503")
 }
 
 // seeOtherSessions checks that a lookup returns what another session on the node has just written, unless its transaction began earlier.
