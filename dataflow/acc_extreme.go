@@ -172,11 +172,28 @@ func (e *extremes) offerBytes(s int, v []byte) {
 		return
 	}
 	p.at, p.n = len(e.bytes), len(v)
-	e.bytes = append(e.bytes, v...)
+	e.bytes = append(e.reserve(e.bytes, s), v...)
 	e.seen[s] = true
 	if e.waste > buffer.KeptBytes && e.waste > len(e.bytes)/2 {
 		e.compact()
 	}
+}
+
+// reserve returns b with space for the value of slot s. Slots are mostly filled and read in order, so it expects the later ones to follow.
+func (e *extremes) reserve(b []byte, s int) []byte {
+	n := e.spots[s].n
+	if cap(b)-len(b) >= n {
+		return b
+	}
+	return buffer.Double(b, max(n, min(n*(len(e.spots)-s), buffer.KeptBytes)))
+}
+
+// appendResult is appendTo for a column that receives the values of many slots.
+func (e *extremes) appendResult(s int, out *record.Column) {
+	if len(e.spots) > 0 && e.seen[s] {
+		out.Bytes = e.reserve(out.Bytes, s)
+	}
+	e.appendTo(s, out)
 }
 
 // compact drops bytes that no slot holds any more.
@@ -215,7 +232,7 @@ func (e *extremes) appendTo(s int, out *record.Column) {
 }
 
 func (e *extremes) result(_ plan.AggFunc, s int, out *record.Column) error {
-	e.appendTo(s, out)
+	e.appendResult(s, out)
 	return nil
 }
 
@@ -223,7 +240,7 @@ func (e *extremes) partial(s, round int, out []record.Column) bool {
 	if round > 0 {
 		out[0].AppendNull()
 	} else {
-		e.appendTo(s, &out[0])
+		e.appendResult(s, &out[0])
 	}
 	return false
 }

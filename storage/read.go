@@ -2,8 +2,12 @@ package storage
 
 import (
 	"io"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/millrace/millrace/internal/buffer"
+	"github.com/millrace/millrace/internal/invariants"
 )
 
 // Reader is what can be read: a Store as it is now, or a Snapshot as it was.
@@ -43,7 +47,7 @@ type Iter struct {
 	s   *Store
 	it  *pebble.Iterator
 	age uint64
-	buf []byte // for what lies in value files
+	buf *[]byte // for what lies in value files
 	err error
 }
 
@@ -92,6 +96,12 @@ func (i *Iter) ValueLen() int {
 	return len(stored)
 }
 
+// valueBuffers holds the memory in which closed iterators read large values. A scan of a log opens an iterator for every few batches.
+var valueBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// maxValueBuffer bounds each of valueBuffers, in bytes.
+const maxValueBuffer = 2 << 20
+
 // Value returns the value, valid until the next move. A large one is read from the disk here: if that fails, Value
 // returns nil and Error and Valid tell.
 func (i *Iter) Value() []byte {
@@ -102,8 +112,11 @@ func (i *Iter) Value() []byte {
 	}
 	ref, elsewhere, err := i.s.values.referenceOf(i.it.Key(), v)
 	if elsewhere && err == nil {
-		i.buf, err = i.s.values.load(i.buf, ref)
-		v = i.buf
+		if i.buf == nil {
+			i.buf = valueBuffers.Get().(*[]byte)
+		}
+		*i.buf = buffer.Resize(*i.buf, ref.size())
+		v, err = i.s.values.load(*i.buf, ref)
 	}
 	if err != nil {
 		i.err = err
@@ -145,7 +158,13 @@ func (i *Iter) Close() error {
 		return nil
 	}
 	err := i.it.Close()
-	i.it = nil
+	if i.buf != nil && cap(*i.buf) <= maxValueBuffer {
+		if invariants.Enabled { // exposes a caller that keeps a value
+			clear(*i.buf)
+		}
+		valueBuffers.Put(i.buf)
+	}
+	i.it, i.buf = nil, nil
 	i.s.values.ages.leave(i.age)
 	i.s.open.Done()
 	if i.err != nil {

@@ -230,7 +230,7 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if cap(raw) > cap(s.desk.buf) && len(raw) <= 4<<20 {
+	if !b.Kafka && cap(raw) > cap(s.desk.buf) && len(raw) <= 4<<20 {
 		s.desk.buf = make([]byte, 0, cap(raw)) // raw may be the log's own memory
 	}
 	before, rows := madeBytes(sc.in), sc.in.N

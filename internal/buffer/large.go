@@ -14,6 +14,17 @@ func Grow[T any](s []T, more int) []T {
 	return moved(s, max(len(s)+more, cap(s)+min(cap(s), cap(s)/4+256)))
 }
 
+// maxDoubled is the capacity in bytes from which Double grows a slice as Grow does.
+const maxDoubled = 4 << 20
+
+// Double is Grow for a buffer that is often filled from nothing. Growing by a quarter would allocate five times its final size.
+func Double(b []byte, more int) []byte {
+	if cap(b)-len(b) >= more || cap(b) >= maxDoubled {
+		return Grow(b, more)
+	}
+	return moved(b, max(len(b)+more, 2*cap(b)))
+}
+
 // moved returns a copy of s with a capacity.
 func moved[T any](s []T, capacity int) []T {
 	to := make([]T, len(s), capacity)
