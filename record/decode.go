@@ -42,6 +42,7 @@ type Decoder struct {
 	values []Value // of the current record, one for each declared column
 	format recordFormat
 	avro   *avroFormat // format, if that is Avro
+	runs   bool        // see allowsRuns
 
 	inherited inheritedTime
 
@@ -208,6 +209,7 @@ func newDecoder(s *millracev1.Stream, columns []string, others schemas) (*Decode
 	}
 	d.format, err = newFormat(s, cols)
 	d.avro, _ = d.format.(*avroFormat)
+	d.runs = d.allowsRuns()
 	return d, err
 }
 
@@ -296,6 +298,13 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *Delta, dead DeadFunc) error {
 		return d.decodeKafka(raw, &m, out, dead)
 	}
 	it := NewIter(raw)
+	if run := d.beginRun(len(raw), &m, out, dead); run != nil {
+		for offset := m.BaseOffset; it.Next(); offset++ {
+			run.add(&it, offset)
+		}
+		run.end()
+		return it.err
+	}
 	for offset := m.BaseOffset; it.Next(); offset++ {
 		if d.avro != nil {
 			if err := d.avro.prepare(it.value, m.Tick, d.AvroSource); err != nil {
@@ -321,15 +330,10 @@ func (d *Decoder) add(it *Iter, offset ids.Offset, m *Meta, out *Delta, dead Dea
 			d.appendHidden(c, o.hidden, offset, m, it)
 			continue
 		}
-		switch v := &d.values[o.declared]; {
-		case v.Null:
-			c.AppendNull()
-		case c.Type.Layout() == LayoutInts:
+		if v := &d.values[o.declared]; !v.Null && c.Type.Layout() == LayoutInts {
 			c.AppendInt(v.Int)
-		case c.Type == Text:
-			c.AppendBytes(v.Bytes)
-		default:
-			c.AppendValue(*v)
+		} else {
+			appendDecoded(c, v)
 		}
 	}
 	out.N++
@@ -337,9 +341,26 @@ func (d *Decoder) add(it *Iter, offset ids.Offset, m *Meta, out *Delta, dead Dea
 		out.Weights = append(out.Weights, 1)
 	}
 	if event, ok := d.eventTime(it, m); ok {
-		if at, ok := d.ahead.mark(event, m.Tick); ok && (!d.HasEventTime || at > d.MaxEventTime) {
-			d.MaxEventTime, d.HasEventTime = at, true
-		}
+		d.noteEventTime(event, m.Tick)
+	}
+}
+
+func appendDecoded(c *Column, v *Value) {
+	switch {
+	case v.Null:
+		c.AppendNull()
+	case c.Type.Layout() == LayoutInts:
+		c.AppendInt(v.Int)
+	case c.Type == Text:
+		c.AppendBytes(v.Bytes)
+	default:
+		c.AppendValue(*v)
+	}
+}
+
+func (d *Decoder) noteEventTime(event int64, tick ids.Tick) {
+	if at, ok := d.ahead.mark(event, tick); ok && (!d.HasEventTime || at > d.MaxEventTime) {
+		d.MaxEventTime, d.HasEventTime = at, true
 	}
 }
 

@@ -83,13 +83,18 @@ func (s *jsonShape) match(b []byte, names *fieldNames) bool {
 
 // walk follows the graph. If vector is set, walkVector reads the members that it can, and this function reads the others.
 func (s *jsonShape) walk(b []byte, vector bool) bool {
+	clear(s.slots)
+	return s.walkInto(s.slots, b, vector)
+}
+
+// walkInto is walk with the caller's slots, which must be zero.
+func (s *jsonShape) walkInto(slots []jsonSlot, b []byte, vector bool) bool {
 	if len(b) > math.MaxInt32 {
 		return false
 	}
-	clear(s.slots)
 	for e, i := s.first, 0; ; {
 		if vector {
-			if e, i = walkVector(b, i, e, &s.slots[0]); e == nil {
+			if e, i = walkVector(b, i, e, &slots[0]); e == nil {
 				return i >= 0 && skipSpace(b, i) == len(b)
 			}
 		} else {
@@ -106,8 +111,8 @@ func (s *jsonShape) walk(b []byte, vector bool) bool {
 		if i = scanValue(b, start, maxScanDepth); i < 0 {
 			return false
 		}
-		if e.slot < len(s.slots)-1 {
-			s.slots[e.slot] = jsonSlot{int32(start), int32(i), slotNumber(b[start:i])}
+		if e.slot < len(slots)-1 {
+			slots[e.slot] = jsonSlot{int32(start), int32(i), slotNumber(b[start:i])}
 		}
 		e = e.next
 	}

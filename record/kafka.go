@@ -25,6 +25,7 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *Delta, dead DeadFunc) e
 	if d.envelope == nil {
 		d.envelope = NewEnvelope(d.others.stream)
 	}
+	run := d.beginRun(len(body), m, out, dead)
 	for in.Next() {
 		offset := m.BaseOffset + ids.Offset(in.OffsetDelta)
 		it.key, it.hasKey = in.Key, in.Key != nil
@@ -32,13 +33,17 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *Delta, dead DeadFunc) e
 			it.value, err = d.envelope.Open(in.Value)
 		}
 		if err != nil {
-			if dead != nil {
+			if run.flush(); dead != nil {
 				dead(offset, it.key, it.hasKey, in.Value, err)
 			}
 			continue
 		}
 		if skips && it.value == nil {
 			continue // it says that earlier records of the key may go, and is none itself
+		}
+		if run != nil {
+			run.add(&it, offset)
+			continue
 		}
 		if d.avro != nil {
 			if hasSchemaHeader(&in.Record) {
@@ -53,6 +58,7 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *Delta, dead DeadFunc) e
 		}
 		d.add(&it, offset, m, out, dead)
 	}
+	run.end()
 	if cap(d.unpacked) > maxKeptUnpacked {
 		d.unpacked = nil
 	}

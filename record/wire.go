@@ -25,6 +25,11 @@ type BatchBuilder struct {
 
 // Add appends a record; it copies key and value. hasKey false: the record has no key.
 func (b *BatchBuilder) Add(key []byte, hasKey bool, value []byte) {
+	if n := len(value); !hasKey && n+2 < 0x80 { // each length is one byte
+		b.buf = append(append(b.buf, tagRecordsRecord, byte(n+2), tagRecordValue, byte(n)), value...)
+		b.count++
+		return
+	}
 	size := 1 + protowire.SizeBytes(len(value))
 	if hasKey {
 		size += 1 + protowire.SizeBytes(len(key))
