@@ -245,15 +245,16 @@ func (s *sending) readAll(ctx context.Context) error {
 	for {
 		value, line, err := s.next()
 		switch {
+		case err == nil:
 		case errors.As(err, &bad):
 			s.count(line)
 			s.reject(line, bad)
 			continue
 		case errors.Is(err, io.EOF):
 			return nil
-		case err != nil && ctx.Err() != nil:
+		case ctx.Err() != nil:
 			return errInterrupted
-		case err != nil:
+		default:
 			return err
 		}
 		if s.verifier != nil && s.o.dead == deadReject {

@@ -60,6 +60,17 @@ func (d *Documents) Preview(f func(value []byte, line int64)) error {
 // Next returns the next object, and the line in which it begins. It is valid until the next call. A value of another kind that has a line for
 // itself is returned as well. A *LineError tells of a value that isn't well-formed; io.EOF ends.
 func (d *Documents) Next() (value []byte, line int64, err error) {
+	if d.list == nil && d.array == 0 && !d.inline && !d.broken && !d.wrappers {
+		// The usual line is exactly one object.
+		in := d.in
+		in.finish()
+		if at := in.lineEnd(in.start); at > in.start && at-in.start <= in.limit && in.buf[at] == '\n' {
+			if text := in.buf[in.start:at]; text[0] == '{' && text[len(text)-1] == '}' && d.check(text) == nil {
+				in.size, in.taken = len(text)+1, 1
+				return text, in.line + 1, nil
+			}
+		}
+	}
 	for value == nil && err == nil {
 		switch {
 		case d.list != nil:
