@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net/http"
 	"strings"
+	"sync"
 )
 
 //go:embed templates static
@@ -47,6 +48,12 @@ func staticFiles() http.Handler {
 		}
 		files.ServeHTTP(w, r)
 	})
+}
+
+// lazyTemplate parses a page's template at its first use. All of them would be three quarters of an idle node's objects, which every garbage
+// collection has to mark.
+func lazyTemplate(name string) func() *template.Template {
+	return sync.OnceValue(func() *template.Template { return parse(name) })
 }
 
 // parse reads a page's template with the layout and the shared templates in pieces*.html.

@@ -107,7 +107,7 @@ type Server struct {
 	cfg     Config
 	backend Backend
 	log     *slog.Logger
-	pages   map[string]*template.Template // by page.template
+	pages   map[string]func() *template.Template // by page.template
 	streams streams
 	handler http.Handler
 
@@ -130,22 +130,22 @@ type Server struct {
 
 // New makes a console over a node.
 func New(cfg Config, backend Backend, log *slog.Logger) *Server {
-	s := &Server{cfg: cfg, backend: backend, log: log, pages: map[string]*template.Template{}}
+	s := &Server{cfg: cfg, backend: backend, log: log, pages: map[string]func() *template.Template{}}
 	s.machine, _ = os.Hostname() // without it, only the other names are known
 	s.uploads.Dir, s.uploads.Room = cfg.TempDir, cfg.DiskRoom
 	context.AfterFunc(cfg.Serving, s.uploads.Close)
 	mux := http.NewServeMux()
 	for i := range pages {
 		p := &pages[i]
-		s.pages[p.template] = parse(p.template)
+		s.pages[p.template] = lazyTemplate(p.template)
 		mux.HandleFunc("GET "+p.path, func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, p) })
 	}
 	for _, a := range actions {
 		mux.HandleFunc("POST "+a.path, func(w http.ResponseWriter, r *http.Request) { s.act(w, r, a) })
 	}
-	s.pages["error"], s.pages["login"] = parse("error"), parse("login")
+	s.pages["error"], s.pages["login"] = lazyTemplate("error"), lazyTemplate("login")
 	s.routeDashboards(mux)
-	s.pages["operation"] = parse("operation")
+	s.pages["operation"] = lazyTemplate("operation")
 	mux.HandleFunc("GET /do/{operation}", s.serveOperation)
 	mux.HandleFunc("POST /do/{operation}", s.serveOperation)
 	mux.HandleFunc("GET /login", s.showLogin)

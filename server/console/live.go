@@ -144,7 +144,7 @@ func (s *Server) shown(p *page, e *events) *shown {
 func (h *shown) parts(data any, names ...string) error {
 	for _, name := range names {
 		var html bytes.Buffer
-		if err := h.s.pages[h.p.template].ExecuteTemplate(&html, name, data); err != nil {
+		if err := h.s.pages[h.p.template]().ExecuteTemplate(&html, name, data); err != nil {
 			return err
 		}
 		if h.news(name, html.Bytes()) {

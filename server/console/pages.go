@@ -155,7 +155,7 @@ func (r redirect) Error() string { return "see " + string(r) }
 
 // show writes a page within the frame.
 func (s *Server) show(w http.ResponseWriter, r *http.Request, status int, p *page, data any) {
-	t := s.pages[p.template]
+	t := s.pages[p.template]()
 	var nonce string
 	if p.editor {
 		nonce = allowStyleSheet(w.Header())
