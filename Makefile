@@ -140,7 +140,7 @@ bench-nexmark: build # Nexmark's queries on one node; FLAGS=-peers runs Flink be
 	$(GO) run ./test/bench -nexmark $(FLAGS)
 
 .PHONY: bench-pipeline
-bench-pipeline: build # Nexmark as JSON from a Kafka producer to a visible result, beside Kafka and Flink; needs a JDK and Maven; FLAGS="-only q5,latency -runs 1 -events 500000" sizes it, FLAGS=-peers=false runs Millrace alone
+bench-pipeline: build # Nexmark as JSON from a Kafka producer to a visible result, beside Kafka and Flink; needs a JDK and Maven; FLAGS="-only q5,latency -runs 1 -events 500000" sizes it, FLAGS="-only state" changes a large state instead, FLAGS=-peers=false runs Millrace alone
 	$(GO) run ./test/bench -pipeline -peers $(FLAGS)
 
 .PHONY: bench-files

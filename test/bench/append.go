@@ -58,7 +58,7 @@ func (b *bench) appends() error {
 // like tells whether settings are among those that -like asks for: of each kind of setting that it names, one.
 func (b *bench) like(settings ...string) bool {
 	for _, s := range settings {
-		for _, kind := range [][]string{{"nodes=1", "nodes=3"}, {"100", "1024"}, {"json", "random"}, {"none", "s2"}} {
+		for _, kind := range [][]string{{"nodes=1", "nodes=3"}, {"100", "1024"}, {"json", "random"}, {"none", "s2"}, latencyKinds} {
 			if slices.Contains(kind, s) && !slices.Contains(b.likes, s) && slices.ContainsFunc(kind, func(o string) bool { return slices.Contains(b.likes, o) }) {
 				return false
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,11 @@ func (b *bench) latency() error {
 }
 
 // latencyOf gives a cluster the loads at 10,000 records/s, before the disk has anything else to do, and then half of what it takes.
+// Last, it repeats the plain load while the disk frees those gigabytes.
 func (b *bench) latencyOf(replicas int, loads ...latencyLoad) error {
+	if !b.like(fmt.Sprintf("nodes=%d", replicas)) {
+		return nil
+	}
 	c, err := b.cluster(replicas, partitionsFor(replicas))
 	if err != nil {
 		return err
@@ -37,16 +42,36 @@ func (b *bench) latencyOf(replicas int, loads ...latencyLoad) error {
 		return err
 	}
 	for _, load := range loads {
+		if !b.like(load.kind()) {
+			continue
+		}
 		load.replicas, load.rate = replicas, 10_000
 		if err := b.latencyAt(c, load); err != nil {
 			return err
 		}
 	}
+	if !b.like("half") && !b.like("deletion") {
+		return nil
+	}
 	run, err := b.appendFigures(c, replicas, 100, "json", client.NoCompression)
 	if err != nil {
 		return err
 	}
-	return b.latencyAt(c, latencyLoad{replicas: replicas, rate: int(run.records / 2), views: 1})
+	err = b.latencyAt(c, latencyLoad{replicas: replicas, rate: int(run.records / 2), views: 1})
+	if err != nil || b.quick || replicas > 1 || !b.like("deletion") {
+		return err
+	}
+	return b.latencyAt(c, latencyLoad{replicas: replicas, rate: 10_000, views: 1, deletion: true})
+}
+
+// latencyKinds are the names by which the flag -like selects loads.
+var latencyKinds = []string{"plain", "views", "rest", "query", "history", "half", "deletion"}
+
+func (l latencyLoad) kind() string {
+	if l.views > 1 {
+		return "views"
+	}
+	return cmp.Or(l.beside, "plain")
 }
 
 // sampleEvery is how many records there are for each whose latency is measured.
@@ -62,6 +87,7 @@ type latencyLoad struct {
 	linger                time.Duration // 0: the client's default
 	unwatched             bool          // nobody subscribes, so there is only the processors' time to tell
 	beside                string        // see beginBeside; may be empty
+	deletion              bool          // large streams have just been dropped
 }
 
 // settings names the load in the figures.
@@ -72,6 +98,9 @@ func (l latencyLoad) settings() map[string]any {
 	}
 	if l.beside != "" {
 		at["beside"] = l.beside
+	}
+	if l.deletion {
+		at["beside"] = "deletion"
 	}
 	return at
 }
@@ -98,7 +127,10 @@ func (b *bench) latencyAt(c *nodes, load latencyLoad) (err error) {
 	if !b.quick && !load.unwatched && load.beside == "" {
 		records = max(records, leastSamples*sampleEvery)
 	}
-	s := &samples{sent: make([]time.Time, records/sampleEvery+2), wanted: records / sampleEvery}
+	// The first second is a warm-up, in which the clients connect and new views finish their backfills.
+	s := &samples{warmUp: load.rate / sampleEvery, wanted: records / sampleEvery}
+	records += load.rate
+	s.sent = make([]time.Time, records/sampleEvery+2)
 	arrived := make(chan error, 1)
 	if load.unwatched {
 		arrived <- nil
@@ -153,6 +185,7 @@ func (b *bench) reportLatency(took []time.Duration, used, steal float64, at map[
 
 // samples are the records whose latency is measured, numbered from 1.
 type samples struct {
+	warmUp int // the first ones, which do not count
 	wanted int
 	mu     sync.Mutex
 	sent   []time.Time
@@ -212,7 +245,7 @@ func (s *samples) follow(ctx context.Context, c *client.Client) error {
 func (s *samples) arrived(sample int, at time.Time) (all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if sample > 0 && sample < len(s.sent) && !s.sent[sample].IsZero() {
+	if sample > s.warmUp && sample < len(s.sent) && !s.sent[sample].IsZero() {
 		s.took = append(s.took, at.Sub(s.sent[sample]))
 	}
 	return len(s.took) >= s.wanted

@@ -97,11 +97,16 @@ type pipeline struct {
 	comparison
 	x       nexmark
 	systems []pipelineSystem // the first is the binary under test
+
+	managedMemory int64 // of Flink, in bytes
 }
 
 // pipelineTable runs the benchmark and prints its tables in Markdown. Progress goes to standard error.
 func (b *bench) pipelineTable(x nexmark, c comparison, only string) error {
-	p := &pipeline{bench: b, comparison: c, x: x}
+	p := &pipeline{bench: b, comparison: c, x: x, managedMemory: 2 << 30}
+	if only == "state" {
+		return p.stateTable()
+	}
 	var queries []string
 	if only != "latency" {
 		var err error
@@ -162,7 +167,7 @@ func (p *pipeline) startSystems() (stop func(), err error) {
 		stops, p.systems = append(stops, c.stop), append(p.systems, &ownPipeline{name: own.name, nodes: c})
 	}
 	if p.x.flink {
-		f, err := p.startFlink()
+		f, err := p.startFlink(p.managedMemory)
 		if err != nil {
 			return stop, err
 		}

@@ -11,12 +11,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/retry"
@@ -32,7 +32,7 @@ var flinkCluster = []string{
 	"taskmanager.host=127.0.0.1", "taskmanager.bind-host=127.0.0.1", "heartbeat.timeout=10min", "pekko.ask.timeout=10min",
 	"taskmanager.memory.network.min=256m", "taskmanager.memory.network.max=256m",
 	"state.backend.type=rocksdb", "execution.checkpointing.incremental=true", "execution.checkpointing.mode=EXACTLY_ONCE",
-	"restart-strategy.type=none", "pipeline.object-reuse=true",
+	"restart-strategy.type=none", "pipeline.object-reuse=true", "metrics.reporter.offsets.factory.class=ReadOffsets",
 	// The keys of the results are unique, so the sink needs no state of its own.
 	"table.exec.sink.upsert-materialize=NONE", "table.exec.sink.require-on-conflict=false",
 }
@@ -62,8 +62,8 @@ type flinkPipeline struct {
 	jobs    int
 }
 
-// startFlink starts a Kafka broker and a Flink cluster.
-func (b *bench) startFlink() (_ *flinkPipeline, err error) {
+// startFlink starts a Kafka broker and a Flink cluster with the given bytes of managed memory.
+func (b *bench) startFlink(managed int64) (_ *flinkPipeline, err error) {
 	tools, err := b.newKafkaTools()
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (b *bench) startFlink() (_ *flinkPipeline, err error) {
 	for _, name := range []string{"lang", "lang.reflect", "net", "io", "nio", "text", "time", "util", "util.concurrent", "util.concurrent.atomic"} {
 		args = append(args, "--add-opens=java.base/java."+name+"=ALL-UNNAMED")
 	}
-	args = append(args, "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "-cp", classpath, "FlinkPipeline", "taskmanager.memory.managed.size=2g",
+	args = append(args, "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "-cp", classpath, "FlinkPipeline", fmt.Sprintf("taskmanager.memory.managed.size=%db", managed),
 		fmt.Sprintf("parallelism.default=%d", min(runtime.NumCPU(), partitionsFor(1))), "execution.checkpointing.dir=file://"+filepath.Join(f.dir, "checkpoints"))
 	cmd := exec.CommandContext(b.ctx, "java", append(args, flinkCluster...)...)
 	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, os.Stderr
@@ -117,11 +117,13 @@ func (b *bench) compileFlinkDriver(dir string) (string, error) {
 	if err := os.MkdirAll(services, 0o755); err != nil {
 		return "", err
 	}
-	if err := os.WriteFile(filepath.Join(services, "org.apache.flink.table.factories.Factory"), []byte("SideInputFactory\n"), 0o644); err != nil {
-		return "", err
+	for service, class := range map[string]string{"table.factories.Factory": "SideInputFactory", "metrics.reporter.MetricReporterFactory": "ReadOffsets"} {
+		if err := os.WriteFile(filepath.Join(services, "org.apache.flink."+service), []byte(class+"\n"), 0o644); err != nil {
+			return "", err
+		}
 	}
 	args := []string{"-nowarn", "-proc:none", "-d", dir, "-cp", classpath}
-	for _, class := range []string{"FlinkPipeline", "SideInputFactory", "CountChar"} {
+	for _, class := range []string{"FlinkPipeline", "ReadOffsets", "SideInputFactory", "CountChar"} {
 		args = append(args, filepath.Join(b.peers, "flink", class+".java"))
 	}
 	if out, err := exec.CommandContext(b.ctx, "javac", args...).CombinedOutput(); err != nil {
@@ -176,6 +178,7 @@ type flinkJob struct {
 	w      *workload
 	id     string // of the consumer group and the transactions, and the prefix of the topics
 	format string // of the result; see topicDigest
+	ended  bool
 }
 
 func (f *flinkPipeline) start(ctx context.Context, w *workload) (pipelineJob, error) {
@@ -241,44 +244,52 @@ func (j *flinkJob) topics() []string {
 
 func (j *flinkJob) await(ctx context.Context, n int) error {
 	if n == len(j.w.events) && !j.w.endless {
+		j.ended = true
 		_, err := j.command(ctx, "await")
 		return err
 	}
-	// Flink commits its offsets when a checkpoint is complete, which is also when it commits its results.
-	ends := j.w.offsets(n)
-	for {
-		if _, err := j.command(ctx, "checkpoint"); err != nil {
+	for ends := j.w.offsets(n); ; {
+		offsets, err := j.command(ctx, "offsets")
+		if err != nil {
 			return err
 		}
-		if err := retry.Pause(ctx, 200*time.Millisecond); err != nil {
-			return err
+		if j.reached(strings.Fields(offsets), ends) {
+			// Flink commits its results when a checkpoint is complete.
+			if done, err := j.command(ctx, "checkpoint"); err != nil || done == "true" {
+				return err
+			}
 		}
-		committed, err := j.admin.FetchOffsets(ctx, j.id)
-		if err != nil && !kerr.IsRetriable(err) && !errors.Is(err, kerr.GroupIDNotFound) {
+		if err := retry.Pause(ctx, 100*time.Millisecond); err != nil {
 			return err
-		}
-		if j.reached(committed, ends) {
-			return nil
 		}
 	}
 }
 
-// reached reports whether the job has committed the given offsets of the topics that its query reads.
-func (j *flinkJob) reached(committed kadm.OffsetResponses, ends [][]int64) bool {
+// reached reports whether all sources have read up to the given offsets. read is the driver's answer to "offsets".
+func (j *flinkJob) reached(read []string, ends [][]int64) bool {
+	var want []string
 	for i, in := range j.w.inputs {
-		if !j.w.reads(in.name) {
-			continue
-		}
 		for p, end := range ends[i] {
-			if at, _ := committed.Lookup(j.topic(in.name), int32(p)); at.At < end {
-				return false
+			if j.w.reads(in.name) {
+				want = append(want, fmt.Sprintf("%s/%d=%d", j.topic(in.name), p, end))
 			}
 		}
 	}
-	return true
+	slices.Sort(want)
+	slices.Sort(read)
+	return slices.Equal(want, slices.Compact(read))
 }
 
-func (j *flinkJob) finish(context.Context) error { return nil }
+// finish waits for compactions and for the just-in-time compilers, unless the job has ended.
+func (j *flinkJob) finish(ctx context.Context) error {
+	for !j.ended {
+		before := processCPU(j.driver.cmd.Process.Pid)
+		if err := retry.Pause(ctx, restInterval); err != nil || processCPU(j.driver.cmd.Process.Pid)-before <= restInterval.Seconds()/2 {
+			return err
+		}
+	}
+	return nil
+}
 
 func (j *flinkJob) digest(ctx context.Context) (digest, error) {
 	topic := j.topic(resultTopic)

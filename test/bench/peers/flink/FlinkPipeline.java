@@ -26,7 +26,8 @@ import org.apache.flink.table.catalog.Column;
  * start FILE KEY SINK [NAME=VALUE]...  runs the statements of FILE. The last is a query, whose result goes to a Kafka
  *                                      topic with the options SINK. KEY lists the result's key columns, if it has any.
  *                                      The remaining arguments are settings of the job. Answers the topic's format.
- * checkpoint                           completes a checkpoint, if the job can take one yet
+ * offsets                              answers how far the sources have read; see ReadOffsets
+ * checkpoint                           answers "true" after a checkpoint, or "false" if the job cannot take one yet
  * await                                waits until the job has finished
  * cancel                               stops the job
  * </pre>
@@ -75,13 +76,14 @@ public final class FlinkPipeline {
         switch (command[0]) {
             case "start":
                 return start(Path.of(command[1]), command[2], command[3], with(settings.clone(), command, 4));
-            case "checkpoint":
+            case "offsets":
                 if (cluster.getJobStatus(job).get() == JobStatus.FAILED) {
                     await();
                 }
+                return ReadOffsets.of(job);
+            case "checkpoint":
                 // The request fails until all tasks are running; the caller repeats it.
-                cluster.triggerCheckpoint(job).exceptionally(e -> null).get();
-                return "";
+                return cluster.triggerCheckpoint(job).handle((path, e) -> Boolean.toString(e == null)).get();
             case "await":
                 await();
                 return "";
