@@ -159,13 +159,25 @@ func placeParameters(t *testing.T, n *process.Node) {
 	c := connect(t, n)
 	c.exec("CREATE TABLE grid (x bigint, n bigint, y bigint, PRIMARY KEY (y, x))")
 	c.exec("INSERT INTO grid SELECT i / 5, i, i %% 5 FROM generate_series(0, 24) AS g (i)")
-	for _, query := range []string{
-		"SELECT n, y FROM grid WHERE %s(x = $1 AND y = $2)", "SELECT n FROM grid WHERE %s(y = $1 AND x = $2)",
-		"SELECT n FROM grid WHERE %s(x = $1 AND y = 3 AND x = $2)", "SELECT n, $2::bigint FROM grid WHERE %s(x = $1 AND y = $1)",
-		"SELECT n FROM grid WHERE %s(x = $1 AND y = 2 AND n > $2)", "SELECT n FROM grid WHERE %s(x = $1 AND y = 2) LIMIT $2",
-	} {
-		for i := range 30 {
-			expect(t, c.query(fmt.Sprintf(query, ""), i/5, i%5), c.query(fmt.Sprintf(query, "false IS DISTINCT FROM "), i/5, i%5))
+	for i := range 30 {
+		a, b := i/5, i%5
+		for _, q := range []struct {
+			text  string
+			found bool
+			row   any
+		}{
+			{"SELECT n FROM grid WHERE x = $1 AND y = $2", true, 5*a + b},
+			{"SELECT n FROM grid WHERE y = $1 AND x = $2", true, 5*b + a},
+			{"SELECT n FROM grid WHERE x = $1 AND y = 3 AND x = $2", a == b, 5*a + 3},
+			{"SELECT n, $2::bigint FROM grid WHERE x = $1 AND y = $1", true, fmt.Sprint(6*a, "|", b)},
+			{"SELECT n FROM grid WHERE x = $1 AND y = 2 AND n > $2", 5*a+2 > b, 5*a + 2},
+			{"SELECT n FROM grid WHERE x = $1 AND y = 2 LIMIT $2", b > 0, 5*a + 2},
+		} {
+			want := "SELECT 0"
+			if q.found && a < 5 {
+				want = fmt.Sprint("SELECT 1; ", q.row)
+			}
+			expect(t, c.query(q.text, a, b), want)
 		}
 	}
 }
