@@ -203,7 +203,9 @@ func (c *conn) execute(m *pgproto3.Execute) error {
 			return "", err
 		}
 		n, ended, err = c.take(ctx, p, int64(rows), true, c.sendRows)
-		p.at, p.past = p.at+n, ended && (rows == 0 || n < int64(rows))
+		// As in PostgreSQL, a portal that reaches the row limit is suspended, whether or not its query has already ended.
+		ended = ended && (rows == 0 || n < int64(rows))
+		p.at, p.past = p.at+n, ended
 		return "", err
 	})
 	switch {
