@@ -47,7 +47,7 @@ type Iter struct {
 	s   *Store
 	it  *pebble.Iterator
 	age uint64
-	buf *[]byte // for what lies in value files
+	buf *[]byte // holds a value that was read from a value file
 	err error
 }
 

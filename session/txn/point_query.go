@@ -21,6 +21,7 @@ func (rd *Reader) queryPoint(ctx context.Context, st *syntax.Select, out result.
 	if st.Bound == nil || st.Lock != nil || rd.tc.tx.status != txIdle || rd.readsZone() || !rd.mayReadAsNow() {
 		return "", nil
 	}
+	// This checks the catalog and the privileges, so it must precede the cache on every execution. Planning reports a denial.
 	t, _ := resolve.Plan(ctx, rd.names, func(c sql.Catalog) (*sql.Template, error) { return rd.engine.statements.TemplateOf(st, c), nil })
 	if t == nil {
 		return "", nil

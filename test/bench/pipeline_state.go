@@ -93,6 +93,7 @@ func (p *pipeline) stateTable() error {
 		}
 		loads[i] = l
 	}
+	// All systems have loaded their state, so the rounds can alternate.
 	profiled := p.x.profile(ctx, p.systems[0].(*ownPipeline).nodes, w.name)
 	for from := w.warm; from < len(w.events); from += stateChanges {
 		for _, l := range loads {
