@@ -55,7 +55,7 @@ func (s *Server) admit(ctx context.Context) error {
 		case <-changed:
 		case <-time.After(100 * time.Millisecond): // readiness has other causes too
 		case <-ctx.Done():
-			return fmt.Errorf("this node is not serving Kafka clients at the moment: %s", why)
+			return fmt.Errorf("%w: %s", errNotServing, why)
 		}
 	}
 }

@@ -62,6 +62,7 @@ type conn struct {
 	last    *answer // of the last request but for Produce
 	answers chan *answer
 	waiting atomic.Int32 // answers that aren't sent yet
+	served  bool         // see markServed; only the sending goroutine sets it
 	fetches fetchSessions
 
 	redirects redirects
@@ -81,6 +82,8 @@ type answer struct {
 	free   func()        // gives back what the parts hold, when they are sent; may be nil
 	finish func()        // sets the rest, when it is to be sent; may be nil
 	fatal  error         // ends the connection
+
+	handshake bool // the request negotiates versions or authenticates
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -100,9 +103,10 @@ var errGone = errors.New("the connection is closed")
 
 // serve reads requests until the client has enough or does what can't be answered, and returns when all that it asked is answered.
 func (c *conn) serve() {
-	defer func() { c.net.Close() }()
+	err := c.greet()
+	defer func() { c.close(err) }()
 	defer c.end()
-	if err := c.greet(); err != nil {
+	if err != nil {
 		c.complain(err)
 		return
 	}
@@ -111,7 +115,7 @@ func (c *conn) serve() {
 		defer close(sent)
 		c.send()
 	}()
-	err := c.read()
+	err = c.read()
 	close(c.eof)
 	close(c.answers)
 	defer time.AfterFunc(goneAfter, c.end).Stop()
@@ -258,7 +262,7 @@ func (c *conn) begin(b []byte, free func()) error {
 	if is := c.identity.Load(); string(head.clientID) != c.who.id || *is != c.who.is || key != c.who.request {
 		c.who = &client{conn: c, id: string(head.clientID), host: c.who.host, is: *is, ctx: access.With(c.ctx, is.Identity), request: key, rule: api.rule}
 	}
-	a := &answer{ready: make(chan struct{})}
+	a := &answer{ready: make(chan struct{}), handshake: api.rule.before}
 	switch {
 	case head.key == kmsg.ApiVersions.Int16() && (head.version < api.min || head.version > api.max):
 		a.parts, a.free = encode(head.correlation, c.srv.olderVersion())
@@ -385,7 +389,9 @@ func (c *conn) send() {
 			if lost = err != nil; lost {
 				c.complain(err)
 				c.end()
-				c.net.Close() // ends the reader too
+				c.close(err) // ends the reader too
+			} else if !a.handshake {
+				c.markServed()
 			}
 		}
 		if a.free != nil {

@@ -72,7 +72,7 @@ func (s *Server) awaitState(ctx context.Context) error {
 		case <-changed:
 		case <-over.C:
 			_, why := s.Ready()
-			return fmt.Errorf("this node is not serving Kafka clients at the moment: %s", why)
+			return fmt.Errorf("%w: %s", errNotServing, why)
 		case <-ctx.Done():
 			return errGone
 		}

@@ -45,6 +45,8 @@ type kit struct {
 	tls           certs.Mode
 	off           atomic.Int64 // by how many nanoseconds this machine's clock is wrong
 
+	unready, readinessChecked atomic.Bool
+
 	mu      sync.Mutex // of who changes the state
 	state   atomic.Pointer[internalv1.ClusterState]
 	changed atomic.Pointer[chan struct{}]
@@ -104,7 +106,7 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 			return nil
 		},
 		Term:    func() (uint64, ids.NodeID) { return 3, "n1" },
-		Propose: k.propose, Ready: func() (bool, string) { return true, "" }, Observe: func(string, time.Duration) {},
+		Propose: k.propose, Ready: k.ready, Observe: func(string, time.Duration) {},
 		RowKey: func(def *millracev1.Stream) (func([]byte) ([]byte, bool), func(), error) {
 			keyOf, err := record.NewKeyExtractor(def)
 			return keyOf, func() {}, err
@@ -168,6 +170,11 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 		}
 	})
 	return k
+}
+
+func (k *kit) ready() (bool, string) {
+	k.readinessChecked.Store(true)
+	return !k.unready.Load(), "stopping"
 }
 
 // note keeps an event for the test.

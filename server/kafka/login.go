@@ -181,7 +181,7 @@ func (c *conn) bareMessage() error {
 	if err != nil {
 		return errGone // the client is told by the end of the connection, and Logins has noted why
 	}
-	a := &answer{ready: make(chan struct{})}
+	a := &answer{ready: make(chan struct{}), handshake: true}
 	a.parts = net.Buffers{append(binary.BigEndian.AppendUint32(nil, uint32(len(said))), said...)}
 	close(a.ready)
 	c.line(a)

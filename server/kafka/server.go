@@ -187,6 +187,7 @@ func (s *Server) Serve(l net.Listener) error {
 			}
 			return err
 		}
+		resetOnClose(c, true)
 		if c := s.enter(c, false); c != nil {
 			go s.attend(c)
 		}
