@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -42,11 +43,16 @@ func (l *Load) pair(ctx context.Context, c *kgo.Client, name string) error {
 		return err
 	}
 	value := fmt.Appendf(nil, `{"pair":%q}`, name)
+	results := make(chan error, 2)
 	for _, topic := range []string{"pairs_left", "pairs_right"} {
-		c.Produce(ctx, &kgo.Record{Topic: topic, Partition: int32(rand.IntN(8)), Value: value}, nil)
+		c.Produce(ctx, &kgo.Record{Topic: topic, Partition: int32(rand.IntN(8)), Value: value}, func(_ *kgo.Record, err error) { results <- err })
 	}
-	commit := c.Flush(ctx) == nil && rand.IntN(5) > 0
-	return c.EndTransaction(ctx, kgo.TransactionEndTry(commit))
+	err := c.Flush(ctx)
+	if err == nil {
+		// Flush also succeeds if a record has failed, and franz-go would then commit the other record alone.
+		err = cmp.Or(<-results, <-results)
+	}
+	return cmp.Or(err, c.EndTransaction(ctx, kgo.TransactionEndTry(err == nil && rand.IntN(5) > 0)))
 }
 
 // pairQueries ask for pairs of which one record is missing.
