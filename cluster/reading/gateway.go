@@ -194,37 +194,48 @@ func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.T
 		l.nodes[ids.NodeID(p.Primary)] = append(l.nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
 	}
 	var mu sync.Mutex
-	g, ctx := errgroup.WithContext(ctx)
-	for node, want := range l.nodes {
-		for _, in := range inputs {
-			g.Go(func() error {
-				resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, MinTick: uint64(minTick), Oldest: in.View && in.AsOf > 0})
-				if err != nil {
-					return err
-				}
-				if !samePartitions(resp.Partitions, want) || int(resp.PartitionCount) > c.Partitions() {
-					return fault.New(fault.NotPrimary, "partitions have moved")
-				}
-				if in.AsOf > 0 && in.View && uint64(in.AsOf) < resp.OldestTick {
-					return NotRetained(in, ids.Tick(resp.OldestTick))
-				}
-				mu.Lock()
-				if resp.Tick != 0 && (l.Tick == 0 || ids.Tick(resp.Tick) < l.Tick) { // 0: the view has no partition there
-					l.Tick = ids.Tick(resp.Tick)
-				}
-				l.unclosed = max(l.unclosed, ids.Tick(resp.UnclosedTick))
-				mu.Unlock()
-				return nil
-			})
+	err := l.eachInput(ctx, inputs, func(ctx context.Context, node ids.NodeID, in Input) error {
+		resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, MinTick: uint64(minTick), Oldest: in.View && in.AsOf > 0})
+		if err != nil {
+			return err
 		}
-	}
-	if err := g.Wait(); err != nil {
+		if !samePartitions(resp.Partitions, l.nodes[node]) || int(resp.PartitionCount) > c.Partitions() {
+			return fault.New(fault.NotPrimary, "partitions have moved")
+		}
+		if in.AsOf > 0 && in.View && uint64(in.AsOf) < resp.OldestTick {
+			return NotRetained(in, ids.Tick(resp.OldestTick))
+		}
+		mu.Lock()
+		if resp.Tick != 0 && (l.Tick == 0 || ids.Tick(resp.Tick) < l.Tick) { // 0: the view has no partition there
+			l.Tick = ids.Tick(resp.Tick)
+		}
+		l.unclosed = max(l.unclosed, ids.Tick(resp.UnclosedTick))
+		mu.Unlock()
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
 	if whole {
 		l.Tick -= l.Tick % views.TickStep
 	}
 	return l, nil
+}
+
+// eachInput calls f concurrently for each node and input, and returns the first error.
+func (l *Layout) eachInput(ctx context.Context, inputs []Input, f func(context.Context, ids.NodeID, Input) error) error {
+	if len(l.nodes) == 1 && len(inputs) == 1 { // a goroutine would cost as much as a lookup by key
+		for node := range l.nodes {
+			return f(ctx, node, inputs[0])
+		}
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	for node := range l.nodes {
+		for _, in := range inputs {
+			g.Go(func() error { return f(ctx, node, in) })
+		}
+	}
+	return g.Wait()
 }
 
 // NotRetained says that a view can't be read as of the tick that was asked for.

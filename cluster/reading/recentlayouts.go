@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // layoutReuse is how long single-row statements share a layout. Its age cannot make a result stale, because each statement has the primary confirm
@@ -34,6 +35,9 @@ func (gw Gateway) recentLayout(ctx context.Context, table *sql.Object) *Layout {
 
 // sharedLayout is recentLayout for a caller that does not modify the layout.
 func (gw Gateway) sharedLayout(ctx context.Context, table *sql.Object) *Layout {
+	if table.Kind != syntax.ObjectTable {
+		return nil
+	}
 	c, slot := gw.n.catalog(), &gw.n.recent[ids.StreamID(table.ID)%ids.StreamID(len(gw.n.recent))]
 	if r := slot.Load(); r != nil && r.catalog == c && r.table == table && time.Since(r.made) < layoutReuse {
 		return r.layout
