@@ -62,14 +62,14 @@ func errReplan(name string) error {
 }
 
 // CheckReplacementColumns enforces PostgreSQL's rule for the columns of a view that other objects read.
-func CheckReplacementColumns(old, def *internalv1.ViewDef) error {
-	return checkAppendsColumns(def.Name, old.Columns, def.Columns,
-		"other objects read "+quote(def.Name)+", so keep the names, types and order of its columns and add new ones at the end, or drop those objects first")
+func CheckReplacementColumns(st *internalv1.ClusterState, old, def *internalv1.ViewDef) error {
+	return checkAppendsColumns(def.Name, old.Columns, def.Columns, quote(def.Name)+" is read by "+describeReaders(objects(st), old.Id)+
+		", so keep the names, types and order of its columns and add new ones at the end, or drop those objects first")
 }
 
 // replaceWithDependents adds the replacement group of a command.
 func (a *application) replaceWithDependents(c *internalv1.CreateView, old object, objs []object) error {
-	if err := CheckReplacementColumns(a.st.Views[a.view(old.id)], c.Def); err != nil {
+	if err := CheckReplacementColumns(a.st, a.st.Views[a.view(old.id)], c.Def); err != nil {
 		return err
 	}
 	dependents := Dependents(a.st, old.id)

@@ -118,17 +118,22 @@ func beingReplaced(o object, action string) error {
 		WithReason(ReasonBeingReplaced)
 }
 
-// checkNoReaders rejects a replacement that does not provide for the objects that read the view.
-func checkNoReaders(objs []object, old object) error {
+// describeReaders lists the objects that read a view, for an error message.
+func describeReaders(objs []object, view uint64) string {
 	var users []string
 	for _, o := range objs {
-		if slices.Contains(o.dependsOn, old.id) && o.replacedBy == 0 {
+		if slices.Contains(o.dependsOn, view) && o.replacedBy == 0 {
 			users = append(users, kindWord(o.kind)+" "+quote(o.name))
 		}
 	}
-	if len(users) > 0 {
+	return strings.Join(users, ", ")
+}
+
+// checkNoReaders rejects a replacement that does not provide for the objects that read the view.
+func checkNoReaders(objs []object, old object) error {
+	if readers := describeReaders(objs, old.id); readers != "" {
 		return fault.SQL(fault.Conflict, sqlDependents, "cannot replace %s %q because other objects read it: %s; drop them first",
-			kindWord(old.kind), old.name, strings.Join(users, ", ")).WithReason(ReasonDependents)
+			kindWord(old.kind), old.name, readers).WithReason(ReasonDependents)
 	}
 	return nil
 }

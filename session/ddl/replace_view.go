@@ -37,7 +37,7 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 	_, _, err := catalog.Try(before.State, createViewCommand(create))
 	if fault.HasReason(err, catalog.ReasonDependents) {
 		if err = ex.cluster.RequireUpgrade("replacing a view that other objects read"); err == nil {
-			create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(old, create.Def)
+			create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def)
 		}
 	}
 	if err != nil {

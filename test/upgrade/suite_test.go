@@ -17,6 +17,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/test/chaos/faulty"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -88,8 +89,38 @@ func lacksText(s, text string) bool {
 }
 `
 
+// suiteEdit replaces a text in a file of the previous suite.
+type suiteEdit struct{ file, from, to string }
+
+// suiteEdits are for steps that would wait until their test times out, so that its later steps would not be compared.
+var suiteEdits = []suiteEdit{
+	// These wait for a message that was reworded.
+	{"secrets_test.go", "the token isn't known", "the token is unknown"},
+	{"resource_limits_test.go", "one tick makes too many rows", "produced too many rows in one tick"},
+	// These subscriptions were rejected, and now run.
+	{"three_nodes_test.go", `fails(t, at, "SUBSCRIBE TO plain", ` + "`\"plain\"`)", ""},
+	{"testdata/scenarios/plain_views", "SUBSCRIBE TO big", "SUBSCRIBE TO missing"},
+}
+
+func (e suiteEdit) apply(t *testing.T, suite string) {
+	path := filepath.Join(suite, e.file)
+	b, err := os.ReadFile(path)
+	must(t, err)
+	if !strings.Contains(string(b), e.from) {
+		t.Fatalf("%s of the previous suite does not contain %q", e.file, e.from)
+	}
+	must(t, os.WriteFile(path, []byte(strings.ReplaceAll(string(b), e.from, e.to)), 0o600))
+}
+
 // adaptSuite makes the suite use the current binary, and makes its assertions ignore wording.
 func adaptSuite(t *testing.T, suite string) {
+	// Some tests use a second binary, which has hooks for its clock.
+	hooked := filepath.Join(t.TempDir(), "millrace")
+	must(t, faulty.Build("../..", hooked))
+	suiteEdit{"harness_test.go", `faulty.Build("..", binary+"-hastened")`, fmt.Sprintf(`os.Symlink(%q, binary+"-hastened")`, hooked)}.apply(t, suite)
+	for _, e := range suiteEdits {
+		e.apply(t, suite)
+	}
 	build, replaced := regexp.MustCompile(`exec\.Command\("go", "build".*"\.\./cmd/millrace"\)`), false
 	files, err := filepath.Glob(filepath.Join(suite, "*_test.go"))
 	must(t, err)
