@@ -1,6 +1,10 @@
 package access
 
-import "github.com/millrace/millrace/internal/fault"
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/internal/fault"
+)
 
 // Derived is a relation that gives access to other relations with the privileges of its owner: a view, an alert, or a stream over a topic.
 type Derived struct {
@@ -11,7 +15,8 @@ type Derived struct {
 // Source is a relation that a derived relation reads.
 type Source struct {
 	Object
-	Internal bool // one of the cluster's own tables, which members of pg_monitor may read
+	Internal bool   // one of the cluster's own tables, which members of pg_monitor may read
+	Through  string // the plain view whose owner reads it; empty: the owner of the derived relation
 }
 
 // gap is a privilege that the owner of a derived relation lacks on a source.
@@ -48,14 +53,19 @@ func (p *Policy) findGaps(all map[string]Derived, name string) []gap {
 	}
 	var found []gap
 	for _, source := range d.Sources {
+		via := cmp.Or(source.Through, name)
+		owner := p.Owner(Object{Class: Relation, Name: via})
+		if owner == 0 || p.byID[owner].GetSuperuser() {
+			continue
+		}
 		has, _ := p.Privileges(owner, source.Object)
 		if source.Internal && p.holds[owner][monitor] {
 			has |= Select
 		}
-		candidates := []gap{{name, owner, open &^ has, source.Object}}
+		candidates := []gap{{via, owner, open &^ has, source.Object}}
 		if schema, ok := p.schemaOf(source.Object); ok && d.Writes { // a view, as in PostgreSQL, needs no USAGE once it is defined
 			if usage, _ := p.Privileges(owner, schema); usage&Usage == 0 {
-				candidates = append(candidates, gap{name, owner, open, schema})
+				candidates = append(candidates, gap{via, owner, open, schema})
 			}
 		}
 		for _, g := range append(candidates, p.findGaps(all, source.Name)...) {

@@ -118,7 +118,10 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 	switch op := a.cmd.Op.(type) {
 	case *internalv1.Command_RaiseVersion:
 		a.changed = a.cmd.Version > old.Version // Apply copies the version
+		a.migrate(a.cmd.Version, op.RaiseVersion.LenientBelow)
 		return nil
+	case *internalv1.Command_VacuumTable:
+		return a.vacuumTable(op.VacuumTable)
 	case *internalv1.Command_RegisterMember:
 		return a.registerMember(op.RegisterMember)
 	case *internalv1.Command_SetMemberState:

@@ -43,6 +43,43 @@ func (a *application) ownChangeStream(def *internalv1.StreamDef) {
 	}
 }
 
+// changeStreamOf returns the name of a relation's change stream, or "".
+func (a *application) changeStreamOf(relation string) string {
+	for _, s := range a.st.Streams {
+		if s.ChangelogOf == 0 {
+			continue
+		}
+		if at := a.view(s.ChangelogOf); at >= 0 && a.st.Views[at].Name == relation {
+			return s.Stream.Name
+		}
+	}
+	return ""
+}
+
+// followOwner gives a relation's change stream, if it has one, to the relation's current owner.
+func (a *application) followOwner(relation string) {
+	at, owned := a.findObject(access.Relation, relation)
+	if stream := a.changeStreamOf(relation); owned && stream != "" {
+		owner := a.st.Access.Objects[at].Owner
+		a.transferOwnership(a.entry(access.Relation, stream), owner)
+	}
+}
+
+// withChangeStreams returns the objects that a GRANT or REVOKE applies to. A change stream contains all rows of its relation, so it loses the same
+// privileges.
+func (a *application) withChangeStreams(c *internalv1.ChangeGrants) []*internalv1.ObjectName {
+	all := slices.Clip(c.Objects)
+	if !c.Revoke || a.cmd.Version <= version20086f11 {
+		return all
+	}
+	for _, on := range c.Objects {
+		if stream := a.changeStreamOf(on.Name); on.Class == access.Relation && stream != "" {
+			all = append(all, &internalv1.ObjectName{Class: access.Relation, Name: stream})
+		}
+	}
+	return all
+}
+
 // moveChangeStream passes a relation's change stream to its replacement.
 func (a *application) moveChangeStream(from, to uint64) {
 	if at := a.changeStream(from); at >= 0 {

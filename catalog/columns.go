@@ -94,6 +94,7 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 		}
 	}
 	def.Uniques = withConditions(def.Uniques, c.Conditions)
+	def.LaterFunctions = keptLaterFunctions(def, old, c.Changes)
 	moveComments(def.Comments, c.Changes)
 	if err := a.moveSequences(log, c.Changes); err != nil {
 		return err

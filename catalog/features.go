@@ -10,7 +10,6 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
 )
 
 // previousSchema lists the fields and enum values of commands that the previous release knows, one full name per line. TestPreviousSchema generates it
@@ -36,8 +35,6 @@ func NewFeature(cmd *internalv1.Command) string {
 		switch {
 		case !previousNames()[d.FullName()]:
 			feature = fmt.Sprintf("the feature %q", strings.ToLower(string(d.Name())))
-		case namesGeometry(d, v):
-			feature = plan.GeometryFeature
 		case isBytes && (d.Name() == "plan" || d.Name() == "condition"):
 			// The leader rejects a plan that cannot be decoded when it compiles it.
 			if p, err := plan.Unmarshal(encoded); err == nil {
@@ -47,18 +44,6 @@ func NewFeature(cmd *internalv1.Command) string {
 		return feature == ""
 	})
 	return feature
-}
-
-// namesGeometry reports whether v is the type or the declaration of a column or domain that involves GEOMETRY.
-func namesGeometry(d protoreflect.Descriptor, v protoreflect.Value) bool {
-	var f record.Field
-	switch text, _ := v.Interface().(string); d.Name() {
-	case "type", "base":
-		f.Type, _ = record.ParseType(text)
-	case "declared":
-		f.Declared, _ = record.ParseDeclared(text)
-	}
-	return f.HasGeometry()
 }
 
 // walk calls visit for every populated field of m and its nested messages, and for every enum value in them. It returns false as soon as visit does, or

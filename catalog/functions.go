@@ -59,6 +59,7 @@ func (a *application) createFunction(c *internalv1.CreateFunction) error {
 			}
 		}
 		def := a.editFunction(a.function(old.id))
+		def.LaterFunctions = nil
 		def.Sql, def.Body, def.DependsOn, def.Reads = c.Def.Sql, c.Def.Body, slices.Clone(c.Def.DependsOn), nil
 		a.res.ObjectId = old.id
 		return nil
@@ -70,6 +71,7 @@ func (a *application) createFunction(c *internalv1.CreateFunction) error {
 	def := proto.CloneOf(c.Def)
 	def.Id = id
 	a.st.Functions = append(slices.Clip(a.st.Functions), def)
+	a.hideFromEarlierCalls(def)
 	return nil
 }
 
@@ -96,7 +98,7 @@ func (a *application) callerOf(f *internalv1.FunctionDef) string {
 	calls := a.callsOf(f.Name)
 	for _, s := range a.st.Streams {
 		for _, c := range s.Stream.Columns {
-			if calls.MatchString(c.Default) {
+			if calls.MatchString(c.Default) && mayCall(s, c.Default, f.Id) {
 				return "the default of column " + quote(c.Name) + " of " + quote(s.Stream.Name)
 			}
 		}
@@ -109,17 +111,17 @@ func (a *application) storedUseOf(f *internalv1.FunctionDef) string {
 	calls := a.callsOf(f.Name)
 	for _, s := range a.st.Streams {
 		for _, c := range s.Stream.Columns {
-			if calls.MatchString(c.Generated) {
+			if calls.MatchString(c.Generated) && mayCall(s, c.Generated, f.Id) {
 				return "column " + quote(c.Name) + " of " + quote(s.Stream.Name)
 			}
 		}
 		for _, c := range s.Stream.Checks {
-			if calls.MatchString(c.Expression) {
+			if calls.MatchString(c.Expression) && mayCall(s, c.Expression, f.Id) {
 				return "constraint " + quote(c.Name) + " of " + quote(s.Stream.Name)
 			}
 		}
 		for _, u := range s.Uniques {
-			if calls.MatchString(u.Where.GetExpression()) {
+			if calls.MatchString(u.Where.GetExpression()) && mayCall(s, u.Where.GetExpression(), f.Id) {
 				return "index " + quote(u.Name) + " of " + quote(s.Stream.Name)
 			}
 		}
@@ -133,7 +135,7 @@ func (a *application) withCallers(f *internalv1.FunctionDef) []*internalv1.Funct
 	for i := 0; i < len(out); i++ {
 		calls := a.callsOf(out[i].Name)
 		for _, other := range a.st.Functions {
-			if !slices.Contains(out, other) && calls.MatchString(other.Body) {
+			if !slices.Contains(out, other) && calls.MatchString(other.Body) && !slices.Contains(other.LaterFunctions, out[i].Id) {
 				out = append(out, other)
 			}
 		}
@@ -170,5 +172,6 @@ func (a *application) renameFunction(id uint64, to string) error {
 		return fault.SQL(fault.Unsupported, "0A000", "cannot rename function %q because %s calls it; create a new function, and change the caller", a.st.Functions[at].Name, user)
 	}
 	a.editFunction(at).Name = to
+	a.hideFromEarlierCalls(a.st.Functions[at])
 	return nil
 }

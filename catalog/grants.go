@@ -114,7 +114,7 @@ func (a *application) changeGrants(c *internalv1.ChangeGrants) error {
 			return err
 		}
 	}
-	for _, on := range c.Objects {
+	for _, on := range a.withChangeStreams(c) {
 		if err := a.hasObject(on.Class, on.Name); err != nil {
 			return err
 		}
@@ -239,6 +239,9 @@ func (a *application) setOwner(c *internalv1.SetOwner) error {
 		return err
 	}
 	a.transferOwnership(a.entry(on.Class, on.Name), owner)
+	if on.Class == access.Relation && a.cmd.Version > version20086f11 {
+		a.followOwner(on.Name)
+	}
 	return nil
 }
 

@@ -153,9 +153,9 @@ func findObject(st *internalv1.ClusterState, name string) (found object, ok bool
 	return found, ok, count
 }
 
-// objectLimit returns the number of objects that the cluster may have. Nodes of the previous release enforce a lower limit, and all nodes must agree.
+// objectLimit returns the number of objects that the cluster may have. Commands of earlier releases are replayed with their lower limit.
 func (a *application) objectLimit() int {
-	if Upgraded(a.st) {
+	if ReachedVersion17(a.st) {
 		return maxObjects
 	}
 	return previousMaxObjects
@@ -317,7 +317,7 @@ func (a *application) createView(c *internalv1.CreateView) error {
 	}
 	def := proto.CloneOf(c.Def)
 	def.Id, def.CreatedTick = id, a.cmd.Tick
-	if a.cmd.Version >= versionNext {
+	if a.cmd.Version >= version20086f11 {
 		def.KeylessPartition = uint32(id % uint64(ViewWidth(a.st, def)))
 	}
 	a.st.Views = append(slices.Clip(a.st.Views), def)

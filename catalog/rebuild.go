@@ -107,7 +107,7 @@ func (a *application) replaceWithDependents(c *internalv1.CreateView, old object
 // Rebuilt returns the definition of a view with a new plan.
 func Rebuilt(was *internalv1.ViewDef, r *internalv1.RebuiltView) *internalv1.ViewDef {
 	def := proto.CloneOf(was)
-	def.Plan, def.DependsOn = r.Plan, r.DependsOn
+	def.Plan, def.DependsOn, def.CheckedReads = r.Plan, r.DependsOn, r.CheckedReads
 	def.SwapIndex, def.FirstTick = 0, 0
 	def.Inputs, def.Widening, def.NotWidened = nil, nil, ""
 	if was.StartNow {

@@ -63,6 +63,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	if st.LastBroker > 0 && st.TopicsClusterId == "" {
 		st.TopicsClusterId = st.ClusterId
 	}
+	(&application{st: st}).migrate(CurrentVersion, LenientBelow(st))
 	st.Version, st.RestoredTick = CurrentVersion, uint64(r.At)
 	for _, s := range st.Streams {
 		keepIdentity(st, s.Connector, s.Stream.Id, r.At)

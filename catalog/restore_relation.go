@@ -47,7 +47,7 @@ func ExtractRelation(encoded []byte, name string) ([]byte, error) {
 	}
 	st.Types, st.Functions = old.Types, old.Functions // columns may use them
 	for _, f := range st.Functions {
-		f.DependsOn = nil
+		f.DependsOn = slices.DeleteFunc(f.DependsOn, func(id uint64) bool { return (&application{st: st}).function(id) < 0 })
 	}
 	for _, s := range old.Sequences {
 		if s.OwnedBy != 0 && s.OwnedBy != wanted.Id {

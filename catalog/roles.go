@@ -112,7 +112,7 @@ func (a *application) role(name string) (uint64, error) {
 		return r.Id, nil
 	}
 	if id := access.BuiltinRole(name); id != 0 {
-		if name == access.JavaScriptRole { // nodes of the previous release reject the command, so all must
+		if name == access.JavaScriptRole && !ReachedVersion17(a.st) { // earlier releases rejected the command, so its replay must
 			return id, RequireUpgrade(a.st, "role "+name)
 		}
 		return id, nil

@@ -142,7 +142,7 @@ func editStream(s *internalv1.StreamDef) *internalv1.StreamDef {
 	return &internalv1.StreamDef{Stream: proto.CloneOf(s.Stream), CreatedTick: s.CreatedTick, Sql: s.Sql, NextNumber: s.NextNumber,
 		Internal: s.Internal, Configs: maps.Clone(s.Configs), Connector: s.Connector, Comments: maps.Clone(s.Comments), NumbersSet: s.NumbersSet,
 		Uniques: slices.Clone(s.Uniques), References: slices.Clone(s.References), Temporary: s.Temporary, ConstraintComments: maps.Clone(s.ConstraintComments),
-		KeyName: s.KeyName, ChangelogOf: s.ChangelogOf, Widening: s.Widening}
+		KeyName: s.KeyName, ChangelogOf: s.ChangelogOf, Widening: s.Widening, LaterFunctions: slices.Clone(s.LaterFunctions), VacuumTick: s.VacuumTick}
 }
 
 func (a *application) alterTopic(c *internalv1.AlterTopic) error {
@@ -183,6 +183,18 @@ func (a *application) truncateStream(c *internalv1.TruncateStream) error {
 		def.Stream.Truncated = true
 		a.setStream(at, def)
 	}
+	return nil
+}
+
+// vacuumTable requests the compaction of a table's log. The request is stored, so that a new primary continues it.
+func (a *application) vacuumTable(c *internalv1.VacuumTable) error {
+	at := a.stream(c.Log)
+	if at < 0 {
+		return fault.New(fault.NotFound, "the table has been dropped")
+	}
+	def := editStream(a.st.Streams[at])
+	def.VacuumTick = max(def.VacuumTick, a.cmd.Tick)
+	a.setStream(at, def)
 	return nil
 }
 

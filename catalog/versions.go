@@ -17,12 +17,13 @@ import (
 const (
 	version47d7088  = 3
 	versionBf9dab99 = 16
-	versionNext     = 17
+	version20086f11 = 17
+	versionNext     = 18
 
 	// CurrentVersion is the cluster version of this binary.
 	CurrentVersion = versionNext
 	// PreviousVersion is the floor for running nodes: a rolling upgrade is supported from this version only.
-	PreviousVersion = versionBf9dab99
+	PreviousVersion = version20086f11
 )
 
 // releases names the earlier releases, in ascending order.
@@ -32,6 +33,7 @@ var releases = []struct {
 }{
 	{version47d7088, "47d7088"},
 	{versionBf9dab99, "bf9dab99"},
+	{version20086f11, "20086f11"},
 }
 
 // ReleaseName returns the name of the earliest release that understands a cluster version. It is empty for CurrentVersion and later ones.
@@ -49,6 +51,10 @@ const ReasonOlderNode = "OLDER_NODE"
 
 // Upgraded reports whether every member runs this release, so that its features and formats may be used. Once true, it stays true.
 func Upgraded(st *internalv1.ClusterState) bool { return st.GetVersion() >= CurrentVersion }
+
+// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 20086f11. It is false only while a node replays the state of an earlier
+// release, whose ticks are not aligned and whose commands must have the same results as before.
+func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion() >= version20086f11 }
 
 // RequireUpgrade returns an error that names the feature unless the cluster is Upgraded. The coordinator's method of the same name also names the
 // node that is not upgraded.

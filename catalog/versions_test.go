@@ -112,8 +112,8 @@ func TestNewFeature(t *testing.T) {
 		def := &internalv1.ViewDef{Plan: []byte(`{"version": 15, "stages": [{"ops": [` + op + `]}]}`)}
 		return &internalv1.Command{Op: &internalv1.Command_CreateView{CreateView: &internalv1.CreateView{Def: def}}}
 	}
-	avro, declared := createStream("s"), createStream("s")
-	avro.GetCreateStream().Def.Stream.Avro = &millracev1.Avro{}
+	lenient, declared := createStream("s"), createStream("s")
+	lenient.GetCreateStream().Def.Stream.LenientIngest = true
 	declared.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: "inet", Identity: 1}}
 	declared.GetCreateStream().Def.Configs = map[string]string{"retention.ms": "1"}
 	for _, c := range []struct {
@@ -123,9 +123,9 @@ func TestNewFeature(t *testing.T) {
 		{declared, ""},
 		{&internalv1.Command{Op: &internalv1.Command_CreateFunction{CreateFunction: &internalv1.CreateFunction{}}}, ""},
 		{view(`{"kind": "scan"}`), ""},
-		{view(`{"kind": "asof_join"}`), `the operation "asof_join"`},
-		{avro, `the feature "avro"`},
-		{&internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: "s"}}}, `the feature "truncate_stream"`},
+		{view(`{"kind": "future_join"}`), `the operation "future_join"`},
+		{lenient, `the feature "lenient_ingest"`},
+		{&internalv1.Command{Op: &internalv1.Command_VacuumTable{VacuumTable: &internalv1.VacuumTable{Log: 1}}}, `the feature "vacuum_table"`},
 	} {
 		if got := NewFeature(c.cmd); got != c.want {
 			t.Errorf("%v: got %q, want %q", c.cmd, got, c.want)

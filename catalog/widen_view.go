@@ -121,6 +121,11 @@ func (a *application) redirectInput(def *internalv1.ViewDef, from uint64, to *in
 	}
 	def.Inputs[at].View, def.Inputs[at].CreatedTick = to.Id, to.CreatedTick
 	def.DependsOn[slices.Index(def.DependsOn, from)] = to.Id
+	for _, r := range def.CheckedReads {
+		if r.Object == from {
+			r.Object = to.Id
+		}
+	}
 }
 
 // swapWidened gives the wider copy of a view its name and its readers. The two were equal at a tick, so that is the copy's first.

@@ -17,6 +17,8 @@ type fsm struct {
 	fatal func(error) // called once; stops the node
 
 	state atomic.Pointer[internalv1.ClusterState]
+	// lenientBelow is the highest catalog.LenientBelow of the states since the start, including those of the log's replay.
+	lenientBelow atomic.Uint64
 
 	mu     sync.Mutex
 	broken error         // an entry couldn't be decoded: nothing after it may be applied
@@ -83,6 +85,7 @@ func (f *fsm) publish(st *internalv1.ClusterState) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.lenientBelow.Store(max(f.lenientBelow.Load(), catalog.LenientBelow(st)))
 	f.state.Store(st)
 	close(f.moved)
 	f.moved = make(chan struct{})

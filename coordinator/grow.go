@@ -12,9 +12,6 @@ import (
 
 // Grow raises the cluster's partition count to a multiple of the current one. It does nothing if the cluster already has that count.
 func (c *Coordinator) Grow(ctx context.Context, partitions uint32) error {
-	if err := c.RequireUpgrade("growing the cluster"); err != nil {
-		return err
-	}
 	_, err := c.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_GrowCluster{GrowCluster: &internalv1.GrowCluster{Partitions: partitions}}})
 	return err
 }

@@ -122,7 +122,7 @@ func (c *Coordinator) raiseVersion(ctx context.Context) error {
 	if catalog.Upgraded(st) || c.advertisedVersion() < catalog.CurrentVersion || c.UpgradeBlocker() != "" {
 		return nil
 	}
-	cmd := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{}}}
+	cmd := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{LenientBelow: c.fsm.lenientBelow.Load()}}}
 	cmd.Version = catalog.CommandVersion(st, cmd)
 	if _, err := c.commit(ctx, cmd); err != nil {
 		return err

@@ -56,20 +56,20 @@ func TestClusterVersion(t *testing.T) {
 	if _, err := leader.Propose(t.Context(), createStream("s")); err != nil || catalog.Upgraded(leader.State()) {
 		t.Fatalf("an old feature in a mixed cluster: %v, version %d", err, leader.State().Version)
 	}
-	truncate := &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: "s"}}}
-	_, err := leader.Propose(t.Context(), truncate)
-	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"truncate_stream"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (bf9dab99)`) {
+	vacuum := &internalv1.Command{Op: &internalv1.Command_VacuumTable{VacuumTable: &internalv1.VacuumTable{Log: 1}}}
+	_, err := leader.Propose(t.Context(), vacuum)
+	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"vacuum_table"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (20086f11)`) {
 		t.Errorf("a new feature in a mixed cluster: %v", err)
 	}
 
 	pretendRelease(t, other, leader, 0)
-	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 47d7088") || !strings.Contains(err.Error(), "upgrade all nodes to bf9dab99 first") {
+	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 47d7088") || !strings.Contains(err.Error(), "upgrade all nodes to 20086f11 first") {
 		t.Errorf("a node that is two releases behind joins: %v", err)
 	}
 
 	pretendRelease(t, other, leader, catalog.CurrentVersion)
 	eventually(t, "the leader has raised the version", func() bool { return catalog.Upgraded(leader.State()) })
-	if _, err := leader.Propose(t.Context(), truncate); err != nil {
+	if _, err := leader.Propose(t.Context(), vacuum); err != nil {
 		t.Errorf("a new feature after the upgrade: %v", err)
 	}
 }

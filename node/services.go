@@ -87,9 +87,8 @@ func (n *Node) newSources() *sources.Runner {
 	}
 	return sources.New(sources.Deps{
 		Statements: n.sessions, Applied: &n.applied, Commits: n.commits, Gateway: n.gateway, Follower: n.follower,
-		Legacy:         kafka.PositionReader{Server: n.servers.kafka, Dial: dial},
-		RequireUpgrade: n.coord.RequireUpgrade,
-		TempDir:        reading.SpillDir(n.cfg.DataDir), MaxRecord: ingest.MaxBatchBytes - ingest.MaxBatchBytes/6 - batchOverhead,
+		Legacy:  kafka.PositionReader{Server: n.servers.kafka, Dial: dial},
+		TempDir: reading.SpillDir(n.cfg.DataDir), MaxRecord: ingest.MaxBatchBytes - ingest.MaxBatchBytes/6 - batchOverhead,
 		MaxTransaction: min(max(n.budget.Total/10, n.cfg.QueryMemoryBytes), maxSourceTransaction), Log: n.log.With("part", "sources"),
 	})
 }

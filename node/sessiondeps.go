@@ -49,7 +49,7 @@ func (n *Node) sessionConfig() session.Config {
 		Activity: n.activity.Tracker,
 		Lists:    show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}},
 		Admin: admin.Config{
-			Catalog: &n.applied, Versions: n.coord, Auditor: n.audit, Statements: n.activity, Groups: sessionGroups{n.servers.kafka}, Receivers: n.alerts,
+			Catalog: &n.applied, Auditor: n.audit, Statements: n.activity, Groups: sessionGroups{n.servers.kafka}, Receivers: n.alerts,
 		},
 		Connectors: connectorddl.Config{Binder: connectorddl.NewBinder(n.cfg.Connectors, n.log), Sources: n.sources, Cluster: cluster, Stats: n.stats},
 	}

@@ -58,7 +58,7 @@ func makeCatalog(st *internalv1.ClusterState) *catalog {
 		c.streams[ids.StreamID(s.Stream.Id)] = s
 		c.next = max(c.next, ids.StreamID(s.Stream.Id)+1)
 	}
-	c.upgraded = rules.Upgraded(st)
+	c.upgraded = rules.ReachedVersion17(st)
 	c.cluster, c.archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.originalWidth = uint32(rules.OriginalPartitions(st))

@@ -41,8 +41,6 @@ func newFeature(v reflect.Value, known map[string]bool) string {
 				return feature
 			}
 		}
-	case hasGeometry(v):
-		return GeometryFeature
 	case t.PkgPath() != reflect.TypeFor[Plan]().PkgPath():
 	case t.Kind() == reflect.String && !known[t.Name()+" "+v.String()]:
 		return fmt.Sprintf("the operation %q", v.String())
@@ -50,16 +48,6 @@ func newFeature(v reflect.Value, known map[string]bool) string {
 		return newField(v, known)
 	}
 	return ""
-}
-
-// GeometryFeature names the type GEOMETRY, which the previous release does not know.
-const GeometryFeature = `the type "geometry"`
-
-// hasGeometry reports whether v is a type or a column that involves GEOMETRY.
-func hasGeometry(v reflect.Value) bool {
-	f, _ := reflect.TypeAssert[record.Field](v)
-	t, _ := reflect.TypeAssert[record.Type](v)
-	return f.HasGeometry() || t.Elem() == record.Geometry
 }
 
 // newField is newFeature for a struct.

@@ -1,18 +1,12 @@
 package record
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/geometry"
 )
-
-// HasGeometry reports whether the column is a geometry, or an array or row that contains one.
-func (f Field) HasGeometry() bool {
-	return f.Type.Elem() == Geometry || slices.ContainsFunc(f.Declared.Fields, Field.HasGeometry)
-}
 
 // appendGeometryJSON appends a geometry as GeoJSON. A delta's codec does not validate values, so this does before it follows their counts.
 func appendGeometryJSON(dst, v []byte) []byte {

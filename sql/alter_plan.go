@@ -251,7 +251,7 @@ func (x *alteration) rename(a syntax.ColumnAction, ch ColumnChange) []ColumnChan
 		if !slices.Contains(c.Columns, a.Name) {
 			continue
 		}
-		if is, err := renamedCheck(x.s.Src, c, x.obj.Bare(), x.columns, a.Name, a.To); err == nil { // else the catalog says that it stands in the way
+		if is, err := renamedCheck(x.obj.expression(c.Expression), c, x.obj.Bare(), x.columns, a.Name, a.To); err == nil { // else the catalog says that it stands in the way
 			drop, add = append(drop, ColumnChange{Column: c.Name, DropCheck: true}), append(add, ColumnChange{Column: c.Name, AddCheck: is, Kept: true})
 		}
 	}

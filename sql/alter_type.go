@@ -53,7 +53,7 @@ func (x *alteration) convert(a syntax.ColumnAction, at int) error {
 		return err
 	}
 	if was.Default != "" && !slices.ContainsFunc(x.s.Actions, func(o syntax.ColumnAction) bool { return o.What == syntax.ActionDropDefault && o.Name == a.Name }) {
-		src := x.s.Src.Again(was.Default)
+		src := x.obj.expression(was.Default)
 		if _, err := bindDefault(src, syntax.Span{To: len(src.Text)}, syntax.ColumnDef{Name: a.Name, Type: a.Type, Limit: a.Limit}); err != nil {
 			return x.s.Src.Fail(a.At, syntax.StateMismatch, "DROP DEFAULT first, and SET it afterwards", "default for column %q cannot be cast automatically to type %s", a.Name, to.TypeName())
 		}
@@ -65,7 +65,7 @@ func (x *alteration) convert(a syntax.ColumnAction, at int) error {
 		if !slices.Contains(c.Columns, a.Name) {
 			continue
 		}
-		src := x.s.Src.Again(c.Expression)
+		src := x.obj.expression(c.Expression)
 		is, err := checkDefinition(&syntax.CheckDef{Name: c.Name, Expr: syntax.Span{To: len(src.Text)}}, src, x.obj.Bare(), x.columns, nil)
 		if err != nil {
 			return x.s.Src.Fail(a.At, syntax.StateMismatch, "drop it first", "constraint %q of %q is not valid with type %s for column %q: %v", c.Name, x.obj.Name, to.TypeName(), a.Name, err)
@@ -77,7 +77,7 @@ func (x *alteration) convert(a syntax.ColumnAction, at int) error {
 		if !slices.Contains(u.Where.GetColumns(), a.Name) {
 			continue
 		}
-		src := x.s.Src.Again(u.Where.Expression)
+		src := x.obj.expression(u.Where.Expression)
 		is, err := rowConditionAt(src, syntax.Span{To: len(src.Text)}, x.obj.Bare(), x.columns, "an index")
 		if err != nil {
 			return x.s.Src.Fail(a.At, syntax.StateMismatch, "drop it first", "the predicate of unique index %q is not valid with type %s for column %q: %v", u.Name, to.TypeName(), a.Name, err)

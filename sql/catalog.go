@@ -68,6 +68,10 @@ type Object struct {
 	Calls map[string][]*syntax.Function
 	// Functions are those that the expressions of a table or stream may call.
 	Functions *syntax.Functions
+	// LaterFunctions has the IDs of the functions that those expressions must not call, by the expression's text.
+	LaterFunctions map[string][]uint64
+	// DependsOn has the IDs of the objects that a view used when it was defined. Text calls no other user-defined functions.
+	DependsOn []uint64
 
 	added int // trailing columns of a materialized view that the text being planned cannot see, because they were added later
 }

@@ -33,7 +33,7 @@ func valueOfDefault(obj *Object, i, pos int) (*tree.Node, error) {
 		return tree.Null(t, pos), nil
 	}
 	text := obj.Stream.Columns[i].Default
-	n, err := bindDefault(&syntax.Source{Text: text, Made: obj.Functions}, syntax.Span{To: len(text)}, syntax.ColumnDef{Name: obj.Columns[i].Name, Type: t, Limit: obj.Columns[i].Declared})
+	n, err := bindDefault(obj.expression(text), syntax.Span{To: len(text)}, syntax.ColumnDef{Name: obj.Columns[i].Name, Type: t, Limit: obj.Columns[i].Declared})
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func PlanGenerated(obj *Object) (*Generated, error) {
 	if obj.Stream == nil || !slices.ContainsFunc(obj.Stream.Columns, func(c *millracev1.Column) bool { return c.Generated != "" }) {
 		return nil, nil
 	}
-	r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "a generated column")
+	r := newRowScope(&syntax.Source{}, noCatalog{}, nil, "a generated column")
 	outs := []selected{{name: "ordinal", node: tree.Column(r.add("", ordinalField), record.BigInt, 0)}}
 	r.add(obj.Name, obj.Columns)
 	out := &Generated{}
@@ -40,6 +40,7 @@ func PlanGenerated(obj *Object) (*Generated, error) {
 		if c.Generated == "" {
 			continue
 		}
+		r.a.Src = obj.expression(c.Generated)
 		n, err := generatedValue(r, obj.Columns[i], c.Generated)
 		if err != nil {
 			return nil, err
@@ -78,7 +79,7 @@ func regenerate(obj *Object, become []*tree.Node) error {
 		if c.Generated == "" {
 			continue
 		}
-		r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "a generated column") // to which literals mean the same in every session
+		r := newRowScope(obj.expression(c.Generated), noCatalog{}, nil, "a generated column") // to which literals mean the same in every session
 		first := r.add(obj.Name, obj.Columns)
 		n, err := generatedValue(r, obj.Columns[i], c.Generated)
 		if err == nil {
@@ -162,7 +163,7 @@ func generatedFrom(obj *Object, column string) (users []string, err error) {
 		if c.Generated == "" {
 			continue
 		}
-		r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "a generated column")
+		r := newRowScope(obj.expression(c.Generated), noCatalog{}, nil, "a generated column")
 		first := r.add(obj.Name, obj.Columns)
 		n, err := generatedValue(r, obj.Columns[i], c.Generated)
 		if err != nil {

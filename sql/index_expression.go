@@ -91,7 +91,7 @@ func (a *analyzer) findComputed(obj *Object, s *tree.ScanRel) error {
 		if !record.IsComputed(c.Name) || !slices.ContainsFunc(obj.Indexes, func(ix tree.Index) bool { return slices.Contains(ix.Columns, i) }) {
 			continue
 		}
-		r := newRowScope(&syntax.Source{Made: obj.Functions}, noCatalog{}, nil, "an index")
+		r := newRowScope(obj.expression(c.Generated), noCatalog{}, nil, "an index")
 		first := r.add(obj.Name, obj.Columns)
 		n, err := generatedValue(r, obj.Columns[i], c.Generated)
 		if err == nil {

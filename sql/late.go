@@ -124,7 +124,7 @@ func (a *analyzer) lateInputs(obj *Object) ([]*lateInput, error) {
 		return nil, a.Src.Unsupported(0, "", "the definition of view %q is not available", obj.Name)
 	}
 	// Its columns are numbered after this statement's, since its tree becomes a part of this one.
-	sub := newAnalyzer(v.Src, obj.namesThen(a.catalog), nil)
+	sub := newAnalyzer(obj.pinned(v.Src), obj.namesThen(a.catalog), nil)
 	sub.Live, sub.Cols, sub.rels, sub.through = true, a.Cols, a.rels, a.through
 	sub.sessionsFirst = obj.Plan != nil && !slices.Contains(obj.Plan.Notes, noteFilteredSessions)
 	q, err := sub.query(v.Query, &env{})

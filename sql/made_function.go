@@ -67,7 +67,7 @@ func (b *binder) madeFunctions() func(name string) []*syntax.Function {
 func (b *binder) made(e *syntax.Call) (n *tree.Node, done bool, err error) {
 	var all []*syntax.Function
 	if e.Made != "" {
-		all = b.madeFunctions()(e.Made)
+		all = b.candidates(e)
 	}
 	switch {
 	case len(all) == 0 && e.Own:
@@ -94,7 +94,8 @@ func (b *binder) made(e *syntax.Call) (n *tree.Node, done bool, err error) {
 		return nil, true, err
 	}
 	fn, exact, err := b.chooseMade(e, all, given)
-	if !e.Own && !exact && len(plan.Overloads(e.Name)) > 0 && Callable(e.Name) {
+	later := b.src.Ignores != nil && b.src.Ignores(all[0].ID) // see candidates
+	if !e.Own && (later || !exact && len(plan.Overloads(e.Name)) > 0) && Callable(e.Name) {
 		if n, builtInErr := b.callWith(e, nodesOf(given)); builtInErr == nil {
 			return n, true, nil
 		}

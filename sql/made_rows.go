@@ -22,7 +22,7 @@ func (a *analyzer) madeRows(f *syntax.FromItem, e *env) (r *tree.Rel, cols []sco
 	}
 	b := a.binder(newScope(nil), "a function in FROM")
 	b.scope.parent, b.env = e.around(f).scope, e
-	all := b.madeFunctions()(call.Made)
+	all := b.candidates(call)
 	if !slices.ContainsFunc(all, func(fn *syntax.Function) bool { return fn.Rows != nil }) {
 		return nil, nil, false, nil
 	}

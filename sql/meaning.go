@@ -26,11 +26,13 @@ func Replan(view *Object, c Catalog) (p *plan.Plan, dependsOn []uint64, err erro
 	c = view.namesThen(c)
 	switch st := statements[0].(type) {
 	case *syntax.CreateView:
+		view.pinned(st.Src)
 		return planView(st, c, view.Columns)
 	case *syntax.CreateAlert:
+		view.pinned(st.Src)
 		return PlanAlert(st, c)
 	case *syntax.CreatePlainView:
-		a := newAnalyzer(st.Src, c, nil)
+		a := newAnalyzer(view.pinned(st.Src), c, nil)
 		q, err := a.query(st.Query, &env{})
 		if err != nil {
 			return nil, nil, err

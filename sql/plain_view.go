@@ -68,13 +68,19 @@ func (a *analyzer) viewQuery(obj *Object) (*tree.Query, error) {
 	if !ok {
 		return nil, fault.New(fault.Corrupted, "the stored definition of view %q is not a CREATE VIEW statement", obj.Name)
 	}
-	a.Src, a.catalog, a.params, a.through = v.Src, obj.namesThen(a.catalog), nil, obj
+	a.Src, a.catalog, a.params, a.through = obj.pinned(v.Src), obj.namesThen(a.catalog), nil, obj
 	if a.calling != nil { // the view sees nothing of the function that reads it, which it may call all the same
 		a.calling = &calling{fn: &syntax.Function{}, around: a.calling}
 	}
 	q, err := a.subqueryRel(v.Query, &env{})
 	if err == nil && len(q.Outs) < len(obj.Columns) {
 		return nil, fault.New(fault.Corrupted, "view %q has %d columns, but its query returns %d", obj.Name, len(obj.Columns), len(q.Outs))
+	}
+	if err == nil && v.Barrier {
+		// No rewrite moves a condition or a join into a shared query, so the reader's expressions see only the rows of the view.
+		barrier := &cteScope{bound: q, shared: a.NewShared(q.Rel)}
+		barrier.shared.Name, barrier.shared.Cols = obj.Name, tree.Unique(q.IDs())
+		q.Rel, q.Outs, err = a.useShared(barrier)
 	}
 	return q, err
 }

@@ -34,7 +34,7 @@ func postgresWidths(view *Object, c Catalog) (kinds []record.DeclaredKind) {
 	if err != nil {
 		return nil
 	}
-	a := newAnalyzer(v.Src, view.namesThen(c), nil)
+	a := newAnalyzer(view.pinned(v.Src), view.namesThen(c), nil)
 	a.Live, a.View = true, viewOptions(v)
 	q, err := a.query(v.Query, &env{})
 	if err != nil {

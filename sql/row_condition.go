@@ -90,8 +90,7 @@ func boundCondition(src *syntax.Source, e syntax.Expr, pos int, table string, co
 }
 
 // renamedCheck returns what becomes of a CHECK constraint when a column of the table, which has these so far, gets another name.
-func renamedCheck(of *syntax.Source, c *millracev1.Check, table string, columns record.Schema, from, to string) (*millracev1.Check, error) {
-	src := of.Again(c.Expression)
+func renamedCheck(src *syntax.Source, c *millracev1.Check, table string, columns record.Schema, from, to string) (*millracev1.Check, error) {
 	e, err := syntax.ParseExpression(src, syntax.Span{To: len(src.Text)}, "a CHECK constraint")
 	if err != nil {
 		return nil, err

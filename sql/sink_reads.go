@@ -74,6 +74,9 @@ func oneLog(r *tree.Rel) {
 		object.Lanes, object.Partitions = nil, 0
 		scan.Object, r.Scan = &object, &scan
 	}
+	if r.Kind == tree.RelShared {
+		oneLog(r.Shared.Def.Rel)
+	}
 	for _, in := range r.In {
 		oneLog(in)
 	}

@@ -15,7 +15,7 @@ func (b *binder) isUserAggregate(e *syntax.Call) bool {
 	if e.Made == "" || !e.Own && IsBuiltInName(e.Name) {
 		return false
 	}
-	all := b.madeFunctions()(e.Made)
+	all := b.candidates(e)
 	return len(all) > 0 && all[0].Aggregate != nil
 }
 
@@ -34,7 +34,7 @@ func (b *binder) userAggregateArgs(e *syntax.Call, agg *tree.Aggregate) error {
 	if err != nil {
 		return err
 	}
-	fn, _, err := b.chooseMade(e, b.madeFunctions()(e.Made), given)
+	fn, _, err := b.chooseMade(e, b.candidates(e), given)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ var operatorFunctions = map[string]string{
 // transition binds the call of the transition function, and reports whether the function is strict.
 func (b *binder) transition(e *syntax.Call, def *syntax.Aggregate) (step *tree.Node, strict bool, err error) {
 	var call syntax.Expr = e
-	if op := operatorFunctions[e.Name]; op != "" && len(e.Args) == 2 && len(b.madeFunctions()(e.Made)) == 0 {
+	if op := operatorFunctions[e.Name]; op != "" && len(e.Args) == 2 && len(b.candidates(e)) == 0 {
 		call = &syntax.Operator{At: e.At, Op: op, Left: e.Args[0], Right: e.Args[1]}
 	}
 	if step, err = b.bind(call); err != nil {
@@ -116,7 +116,7 @@ func (b *binder) transition(e *syntax.Call, def *syntax.Aggregate) (step *tree.N
 		return nil, false, err
 	}
 	// A function that is not declared STRICT gets the rows with NULLs, even if its body then evaluates to NULL.
-	if fn, _, err := b.chooseMade(e, b.madeFunctions()(e.Made), given); err == nil {
+	if fn, _, err := b.chooseMade(e, b.candidates(e), given); err == nil {
 		strict = fn.Strict
 	} else {
 		strict = tree.NullWithArgument(step, 0)

@@ -23,7 +23,7 @@ const (
 	// valuesVersion is what a state store gets with its first value file.
 	valuesVersion = 4
 	// upgradedVersion is what a log store gets once the cluster version has risen; see MarkUpgraded.
-	upgradedVersion = 5
+	upgradedVersion = 6
 )
 
 // knownVersion is the highest version that a store of a kind may have.

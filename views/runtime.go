@@ -59,7 +59,7 @@ type Runtime struct {
 
 	largeTick chan struct{} // full while a target ends a large tick: see awaitTurn
 	switching atomic.Bool   // some view reads one that is being widened
-	upgraded  atomic.Bool   // all nodes of the cluster run this version
+	upgraded  atomic.Bool   // see catalog.ReachedVersion17
 
 	// signals to loops, all buffered: one that waits already says enough
 	look      chan struct{} // the board has news, or a view failed

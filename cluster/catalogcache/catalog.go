@@ -39,6 +39,8 @@ type Snapshot struct {
 	Keys      map[string]string           // tables by the name of the primary key that they were made with
 	Referrers map[ids.StreamID][]Referrer // foreign keys, by the log of the table that they refer to
 
+	checkedReads map[*internalv1.ViewDef][]*internalv1.CheckedRead // see setCheckedReads
+
 	Policy *access.Policy
 	Time   func() time.Time // the cluster's, by which silences, passwords and logins end
 
@@ -87,6 +89,7 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 			continue
 		}
 		o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Configs: s.Configs, Connector: ConnectorOf(s.Connector), Functions: c.functions.all}
+		o.LaterFunctions = laterFunctions(s)
 		if t := c.Streams[ids.StreamID(s.Stream.Log)]; t != nil { // topics have lower ids than what reads them
 			o.Topic = t.Stream.Name
 		}
@@ -115,14 +118,15 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 		}
 	}
 	for _, v := range st.PlainViews {
-		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql}
+		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql, DependsOn: v.DependsOn}
 	}
+	c.remember()
+	c.rememberCalls()
+	c.setCheckedReads(prev)
 	if len(st.Access.GetRoles()) > 0 { // the policy then depends on the definitions too; see derived
 		prev = nil
 	}
 	c.setPolicy(prev)
-	c.remember()
-	c.rememberCalls()
 	return c, nil
 }
 
@@ -207,14 +211,14 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 		o = &sql.Object{Kind: syntax.ObjectView, ID: v.Id, Name: v.Name, Columns: SchemaOf(v.Columns), Key: p.Key, Plan: p, Width: catalog.ViewWidth(c.State, v)}
 	}
 	o.Name, o.Schema, o.Text, o.From = v.Name, c.schema(v.Name), v.Sql, from
-	o.Columns = SchemaOf(v.Columns)
+	o.Columns, o.DependsOn = SchemaOf(v.Columns), v.DependsOn
 	if v.Alert != nil {
 		o.Kind = syntax.ObjectAlert
 		o.Alert = &syntax.AlertSettings{NotifyAll: v.Alert.NotifyAll, Notify: v.Alert.Notify, Severity: v.Alert.Severity, Summary: v.Alert.Summary}
 	}
 	if v.Table != 0 {
 		o.Kind, o.Columns = syntax.ObjectTable, SchemaOf(v.Columns)
-		o.Functions = c.functions.all
+		o.Functions, o.LaterFunctions = c.functions.all, laterFunctions(c.Streams[ids.StreamID(v.Table)])
 		o.Stream = record.SchemaAt(c.Streams[ids.StreamID(v.Table)].Stream, v.Schema)
 		o.Connector = ConnectorOf(c.Streams[ids.StreamID(v.Table)].Connector)
 		c.setKeys(o, c.Streams[ids.StreamID(v.Table)])

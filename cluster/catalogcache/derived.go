@@ -22,13 +22,24 @@ func (c *Snapshot) derived() map[string]access.Derived {
 			out[s.Stream.Name] = access.Derived{Sources: sources([]uint64{s.ChangelogOf})}
 		}
 	}
-	for _, v := range c.State.Views {
-		if v.Table == 0 && !Hidden(v) {
-			out[v.Name] = access.Derived{Sources: sources(v.DependsOn)}
-		}
-	}
+	plain := make(map[uint64]string, len(c.State.PlainViews))
 	for _, v := range c.State.PlainViews {
-		out[v.Name] = access.Derived{Sources: sources(v.DependsOn)}
+		out[v.Name], plain[v.Id] = access.Derived{Sources: sources(v.DependsOn)}, v.Name
+	}
+	for _, v := range c.State.Views {
+		if v.Table != 0 || Hidden(v) {
+			continue
+		}
+		all := sources(v.DependsOn)
+		for _, read := range c.checkedReads[v] {
+			for _, source := range sources([]uint64{read.Object}) {
+				// A sink's dead letters are read through a view that is not in the catalog, with the privileges on the sink.
+				if source.Through = plain[read.Through]; source.Through != "" || read.Through == 0 {
+					all = append(all, source)
+				}
+			}
+		}
+		out[v.Name] = access.Derived{Sources: all}
 	}
 	return out
 }

@@ -13,8 +13,8 @@ import (
 // functions are those of a state, parsed.
 type functions struct {
 	all    *syntax.Functions
-	parsed map[*internalv1.FunctionDef]*syntax.Function // also those that views have as they were
-	named  map[string]*internalv1.FunctionDef           // by signature
+	parsed map[*internalv1.FunctionDef]*syntax.Function
+	named  map[string]*internalv1.FunctionDef // by signature
 }
 
 // setFunctions parses the functions of c's state that prev hasn't. Their types may have changed as any type has.
@@ -57,6 +57,9 @@ func (c *Snapshot) parseFunction(def *internalv1.FunctionDef) *syntax.Function {
 	if err != nil { // a type of it is gone, perhaps: who calls it is told
 		return &syntax.Function{ID: def.Id, Name: syntax.FunctionOf(def.Name), Broken: syntax.InFunction(def.Name, err)}
 	}
+	sql.PinFunction(f, func(id uint64) bool {
+		return slices.Contains(def.LaterFunctions, id) || f.Atomic && !slices.Contains(def.DependsOn, id)
+	})
 	f.Renamed = len(def.Reads) > 0
 	return f
 }
@@ -113,9 +116,8 @@ func (c *Snapshot) rememberCalls() {
 		}
 		list := make([]*syntax.Function, len(v.Calls))
 		for i, def := range v.Calls {
-			if list[i] = c.functions.parsed[def]; list[i] == nil {
-				list[i] = c.parseFunction(def)
-			}
+			list[i] = c.parseFunction(def)
+			sql.PinFunction(list[i], func(id uint64) bool { return !slices.Contains(v.DependsOn, id) })
 		}
 		o.Calls = byName(list)
 	}
@@ -164,3 +166,15 @@ func (c *Snapshot) CallersOf(id uint64) (names []string) {
 
 // signatures returns those of all functions.
 func (c *Snapshot) signatures() []string { return slices.Sorted(maps.Keys(c.functions.named)) }
+
+// laterFunctions returns sql.Object.LaterFunctions for a stream or table.
+func laterFunctions(def *internalv1.StreamDef) map[string][]uint64 {
+	if len(def.LaterFunctions) == 0 {
+		return nil
+	}
+	out := map[string][]uint64{}
+	for _, l := range def.LaterFunctions {
+		out[l.Expression] = append(out[l.Expression], l.Function)
+	}
+	return out
+}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -54,7 +53,7 @@ func (a *Applied) AgreedSwapTick(ctx context.Context, view ids.StreamID) (ids.Ti
 	var d *internalv1.ViewDef
 	err := a.Await(ctx, func(c *Snapshot) (bool, error) {
 		d = c.Views[view]
-		return d.GetSwapIndex() == 0 || d.FirstTick != 0 || d.ReplacedBy != 0 || !catalog.Upgraded(c.State), nil
+		return d.GetSwapIndex() == 0 || d.FirstTick != 0 || d.ReplacedBy != 0, nil
 	})
 	if err != nil || d == nil {
 		return 0, err

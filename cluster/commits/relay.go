@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -54,7 +53,7 @@ type relays struct {
 
 // relayTo returns the relay to a node, or nil if calls must be made one by one.
 func (s *Server) relayTo(node ids.NodeID) *relay {
-	if !catalog.Upgraded(s.State()) || s.ctx.Err() != nil {
+	if s.ctx.Err() != nil {
 		return nil
 	}
 	s.relays.mu.Lock()

@@ -28,7 +28,7 @@ func (gw Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness ti
 			l.Tick = tick
 		}
 	}
-	if catalog.Upgraded(gw.n.catalog().State) {
+	if catalog.ReachedVersion17(gw.n.catalog().State) {
 		l.Tick -= l.Tick % views.TickStep
 	}
 	if age := gw.n.TickAge(l.Tick); age > maxStaleness {

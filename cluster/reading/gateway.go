@@ -182,7 +182,7 @@ func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.T
 		return nil, fault.New(fault.Unavailable, "this node has not received the cluster state yet")
 	}
 	// The tick may also be used for other inputs, later in a transaction, so it must never be a sub-tick; see views.TickStep.
-	whole := catalog.Upgraded(c.State)
+	whole := catalog.ReachedVersion17(c.State)
 	if whole {
 		minTick = views.WholeTick(minTick)
 	}

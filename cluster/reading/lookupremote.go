@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -31,7 +30,7 @@ func (gw Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, node 
 		key.Cols[i] = record.NewColumn(v.Type, 1)
 		key.Cols[i].AppendValue(v)
 	}
-	if !catalog.Upgraded(c.State) || key.Bytes() > maxLookupBytes {
+	if key.Bytes() > maxLookupBytes {
 		return nil, errNoLookup
 	}
 	conn, err := gw.n.peers.QueryConn(node)

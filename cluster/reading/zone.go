@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -120,9 +119,6 @@ func nearestReplicas(st *internalv1.ClusterState, self ids.NodeID) nearest {
 
 // zoneTick returns the newest tick at which the nodes can read all inputs in their partitions.
 func (gw Gateway) zoneTick(ctx context.Context, c *catalogcache.Snapshot, inputs []Input, nodes map[ids.NodeID][]ids.PartitionID) (ids.Tick, error) {
-	if !catalog.Upgraded(c.State) {
-		return 0, errors.New("a node runs an earlier release")
-	}
 	ctx, cancel := context.WithTimeout(ctx, zonePatience)
 	defer cancel()
 	var mu sync.Mutex

@@ -217,6 +217,7 @@ type Command struct {
 	//	*Command_PinAvroSchemas
 	//	*Command_TruncateStream
 	//	*Command_RaiseVersion
+	//	*Command_VacuumTable
 	//	*Command_SetArchive
 	//	*Command_CreateDashboard
 	//	*Command_AlterDashboard
@@ -791,6 +792,15 @@ func (x *Command) GetRaiseVersion() *RaiseVersion {
 	return nil
 }
 
+func (x *Command) GetVacuumTable() *VacuumTable {
+	if x != nil {
+		if x, ok := x.Op.(*Command_VacuumTable); ok {
+			return x.VacuumTable
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetArchive() *SetArchive {
 	if x != nil {
 		if x, ok := x.Op.(*Command_SetArchive); ok {
@@ -1110,6 +1120,10 @@ type Command_RaiseVersion struct {
 	RaiseVersion *RaiseVersion `protobuf:"bytes,100,opt,name=raise_version,json=raiseVersion,proto3,oneof"`
 }
 
+type Command_VacuumTable struct {
+	VacuumTable *VacuumTable `protobuf:"bytes,170,opt,name=vacuum_table,json=vacuumTable,proto3,oneof"`
+}
+
 type Command_SetArchive struct {
 	SetArchive *SetArchive `protobuf:"bytes,110,opt,name=set_archive,json=setArchive,proto3,oneof"`
 }
@@ -1261,6 +1275,8 @@ func (*Command_PinAvroSchemas) isCommand_Op() {}
 func (*Command_TruncateStream) isCommand_Op() {}
 
 func (*Command_RaiseVersion) isCommand_Op() {}
+
+func (*Command_VacuumTable) isCommand_Op() {}
 
 func (*Command_SetArchive) isCommand_Op() {}
 
@@ -1418,6 +1434,7 @@ func (x *GrowCluster) GetConfigs() []*PartitionConfig {
 // RaiseVersion raises the cluster version to that of the command. The leader proposes it once every member runs its release.
 type RaiseVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	LenientBelow  uint64                 `protobuf:"varint,1,opt,name=lenient_below,json=lenientBelow,proto3" json:"lenient_below,omitempty"` // objects with lower IDs were created before cluster version 17; 0: none are known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1452,6 +1469,58 @@ func (*RaiseVersion) Descriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{3}
 }
 
+func (x *RaiseVersion) GetLenientBelow() uint64 {
+	if x != nil {
+		return x.LenientBelow
+	}
+	return 0
+}
+
+// VacuumTable has a table's log compacted up to the command's tick.
+type VacuumTable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VacuumTable) Reset() {
+	*x = VacuumTable{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VacuumTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VacuumTable) ProtoMessage() {}
+
+func (x *VacuumTable) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VacuumTable.ProtoReflect.Descriptor instead.
+func (*VacuumTable) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *VacuumTable) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
 // Bootstrap makes the cluster, with one member that holds every partition. Refused when there is a cluster already.
 type Bootstrap struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1466,7 +1535,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1547,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1560,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Bootstrap) GetClusterId() string {
@@ -1540,7 +1609,7 @@ type RegisterMember struct {
 
 func (x *RegisterMember) Reset() {
 	*x = RegisterMember{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1621,7 @@ func (x *RegisterMember) String() string {
 func (*RegisterMember) ProtoMessage() {}
 
 func (x *RegisterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1634,7 @@ func (x *RegisterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterMember.ProtoReflect.Descriptor instead.
 func (*RegisterMember) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RegisterMember) GetClusterId() string {
@@ -1593,7 +1662,7 @@ type SetMemberState struct {
 
 func (x *SetMemberState) Reset() {
 	*x = SetMemberState{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1674,7 @@ func (x *SetMemberState) String() string {
 func (*SetMemberState) ProtoMessage() {}
 
 func (x *SetMemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1687,7 @@ func (x *SetMemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberState.ProtoReflect.Descriptor instead.
 func (*SetMemberState) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetMemberState) GetId() string {
@@ -1653,7 +1722,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1734,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +1747,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RemoveMember) GetId() string {
@@ -1705,7 +1774,7 @@ type CreateStream struct {
 
 func (x *CreateStream) Reset() {
 	*x = CreateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1786,7 @@ func (x *CreateStream) String() string {
 func (*CreateStream) ProtoMessage() {}
 
 func (x *CreateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1799,7 @@ func (x *CreateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStream.ProtoReflect.Descriptor instead.
 func (*CreateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateStream) GetDef() *StreamDef {
@@ -1762,7 +1831,7 @@ type CreateView struct {
 
 func (x *CreateView) Reset() {
 	*x = CreateView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +1843,7 @@ func (x *CreateView) String() string {
 func (*CreateView) ProtoMessage() {}
 
 func (x *CreateView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +1856,7 @@ func (x *CreateView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateView.ProtoReflect.Descriptor instead.
 func (*CreateView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateView) GetDef() *ViewDef {
@@ -1831,13 +1900,14 @@ type RebuiltView struct {
 	Replaces      uint64                 `protobuf:"varint,1,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	Plan          []byte                 `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
 	DependsOn     []uint64               `protobuf:"varint,3,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"`
+	CheckedReads  []*CheckedRead         `protobuf:"bytes,4,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RebuiltView) Reset() {
 	*x = RebuiltView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1919,7 @@ func (x *RebuiltView) String() string {
 func (*RebuiltView) ProtoMessage() {}
 
 func (x *RebuiltView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1932,7 @@ func (x *RebuiltView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuiltView.ProtoReflect.Descriptor instead.
 func (*RebuiltView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RebuiltView) GetReplaces() uint64 {
@@ -1886,6 +1956,13 @@ func (x *RebuiltView) GetDependsOn() []uint64 {
 	return nil
 }
 
+func (x *RebuiltView) GetCheckedReads() []*CheckedRead {
+	if x != nil {
+		return x.CheckedReads
+	}
+	return nil
+}
+
 // RecordSwap stores between which ticks a SwapView took effect. Nodes otherwise know that only until they restart.
 type RecordSwap struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1898,7 +1975,7 @@ type RecordSwap struct {
 
 func (x *RecordSwap) Reset() {
 	*x = RecordSwap{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1910,7 +1987,7 @@ func (x *RecordSwap) String() string {
 func (*RecordSwap) ProtoMessage() {}
 
 func (x *RecordSwap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1923,7 +2000,7 @@ func (x *RecordSwap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSwap.ProtoReflect.Descriptor instead.
 func (*RecordSwap) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecordSwap) GetIndex() uint64 {
@@ -1959,7 +2036,7 @@ type CancelReplacement struct {
 
 func (x *CancelReplacement) Reset() {
 	*x = CancelReplacement{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2048,7 @@ func (x *CancelReplacement) String() string {
 func (*CancelReplacement) ProtoMessage() {}
 
 func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2061,7 @@ func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelReplacement.ProtoReflect.Descriptor instead.
 func (*CancelReplacement) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CancelReplacement) GetName() string {
@@ -2020,7 +2097,7 @@ type SwapView struct {
 
 func (x *SwapView) Reset() {
 	*x = SwapView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2109,7 @@ func (x *SwapView) String() string {
 func (*SwapView) ProtoMessage() {}
 
 func (x *SwapView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2122,7 @@ func (x *SwapView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapView.ProtoReflect.Descriptor instead.
 func (*SwapView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SwapView) GetId() uint64 {
@@ -2074,7 +2151,7 @@ type WidenView struct {
 
 func (x *WidenView) Reset() {
 	*x = WidenView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2163,7 @@ func (x *WidenView) String() string {
 func (*WidenView) ProtoMessage() {}
 
 func (x *WidenView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2176,7 @@ func (x *WidenView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WidenView.ProtoReflect.Descriptor instead.
 func (*WidenView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WidenView) GetId() uint64 {
@@ -2134,7 +2211,7 @@ type CancelWidening struct {
 
 func (x *CancelWidening) Reset() {
 	*x = CancelWidening{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2223,7 @@ func (x *CancelWidening) String() string {
 func (*CancelWidening) ProtoMessage() {}
 
 func (x *CancelWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2236,7 @@ func (x *CancelWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelWidening.ProtoReflect.Descriptor instead.
 func (*CancelWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CancelWidening) GetId() uint64 {
@@ -2188,7 +2265,7 @@ type RecordEventTimes struct {
 
 func (x *RecordEventTimes) Reset() {
 	*x = RecordEventTimes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2200,7 +2277,7 @@ func (x *RecordEventTimes) String() string {
 func (*RecordEventTimes) ProtoMessage() {}
 
 func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2213,7 +2290,7 @@ func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEventTimes.ProtoReflect.Descriptor instead.
 func (*RecordEventTimes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecordEventTimes) GetStream() uint64 {
@@ -2247,7 +2324,7 @@ type DropReplaced struct {
 
 func (x *DropReplaced) Reset() {
 	*x = DropReplaced{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2336,7 @@ func (x *DropReplaced) String() string {
 func (*DropReplaced) ProtoMessage() {}
 
 func (x *DropReplaced) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2349,7 @@ func (x *DropReplaced) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplaced.ProtoReflect.Descriptor instead.
 func (*DropReplaced) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DropReplaced) GetId() uint64 {
@@ -2294,7 +2371,7 @@ type CreateIndex struct {
 
 func (x *CreateIndex) Reset() {
 	*x = CreateIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2383,7 @@ func (x *CreateIndex) String() string {
 func (*CreateIndex) ProtoMessage() {}
 
 func (x *CreateIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2396,7 @@ func (x *CreateIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateIndex.ProtoReflect.Descriptor instead.
 func (*CreateIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateIndex) GetOn() string {
@@ -2360,7 +2437,7 @@ type DropIndex struct {
 
 func (x *DropIndex) Reset() {
 	*x = DropIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2449,7 @@ func (x *DropIndex) String() string {
 func (*DropIndex) ProtoMessage() {}
 
 func (x *DropIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2462,7 @@ func (x *DropIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropIndex.ProtoReflect.Descriptor instead.
 func (*DropIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DropIndex) GetName() string {
@@ -2412,7 +2489,7 @@ type CreatePlainView struct {
 
 func (x *CreatePlainView) Reset() {
 	*x = CreatePlainView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2501,7 @@ func (x *CreatePlainView) String() string {
 func (*CreatePlainView) ProtoMessage() {}
 
 func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2514,7 @@ func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlainView.ProtoReflect.Descriptor instead.
 func (*CreatePlainView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CreatePlainView) GetDef() *PlainViewDef {
@@ -2468,7 +2545,7 @@ type RenameObject struct {
 
 func (x *RenameObject) Reset() {
 	*x = RenameObject{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2480,7 +2557,7 @@ func (x *RenameObject) String() string {
 func (*RenameObject) ProtoMessage() {}
 
 func (x *RenameObject) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2493,7 +2570,7 @@ func (x *RenameObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameObject.ProtoReflect.Descriptor instead.
 func (*RenameObject) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RenameObject) GetName() string {
@@ -2541,7 +2618,7 @@ type CreateSchema struct {
 
 func (x *CreateSchema) Reset() {
 	*x = CreateSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2630,7 @@ func (x *CreateSchema) String() string {
 func (*CreateSchema) ProtoMessage() {}
 
 func (x *CreateSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2643,7 @@ func (x *CreateSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSchema.ProtoReflect.Descriptor instead.
 func (*CreateSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateSchema) GetDef() *SchemaDef {
@@ -2594,7 +2671,7 @@ type DropSchema struct {
 
 func (x *DropSchema) Reset() {
 	*x = DropSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2606,7 +2683,7 @@ func (x *DropSchema) String() string {
 func (*DropSchema) ProtoMessage() {}
 
 func (x *DropSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2619,7 +2696,7 @@ func (x *DropSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSchema.ProtoReflect.Descriptor instead.
 func (*DropSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DropSchema) GetNames() []string {
@@ -2653,7 +2730,7 @@ type CreateSequence struct {
 
 func (x *CreateSequence) Reset() {
 	*x = CreateSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +2742,7 @@ func (x *CreateSequence) String() string {
 func (*CreateSequence) ProtoMessage() {}
 
 func (x *CreateSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +2755,7 @@ func (x *CreateSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSequence.ProtoReflect.Descriptor instead.
 func (*CreateSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CreateSequence) GetDef() *SequenceDef {
@@ -2708,7 +2785,7 @@ type AlterSequence struct {
 
 func (x *AlterSequence) Reset() {
 	*x = AlterSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2720,7 +2797,7 @@ func (x *AlterSequence) String() string {
 func (*AlterSequence) ProtoMessage() {}
 
 func (x *AlterSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2733,7 +2810,7 @@ func (x *AlterSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterSequence.ProtoReflect.Descriptor instead.
 func (*AlterSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AlterSequence) GetName() string {
@@ -2775,7 +2852,7 @@ type DropSequences struct {
 
 func (x *DropSequences) Reset() {
 	*x = DropSequences{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2787,7 +2864,7 @@ func (x *DropSequences) String() string {
 func (*DropSequences) ProtoMessage() {}
 
 func (x *DropSequences) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2800,7 +2877,7 @@ func (x *DropSequences) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSequences.ProtoReflect.Descriptor instead.
 func (*DropSequences) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DropSequences) GetNames() []string {
@@ -2833,7 +2910,7 @@ type CreateType struct {
 
 func (x *CreateType) Reset() {
 	*x = CreateType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2922,7 @@ func (x *CreateType) String() string {
 func (*CreateType) ProtoMessage() {}
 
 func (x *CreateType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2935,7 @@ func (x *CreateType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateType.ProtoReflect.Descriptor instead.
 func (*CreateType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreateType) GetDef() *TypeDef {
@@ -2884,7 +2961,7 @@ type AlterType struct {
 
 func (x *AlterType) Reset() {
 	*x = AlterType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +2973,7 @@ func (x *AlterType) String() string {
 func (*AlterType) ProtoMessage() {}
 
 func (x *AlterType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +2986,7 @@ func (x *AlterType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterType.ProtoReflect.Descriptor instead.
 func (*AlterType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AlterType) GetName() string {
@@ -2971,7 +3048,7 @@ type DropTypes struct {
 
 func (x *DropTypes) Reset() {
 	*x = DropTypes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3060,7 @@ func (x *DropTypes) String() string {
 func (*DropTypes) ProtoMessage() {}
 
 func (x *DropTypes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2996,7 +3073,7 @@ func (x *DropTypes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropTypes.ProtoReflect.Descriptor instead.
 func (*DropTypes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DropTypes) GetNames() []string {
@@ -3030,7 +3107,7 @@ type ChangeConstraints struct {
 
 func (x *ChangeConstraints) Reset() {
 	*x = ChangeConstraints{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3119,7 @@ func (x *ChangeConstraints) String() string {
 func (*ChangeConstraints) ProtoMessage() {}
 
 func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3132,7 @@ func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeConstraints.ProtoReflect.Descriptor instead.
 func (*ChangeConstraints) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ChangeConstraints) GetLog() uint64 {
@@ -3125,7 +3202,7 @@ type CreateFunction struct {
 
 func (x *CreateFunction) Reset() {
 	*x = CreateFunction{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3214,7 @@ func (x *CreateFunction) String() string {
 func (*CreateFunction) ProtoMessage() {}
 
 func (x *CreateFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3227,7 @@ func (x *CreateFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFunction.ProtoReflect.Descriptor instead.
 func (*CreateFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateFunction) GetDef() *FunctionDef {
@@ -3179,7 +3256,7 @@ type ChangeLocks struct {
 
 func (x *ChangeLocks) Reset() {
 	*x = ChangeLocks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3268,7 @@ func (x *ChangeLocks) String() string {
 func (*ChangeLocks) ProtoMessage() {}
 
 func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,7 +3281,7 @@ func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeLocks.ProtoReflect.Descriptor instead.
 func (*ChangeLocks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ChangeLocks) GetTake() *AdvisoryLock {
@@ -3240,7 +3317,7 @@ type SetNumbers struct {
 
 func (x *SetNumbers) Reset() {
 	*x = SetNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3329,7 @@ func (x *SetNumbers) String() string {
 func (*SetNumbers) ProtoMessage() {}
 
 func (x *SetNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3342,7 @@ func (x *SetNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNumbers.ProtoReflect.Descriptor instead.
 func (*SetNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetNumbers) GetLog() uint64 {
@@ -3303,7 +3380,7 @@ type CommentOn struct {
 
 func (x *CommentOn) Reset() {
 	*x = CommentOn{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3392,7 @@ func (x *CommentOn) String() string {
 func (*CommentOn) ProtoMessage() {}
 
 func (x *CommentOn) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3405,7 @@ func (x *CommentOn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommentOn.ProtoReflect.Descriptor instead.
 func (*CommentOn) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CommentOn) GetName() string {
@@ -3387,7 +3464,7 @@ type AlterColumns struct {
 
 func (x *AlterColumns) Reset() {
 	*x = AlterColumns{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3399,7 +3476,7 @@ func (x *AlterColumns) String() string {
 func (*AlterColumns) ProtoMessage() {}
 
 func (x *AlterColumns) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3412,7 +3489,7 @@ func (x *AlterColumns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterColumns.ProtoReflect.Descriptor instead.
 func (*AlterColumns) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AlterColumns) GetName() string {
@@ -3482,7 +3559,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +3571,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +3584,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -3550,7 +3627,7 @@ type ColumnChange struct {
 
 func (x *ColumnChange) Reset() {
 	*x = ColumnChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3562,7 +3639,7 @@ func (x *ColumnChange) String() string {
 func (*ColumnChange) ProtoMessage() {}
 
 func (x *ColumnChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3575,7 +3652,7 @@ func (x *ColumnChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnChange.ProtoReflect.Descriptor instead.
 func (*ColumnChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ColumnChange) GetColumn() string {
@@ -3809,7 +3886,7 @@ type TakeNumbers struct {
 
 func (x *TakeNumbers) Reset() {
 	*x = TakeNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +3898,7 @@ func (x *TakeNumbers) String() string {
 func (*TakeNumbers) ProtoMessage() {}
 
 func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +3911,7 @@ func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeNumbers.ProtoReflect.Descriptor instead.
 func (*TakeNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TakeNumbers) GetLog() uint64 {
@@ -3862,7 +3939,7 @@ type CreateReceiver struct {
 
 func (x *CreateReceiver) Reset() {
 	*x = CreateReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3874,7 +3951,7 @@ func (x *CreateReceiver) String() string {
 func (*CreateReceiver) ProtoMessage() {}
 
 func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3887,7 +3964,7 @@ func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReceiver.ProtoReflect.Descriptor instead.
 func (*CreateReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CreateReceiver) GetDef() *ReceiverDef {
@@ -3922,7 +3999,7 @@ type DropReceiver struct {
 
 func (x *DropReceiver) Reset() {
 	*x = DropReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +4011,7 @@ func (x *DropReceiver) String() string {
 func (*DropReceiver) ProtoMessage() {}
 
 func (x *DropReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +4024,7 @@ func (x *DropReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReceiver.ProtoReflect.Descriptor instead.
 func (*DropReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DropReceiver) GetName() string {
@@ -3981,7 +4058,7 @@ type CreateSilence struct {
 
 func (x *CreateSilence) Reset() {
 	*x = CreateSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4070,7 @@ func (x *CreateSilence) String() string {
 func (*CreateSilence) ProtoMessage() {}
 
 func (x *CreateSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4083,7 @@ func (x *CreateSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSilence.ProtoReflect.Descriptor instead.
 func (*CreateSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateSilence) GetDef() *SilenceDef {
@@ -4033,7 +4110,7 @@ type DropSilence struct {
 
 func (x *DropSilence) Reset() {
 	*x = DropSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4045,7 +4122,7 @@ func (x *DropSilence) String() string {
 func (*DropSilence) ProtoMessage() {}
 
 func (x *DropSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4058,7 +4135,7 @@ func (x *DropSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSilence.ProtoReflect.Descriptor instead.
 func (*DropSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DropSilence) GetId() uint64 {
@@ -4091,7 +4168,7 @@ type AlterAlert struct {
 
 func (x *AlterAlert) Reset() {
 	*x = AlterAlert{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4103,7 +4180,7 @@ func (x *AlterAlert) String() string {
 func (*AlterAlert) ProtoMessage() {}
 
 func (x *AlterAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4116,7 +4193,7 @@ func (x *AlterAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterAlert.ProtoReflect.Descriptor instead.
 func (*AlterAlert) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AlterAlert) GetName() string {
@@ -4180,7 +4257,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4269,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4282,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RegisterBroker) GetId() string {
@@ -4232,7 +4309,7 @@ type TakeProducerIds struct {
 
 func (x *TakeProducerIds) Reset() {
 	*x = TakeProducerIds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4244,7 +4321,7 @@ func (x *TakeProducerIds) String() string {
 func (*TakeProducerIds) ProtoMessage() {}
 
 func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4257,7 +4334,7 @@ func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeProducerIds.ProtoReflect.Descriptor instead.
 func (*TakeProducerIds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TakeProducerIds) GetCount() uint32 {
@@ -4277,7 +4354,7 @@ type SetKafkaEntities struct {
 
 func (x *SetKafkaEntities) Reset() {
 	*x = SetKafkaEntities{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4366,7 @@ func (x *SetKafkaEntities) String() string {
 func (*SetKafkaEntities) ProtoMessage() {}
 
 func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4379,7 @@ func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKafkaEntities.ProtoReflect.Descriptor instead.
 func (*SetKafkaEntities) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetKafkaEntities) GetEntities() []*KafkaEntity {
@@ -4325,7 +4402,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4337,7 +4414,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4350,7 +4427,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -4394,7 +4471,7 @@ type PinAvroSchemas struct {
 
 func (x *PinAvroSchemas) Reset() {
 	*x = PinAvroSchemas{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4406,7 +4483,7 @@ func (x *PinAvroSchemas) String() string {
 func (*PinAvroSchemas) ProtoMessage() {}
 
 func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4419,7 +4496,7 @@ func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinAvroSchemas.ProtoReflect.Descriptor instead.
 func (*PinAvroSchemas) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PinAvroSchemas) GetStream() uint64 {
@@ -4460,7 +4537,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +4549,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +4562,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetArchive) GetUrl() string {
@@ -4505,7 +4582,7 @@ type TruncateStream struct {
 
 func (x *TruncateStream) Reset() {
 	*x = TruncateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4594,7 @@ func (x *TruncateStream) String() string {
 func (*TruncateStream) ProtoMessage() {}
 
 func (x *TruncateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4607,7 @@ func (x *TruncateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateStream.ProtoReflect.Descriptor instead.
 func (*TruncateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TruncateStream) GetName() string {
@@ -4551,7 +4628,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4563,7 +4640,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4576,7 +4653,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -4604,7 +4681,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4693,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4706,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -4663,7 +4740,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4752,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4765,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DropSecret) GetName() string {
@@ -4716,7 +4793,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4728,7 +4805,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4741,7 +4818,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -4775,7 +4852,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4787,7 +4864,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4800,7 +4877,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DropConnection) GetName() string {
@@ -4827,7 +4904,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4839,7 +4916,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4852,7 +4929,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -4884,7 +4961,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +4973,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +4986,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -4965,7 +5042,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4977,7 +5054,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4990,7 +5067,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -5026,7 +5103,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5115,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5128,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -5080,7 +5157,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5092,7 +5169,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5105,7 +5182,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -5147,7 +5224,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5236,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5249,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -5194,7 +5271,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5283,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5296,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -5262,7 +5339,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5274,7 +5351,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5287,7 +5364,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -5316,7 +5393,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5328,7 +5405,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5341,7 +5418,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -5368,7 +5445,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5380,7 +5457,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5393,7 +5470,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -5422,7 +5499,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5511,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5524,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -5539,7 +5616,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5551,7 +5628,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5564,7 +5641,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -5605,7 +5682,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5617,7 +5694,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5630,7 +5707,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -5656,7 +5733,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5668,7 +5745,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5681,7 +5758,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -5722,7 +5799,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5734,7 +5811,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5747,7 +5824,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -5919,7 +5996,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5931,7 +6008,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5944,7 +6021,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -6008,7 +6085,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6020,7 +6097,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6033,7 +6110,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -6071,7 +6148,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6160,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6173,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -6150,7 +6227,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6162,7 +6239,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6175,7 +6252,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -6195,7 +6272,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6207,7 +6284,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6220,7 +6297,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -6245,7 +6322,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6257,7 +6334,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6270,7 +6347,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 type BarrierResponse struct {
@@ -6283,7 +6360,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6295,7 +6372,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6308,7 +6385,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -6333,7 +6410,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6422,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6435,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
 }
 
 type ClusterOverview struct {
@@ -6375,7 +6452,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6387,7 +6464,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6400,7 +6477,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -6459,7 +6536,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6548,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6561,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -6544,7 +6621,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6556,7 +6633,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6569,7 +6646,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -6632,7 +6709,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6644,7 +6721,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6657,7 +6734,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -6690,7 +6767,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +6779,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +6792,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -6735,7 +6812,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6747,7 +6824,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6760,7 +6837,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -6793,7 +6870,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6805,7 +6882,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6818,7 +6895,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -6880,7 +6957,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6892,7 +6969,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6905,7 +6982,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -6933,7 +7010,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6945,7 +7022,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6958,7 +7035,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -7028,7 +7105,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xce'\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x97(\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -7101,7 +7178,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x0fcreate_function\x18W \x01(\v2$.millrace.internal.v1.CreateFunctionH\x00R\x0ecreateFunction\x12P\n" +
 	"\x10pin_avro_schemas\x18_ \x01(\v2$.millrace.internal.v1.PinAvroSchemasH\x00R\x0epinAvroSchemas\x12O\n" +
 	"\x0ftruncate_stream\x18` \x01(\v2$.millrace.internal.v1.TruncateStreamH\x00R\x0etruncateStream\x12I\n" +
-	"\rraise_version\x18d \x01(\v2\".millrace.internal.v1.RaiseVersionH\x00R\fraiseVersion\x12C\n" +
+	"\rraise_version\x18d \x01(\v2\".millrace.internal.v1.RaiseVersionH\x00R\fraiseVersion\x12G\n" +
+	"\fvacuum_table\x18\xaa\x01 \x01(\v2!.millrace.internal.v1.VacuumTableH\x00R\vvacuumTable\x12C\n" +
 	"\vset_archive\x18n \x01(\v2 .millrace.internal.v1.SetArchiveH\x00R\n" +
 	"setArchive\x12R\n" +
 	"\x10create_dashboard\x18x \x01(\v2%.millrace.internal.v1.CreateDashboardH\x00R\x0fcreateDashboard\x12O\n" +
@@ -7138,8 +7216,11 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12?\n" +
-	"\aconfigs\x18\x02 \x03(\v2%.millrace.internal.v1.PartitionConfigR\aconfigs\"\x0e\n" +
-	"\fRaiseVersion\"\xdb\x01\n" +
+	"\aconfigs\x18\x02 \x03(\v2%.millrace.internal.v1.PartitionConfigR\aconfigs\"3\n" +
+	"\fRaiseVersion\x12#\n" +
+	"\rlenient_below\x18\x01 \x01(\x04R\flenientBelow\"\x1f\n" +
+	"\vVacuumTable\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\"\xdb\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
@@ -7169,12 +7250,13 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\bfirst_id\x18\x04 \x01(\x04R\afirstId\x12A\n" +
 	"\n" +
 	"dependents\x18\x05 \x03(\v2!.millrace.internal.v1.RebuiltViewR\n" +
-	"dependents\"\\\n" +
+	"dependents\"\xa4\x01\n" +
 	"\vRebuiltView\x12\x1a\n" +
 	"\breplaces\x18\x01 \x01(\x04R\breplaces\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
 	"\n" +
-	"depends_on\x18\x03 \x03(\x04R\tdependsOn\"^\n" +
+	"depends_on\x18\x03 \x03(\x04R\tdependsOn\x12F\n" +
+	"\rchecked_reads\x18\x04 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\"^\n" +
 	"\n" +
 	"RecordSwap\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1b\n" +
@@ -7639,7 +7721,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(WidenTable_Step)(0),             // 1: millrace.internal.v1.WidenTable.Step
@@ -7647,282 +7729,286 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*WidenTable)(nil),               // 3: millrace.internal.v1.WidenTable
 	(*GrowCluster)(nil),              // 4: millrace.internal.v1.GrowCluster
 	(*RaiseVersion)(nil),             // 5: millrace.internal.v1.RaiseVersion
-	(*Bootstrap)(nil),                // 6: millrace.internal.v1.Bootstrap
-	(*RegisterMember)(nil),           // 7: millrace.internal.v1.RegisterMember
-	(*SetMemberState)(nil),           // 8: millrace.internal.v1.SetMemberState
-	(*RemoveMember)(nil),             // 9: millrace.internal.v1.RemoveMember
-	(*CreateStream)(nil),             // 10: millrace.internal.v1.CreateStream
-	(*CreateView)(nil),               // 11: millrace.internal.v1.CreateView
-	(*RebuiltView)(nil),              // 12: millrace.internal.v1.RebuiltView
-	(*RecordSwap)(nil),               // 13: millrace.internal.v1.RecordSwap
-	(*CancelReplacement)(nil),        // 14: millrace.internal.v1.CancelReplacement
-	(*SwapView)(nil),                 // 15: millrace.internal.v1.SwapView
-	(*WidenView)(nil),                // 16: millrace.internal.v1.WidenView
-	(*CancelWidening)(nil),           // 17: millrace.internal.v1.CancelWidening
-	(*RecordEventTimes)(nil),         // 18: millrace.internal.v1.RecordEventTimes
-	(*DropReplaced)(nil),             // 19: millrace.internal.v1.DropReplaced
-	(*CreateIndex)(nil),              // 20: millrace.internal.v1.CreateIndex
-	(*DropIndex)(nil),                // 21: millrace.internal.v1.DropIndex
-	(*CreatePlainView)(nil),          // 22: millrace.internal.v1.CreatePlainView
-	(*RenameObject)(nil),             // 23: millrace.internal.v1.RenameObject
-	(*CreateSchema)(nil),             // 24: millrace.internal.v1.CreateSchema
-	(*DropSchema)(nil),               // 25: millrace.internal.v1.DropSchema
-	(*CreateSequence)(nil),           // 26: millrace.internal.v1.CreateSequence
-	(*AlterSequence)(nil),            // 27: millrace.internal.v1.AlterSequence
-	(*DropSequences)(nil),            // 28: millrace.internal.v1.DropSequences
-	(*CreateType)(nil),               // 29: millrace.internal.v1.CreateType
-	(*AlterType)(nil),                // 30: millrace.internal.v1.AlterType
-	(*DropTypes)(nil),                // 31: millrace.internal.v1.DropTypes
-	(*ChangeConstraints)(nil),        // 32: millrace.internal.v1.ChangeConstraints
-	(*CreateFunction)(nil),           // 33: millrace.internal.v1.CreateFunction
-	(*ChangeLocks)(nil),              // 34: millrace.internal.v1.ChangeLocks
-	(*SetNumbers)(nil),               // 35: millrace.internal.v1.SetNumbers
-	(*CommentOn)(nil),                // 36: millrace.internal.v1.CommentOn
-	(*AlterColumns)(nil),             // 37: millrace.internal.v1.AlterColumns
-	(*ViewText)(nil),                 // 38: millrace.internal.v1.ViewText
-	(*ColumnChange)(nil),             // 39: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 40: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 41: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 42: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 43: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 44: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 45: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 46: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 47: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 48: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 49: millrace.internal.v1.AlterTopic
-	(*PinAvroSchemas)(nil),           // 50: millrace.internal.v1.PinAvroSchemas
-	(*SetArchive)(nil),               // 51: millrace.internal.v1.SetArchive
-	(*TruncateStream)(nil),           // 52: millrace.internal.v1.TruncateStream
-	(*KeepChanges)(nil),              // 53: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 54: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 55: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 56: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 57: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 58: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 59: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 60: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 61: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 62: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 63: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 64: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 65: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 66: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 67: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 68: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 69: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 70: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 71: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 72: millrace.internal.v1.NodeReport
-	(*ReplicaProgress)(nil),          // 73: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 74: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 75: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 76: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 77: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 78: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 79: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 80: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 81: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 82: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 83: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 84: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 85: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 86: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 87: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 88: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 89: millrace.internal.v1.GossipMeta
-	nil,                              // 90: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 91: millrace.internal.v1.RecordEventTimes.HighestEntry
-	nil,                              // 92: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 93: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 94: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 95: millrace.internal.v1.TickNotice.AppendSharesEntry
-	(*Origin)(nil),                   // 96: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 97: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 98: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 99: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 100: millrace.internal.v1.DropDashboard
-	(*PartitionConfig)(nil),          // 101: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 102: millrace.internal.v1.Member
-	(*Access)(nil),                   // 103: millrace.internal.v1.Access
-	(MemberState)(0),                 // 104: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 105: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 106: millrace.internal.v1.ViewDef
-	(*IndexDef)(nil),                 // 107: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 108: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 109: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 110: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 111: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 112: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 113: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 114: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 115: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 116: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 117: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 118: millrace.v1.Check
-	(*v1.Column)(nil),                // 119: millrace.v1.Column
-	(v1.Identity)(0),                 // 120: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 121: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 122: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 123: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 124: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 125: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 126: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 127: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 128: millrace.internal.v1.SinkDef
+	(*VacuumTable)(nil),              // 6: millrace.internal.v1.VacuumTable
+	(*Bootstrap)(nil),                // 7: millrace.internal.v1.Bootstrap
+	(*RegisterMember)(nil),           // 8: millrace.internal.v1.RegisterMember
+	(*SetMemberState)(nil),           // 9: millrace.internal.v1.SetMemberState
+	(*RemoveMember)(nil),             // 10: millrace.internal.v1.RemoveMember
+	(*CreateStream)(nil),             // 11: millrace.internal.v1.CreateStream
+	(*CreateView)(nil),               // 12: millrace.internal.v1.CreateView
+	(*RebuiltView)(nil),              // 13: millrace.internal.v1.RebuiltView
+	(*RecordSwap)(nil),               // 14: millrace.internal.v1.RecordSwap
+	(*CancelReplacement)(nil),        // 15: millrace.internal.v1.CancelReplacement
+	(*SwapView)(nil),                 // 16: millrace.internal.v1.SwapView
+	(*WidenView)(nil),                // 17: millrace.internal.v1.WidenView
+	(*CancelWidening)(nil),           // 18: millrace.internal.v1.CancelWidening
+	(*RecordEventTimes)(nil),         // 19: millrace.internal.v1.RecordEventTimes
+	(*DropReplaced)(nil),             // 20: millrace.internal.v1.DropReplaced
+	(*CreateIndex)(nil),              // 21: millrace.internal.v1.CreateIndex
+	(*DropIndex)(nil),                // 22: millrace.internal.v1.DropIndex
+	(*CreatePlainView)(nil),          // 23: millrace.internal.v1.CreatePlainView
+	(*RenameObject)(nil),             // 24: millrace.internal.v1.RenameObject
+	(*CreateSchema)(nil),             // 25: millrace.internal.v1.CreateSchema
+	(*DropSchema)(nil),               // 26: millrace.internal.v1.DropSchema
+	(*CreateSequence)(nil),           // 27: millrace.internal.v1.CreateSequence
+	(*AlterSequence)(nil),            // 28: millrace.internal.v1.AlterSequence
+	(*DropSequences)(nil),            // 29: millrace.internal.v1.DropSequences
+	(*CreateType)(nil),               // 30: millrace.internal.v1.CreateType
+	(*AlterType)(nil),                // 31: millrace.internal.v1.AlterType
+	(*DropTypes)(nil),                // 32: millrace.internal.v1.DropTypes
+	(*ChangeConstraints)(nil),        // 33: millrace.internal.v1.ChangeConstraints
+	(*CreateFunction)(nil),           // 34: millrace.internal.v1.CreateFunction
+	(*ChangeLocks)(nil),              // 35: millrace.internal.v1.ChangeLocks
+	(*SetNumbers)(nil),               // 36: millrace.internal.v1.SetNumbers
+	(*CommentOn)(nil),                // 37: millrace.internal.v1.CommentOn
+	(*AlterColumns)(nil),             // 38: millrace.internal.v1.AlterColumns
+	(*ViewText)(nil),                 // 39: millrace.internal.v1.ViewText
+	(*ColumnChange)(nil),             // 40: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 41: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 42: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 43: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 44: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 45: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 46: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 47: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 48: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 49: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 50: millrace.internal.v1.AlterTopic
+	(*PinAvroSchemas)(nil),           // 51: millrace.internal.v1.PinAvroSchemas
+	(*SetArchive)(nil),               // 52: millrace.internal.v1.SetArchive
+	(*TruncateStream)(nil),           // 53: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 54: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 55: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 56: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 57: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 58: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 59: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 60: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 61: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 62: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 63: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 64: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 65: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 66: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 67: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 68: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 69: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 70: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 71: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 72: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 73: millrace.internal.v1.NodeReport
+	(*ReplicaProgress)(nil),          // 74: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 75: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 76: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 77: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 78: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 79: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 80: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 81: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 82: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 83: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 84: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 85: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 86: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 87: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 88: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 89: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 90: millrace.internal.v1.GossipMeta
+	nil,                              // 91: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 92: millrace.internal.v1.RecordEventTimes.HighestEntry
+	nil,                              // 93: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 94: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 95: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 96: millrace.internal.v1.TickNotice.AppendSharesEntry
+	(*Origin)(nil),                   // 97: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 98: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 99: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 100: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 101: millrace.internal.v1.DropDashboard
+	(*PartitionConfig)(nil),          // 102: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 103: millrace.internal.v1.Member
+	(*Access)(nil),                   // 104: millrace.internal.v1.Access
+	(MemberState)(0),                 // 105: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 106: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 107: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 108: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 109: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 110: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 111: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 112: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 113: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 114: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 115: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 116: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 117: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 118: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 119: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 120: millrace.v1.Check
+	(*v1.Column)(nil),                // 121: millrace.v1.Column
+	(v1.Identity)(0),                 // 122: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 123: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 124: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 125: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 126: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 127: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 128: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 129: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 130: millrace.internal.v1.SinkDef
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	96,  // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
-	6,   // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
-	7,   // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
-	8,   // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
-	9,   // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
-	10,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
-	11,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	62,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	63,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	67,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	60,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	61,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	65,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	66,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
-	15,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
-	19,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
-	20,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
-	21,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
-	22,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
-	23,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
-	37,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	40,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	41,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	42,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	43,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	44,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	45,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	46,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	47,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	49,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	53,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	48,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	54,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	55,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	56,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	57,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	58,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	59,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	97,  // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
-	36,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
-	35,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
-	24,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
-	25,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
-	26,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
-	27,  // 44: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
-	28,  // 45: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
-	29,  // 46: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
-	30,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
-	31,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
-	32,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
-	34,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
-	33,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	50,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
-	52,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	97,  // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	7,   // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
+	8,   // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
+	9,   // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
+	10,  // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
+	11,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
+	12,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
+	63,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	64,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	68,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	61,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	62,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	66,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	67,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	16,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
+	20,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
+	21,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
+	22,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
+	23,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
+	24,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
+	38,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
+	41,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	42,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	43,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	44,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	45,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	46,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	47,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	48,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	50,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	54,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	49,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	55,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	56,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	57,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	58,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	59,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	60,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	98,  // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	37,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
+	36,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
+	25,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
+	26,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
+	27,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
+	28,  // 44: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
+	29,  // 45: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
+	30,  // 46: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
+	31,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
+	32,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
+	33,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
+	35,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
+	34,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
+	51,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	53,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
 	5,   // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
-	51,  // 55: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	98,  // 56: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	99,  // 57: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	100, // 58: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
-	13,  // 59: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
-	14,  // 60: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
-	4,   // 61: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
-	3,   // 62: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
-	16,  // 63: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
-	17,  // 64: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
-	18,  // 65: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
-	1,   // 66: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	101, // 67: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	102, // 68: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	103, // 69: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	102, // 70: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	104, // 71: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	104, // 72: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	105, // 73: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	106, // 74: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	12,  // 75: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	0,   // 76: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	90,  // 77: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	91,  // 78: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	107, // 79: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	108, // 80: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 81: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	109, // 82: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	110, // 83: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	110, // 84: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	111, // 85: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	112, // 86: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	113, // 87: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	114, // 88: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	115, // 89: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	115, // 90: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	116, // 91: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 92: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 93: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	39,  // 94: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	117, // 95: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	110, // 96: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	38,  // 97: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	118, // 98: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	119, // 99: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	118, // 100: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	120, // 101: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	121, // 102: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	122, // 103: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	123, // 104: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	92,  // 105: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	124, // 106: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	125, // 107: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	126, // 108: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	127, // 109: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	128, // 110: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 111: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	93,  // 112: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	105, // 113: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	110, // 114: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 115: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	64,  // 116: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	101, // 117: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	101, // 118: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	101, // 119: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	69,  // 120: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	102, // 121: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	2,   // 122: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	68,  // 123: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	73,  // 124: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	74,  // 125: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	94,  // 126: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	95,  // 127: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	82,  // 128: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	83,  // 129: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	104, // 130: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	72,  // 131: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	70,  // 132: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	72,  // 133: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	76,  // 134: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	80,  // 135: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	78,  // 136: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	86,  // 137: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	84,  // 138: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	71,  // 139: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	75,  // 140: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	77,  // 141: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	81,  // 142: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	79,  // 143: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	71,  // 144: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	85,  // 145: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	139, // [139:146] is the sub-list for method output_type
-	132, // [132:139] is the sub-list for method input_type
-	132, // [132:132] is the sub-list for extension type_name
-	132, // [132:132] is the sub-list for extension extendee
-	0,   // [0:132] is the sub-list for field type_name
+	6,   // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
+	52,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
+	99,  // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	100, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	101, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	14,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
+	15,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
+	4,   // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
+	3,   // 63: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
+	17,  // 64: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
+	18,  // 65: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
+	19,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
+	1,   // 67: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	102, // 68: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	103, // 69: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	104, // 70: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	103, // 71: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	105, // 72: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	105, // 73: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	106, // 74: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	107, // 75: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	13,  // 76: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	108, // 77: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	0,   // 78: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	91,  // 79: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	92,  // 80: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	109, // 81: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	110, // 82: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 83: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	111, // 84: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	112, // 85: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	112, // 86: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	113, // 87: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	114, // 88: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	115, // 89: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	116, // 90: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	117, // 91: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	117, // 92: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	118, // 93: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 94: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 95: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	40,  // 96: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	119, // 97: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	112, // 98: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	39,  // 99: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	120, // 100: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	121, // 101: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	120, // 102: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	122, // 103: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	123, // 104: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	124, // 105: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	125, // 106: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	93,  // 107: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	126, // 108: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	127, // 109: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	128, // 110: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	129, // 111: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	130, // 112: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 113: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	94,  // 114: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	106, // 115: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	112, // 116: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 117: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	65,  // 118: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	102, // 119: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	102, // 120: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	102, // 121: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	70,  // 122: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	103, // 123: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	2,   // 124: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	69,  // 125: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	74,  // 126: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	75,  // 127: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	95,  // 128: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	96,  // 129: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	83,  // 130: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	84,  // 131: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	105, // 132: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	73,  // 133: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	71,  // 134: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	73,  // 135: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	77,  // 136: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	81,  // 137: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	79,  // 138: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	87,  // 139: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	85,  // 140: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	72,  // 141: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	76,  // 142: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	78,  // 143: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	82,  // 144: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	80,  // 145: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	72,  // 146: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	86,  // 147: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	141, // [141:148] is the sub-list for method output_type
+	134, // [134:141] is the sub-list for method input_type
+	134, // [134:134] is the sub-list for extension type_name
+	134, // [134:134] is the sub-list for extension extendee
+	0,   // [0:134] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -7988,6 +8074,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_PinAvroSchemas)(nil),
 		(*Command_TruncateStream)(nil),
 		(*Command_RaiseVersion)(nil),
+		(*Command_VacuumTable)(nil),
 		(*Command_SetArchive)(nil),
 		(*Command_CreateDashboard)(nil),
 		(*Command_AlterDashboard)(nil),
@@ -8000,7 +8087,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_CancelWidening)(nil),
 		(*Command_RecordEventTimes)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[37].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[38].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
 		(*ColumnChange_Drop)(nil),
 		(*ColumnChange_SetDefault)(nil),
@@ -8015,15 +8102,15 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[43].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[57].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[44].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[58].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   94,
+			NumMessages:   95,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -132,7 +132,7 @@ func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableWidening_Phase.Descriptor instead.
 func (TableWidening_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15, 0}
 }
 
 // ClusterState is the Raft state machine's state: who is a member, what exists, and who holds which partition.
@@ -520,16 +520,17 @@ func (x *ArchiveDef) GetReadOnly() bool {
 
 // FunctionDef is a function that CREATE FUNCTION made. There is none for a call in a plan, which has the function's expression.
 type FunctionDef struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                       // from the same numbers as objects
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                    // with the types of its arguments, which tell functions of one name apart: app.f(integer,text)
-	Sql           string                 `protobuf:"bytes,3,opt,name=sql,proto3" json:"sql,omitempty"`                                      // the statement that made it
-	Body          string                 `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`                                    // its query, with the schemas of what it names
-	DependsOn     []uint64               `protobuf:"varint,5,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"` // object ids, as a ViewDef's; none where the body was a text of its own
-	Comment       string                 `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`
-	Reads         []*Former              `protobuf:"bytes,7,rep,name=reads,proto3" json:"reads,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                       // from the same numbers as objects
+	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                    // with the types of its arguments, which tell functions of one name apart: app.f(integer,text)
+	Sql            string                 `protobuf:"bytes,3,opt,name=sql,proto3" json:"sql,omitempty"`                                      // the statement that made it
+	Body           string                 `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`                                    // its query, with the schemas of what it names
+	DependsOn      []uint64               `protobuf:"varint,5,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"` // object ids, as a ViewDef's; none where the body was a text of its own
+	Comment        string                 `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`
+	Reads          []*Former              `protobuf:"bytes,7,rep,name=reads,proto3" json:"reads,omitempty"`
+	LaterFunctions []uint64               `protobuf:"varint,8,rep,packed,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"` // other roles' functions that have taken a name in the body since it was defined
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FunctionDef) Reset() {
@@ -607,6 +608,13 @@ func (x *FunctionDef) GetComment() string {
 func (x *FunctionDef) GetReads() []*Former {
 	if x != nil {
 		return x.Reads
+	}
+	return nil
+}
+
+func (x *FunctionDef) GetLaterFunctions() []uint64 {
+	if x != nil {
+		return x.LaterFunctions
 	}
 	return nil
 }
@@ -1613,6 +1621,8 @@ type StreamDef struct {
 	KeyName            string                 `protobuf:"bytes,14,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"`                                                                                                            // of a table's primary key; empty: as after the table
 	ChangelogOf        uint64                 `protobuf:"varint,15,opt,name=changelog_of,json=changelogOf,proto3" json:"changelog_of,omitempty"`                                                                                               // ID of the materialized view or table whose changes the cluster appends to this stream
 	Widening           *TableWidening         `protobuf:"bytes,160,opt,name=widening,proto3" json:"widening,omitempty"`                                                                                                                        // of a table; absent if it has never been fenced
+	LaterFunctions     []*LaterFunction       `protobuf:"bytes,170,rep,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"`
+	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"` // of a table: its log is compacted up to this tick, whatever its size
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1759,6 +1769,73 @@ func (x *StreamDef) GetWidening() *TableWidening {
 	return nil
 }
 
+func (x *StreamDef) GetLaterFunctions() []*LaterFunction {
+	if x != nil {
+		return x.LaterFunctions
+	}
+	return nil
+}
+
+func (x *StreamDef) GetVacuumTick() uint64 {
+	if x != nil {
+		return x.VacuumTick
+	}
+	return 0
+}
+
+// LaterFunction is a function that a stored expression must not call, because it got its name after the expression was defined.
+type LaterFunction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Expression    string                 `protobuf:"bytes,1,opt,name=expression,proto3" json:"expression,omitempty"`
+	Function      uint64                 `protobuf:"varint,2,opt,name=function,proto3" json:"function,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LaterFunction) Reset() {
+	*x = LaterFunction{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LaterFunction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LaterFunction) ProtoMessage() {}
+
+func (x *LaterFunction) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LaterFunction.ProtoReflect.Descriptor instead.
+func (*LaterFunction) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *LaterFunction) GetExpression() string {
+	if x != nil {
+		return x.Expression
+	}
+	return ""
+}
+
+func (x *LaterFunction) GetFunction() uint64 {
+	if x != nil {
+		return x.Function
+	}
+	return 0
+}
+
 // TableWidening is the state of the latest widening of a table's log.
 type TableWidening struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1774,7 +1851,7 @@ type TableWidening struct {
 
 func (x *TableWidening) Reset() {
 	*x = TableWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1786,7 +1863,7 @@ func (x *TableWidening) String() string {
 func (*TableWidening) ProtoMessage() {}
 
 func (x *TableWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1799,7 +1876,7 @@ func (x *TableWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableWidening.ProtoReflect.Descriptor instead.
 func (*TableWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TableWidening) GetPhase() TableWidening_Phase {
@@ -1856,7 +1933,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +1945,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +1958,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Session) GetNode() string {
@@ -1918,7 +1995,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2007,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2020,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -1992,7 +2069,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2081,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2094,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -2102,7 +2179,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2191,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2204,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -2236,13 +2313,15 @@ type ViewDef struct {
 	Inputs           []*ViewInput  `protobuf:"bytes,151,rep,name=inputs,proto3" json:"inputs,omitempty"`                                              // the inputs that have been widened since the view was planned
 	Widening         *ViewWidening `protobuf:"bytes,152,opt,name=widening,proto3" json:"widening,omitempty"`                                          // set if the view was created by WidenView
 	NotWidened       string        `protobuf:"bytes,153,opt,name=not_widened,json=notWidened,proto3" json:"not_widened,omitempty"`                    // why the last attempt to widen the view was abandoned
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The privileges that planning required, if the view reads a plain view. Views from before cluster version 18 have none.
+	CheckedReads  []*CheckedRead `protobuf:"bytes,170,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2333,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2346,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -2473,6 +2552,74 @@ func (x *ViewDef) GetNotWidened() string {
 	return ""
 }
 
+func (x *ViewDef) GetCheckedReads() []*CheckedRead {
+	if x != nil {
+		return x.CheckedReads
+	}
+	return nil
+}
+
+// CheckedRead is a relation on which a view needs SELECT.
+type CheckedRead struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"`
+	Through       uint64                 `protobuf:"varint,2,opt,name=through,proto3" json:"through,omitempty"` // the plain view whose owner needs the privilege; 0: the view's own owner
+	Digest        uint64                 `protobuf:"fixed64,3,opt,name=digest,proto3" json:"digest,omitempty"`  // of the object's text, if it is a plain view: see catalog.DigestOf
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckedRead) Reset() {
+	*x = CheckedRead{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckedRead) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckedRead) ProtoMessage() {}
+
+func (x *CheckedRead) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
+func (*CheckedRead) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CheckedRead) GetObject() uint64 {
+	if x != nil {
+		return x.Object
+	}
+	return 0
+}
+
+func (x *CheckedRead) GetThrough() uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
+func (x *CheckedRead) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
 // ViewInput redirects the scans of a plan to a wider copy of the view that they name.
 type ViewInput struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2486,7 +2633,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2498,7 +2645,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2511,7 +2658,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -2554,7 +2701,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2713,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2726,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -2620,7 +2767,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2779,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2792,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -2718,7 +2865,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2877,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2890,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -2796,7 +2943,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2808,7 +2955,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2821,7 +2968,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -2883,7 +3030,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3042,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3055,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -2979,7 +3126,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3138,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3151,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -3041,7 +3188,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3053,7 +3200,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3066,7 +3213,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -3153,7 +3300,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"ArchiveDef\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x19\n" +
 	"\bsince_us\x18\x02 \x01(\x03R\asinceUs\x12\x1b\n" +
-	"\tread_only\x18\x03 \x01(\bR\breadOnly\"\xc4\x01\n" +
+	"\tread_only\x18\x03 \x01(\bR\breadOnly\"\xed\x01\n" +
 	"\vFunctionDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3162,7 +3309,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"depends_on\x18\x05 \x03(\x04R\tdependsOn\x12\x18\n" +
 	"\acomment\x18\x06 \x01(\tR\acomment\x122\n" +
-	"\x05reads\x18\a \x03(\v2\x1c.millrace.internal.v1.FormerR\x05reads\"I\n" +
+	"\x05reads\x18\a \x03(\v2\x1c.millrace.internal.v1.FormerR\x05reads\x12'\n" +
+	"\x0flater_functions\x18\b \x03(\x04R\x0elaterFunctions\"I\n" +
 	"\tSchemaDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -3268,7 +3416,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\x84\b\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xf5\b\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
 	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x10\n" +
@@ -3290,7 +3438,10 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x13constraint_comments\x18\r \x03(\v27.millrace.internal.v1.StreamDef.ConstraintCommentsEntryR\x12constraintComments\x12\x19\n" +
 	"\bkey_name\x18\x0e \x01(\tR\akeyName\x12!\n" +
 	"\fchangelog_of\x18\x0f \x01(\x04R\vchangelogOf\x12@\n" +
-	"\bwidening\x18\xa0\x01 \x01(\v2#.millrace.internal.v1.TableWideningR\bwidening\x1a:\n" +
+	"\bwidening\x18\xa0\x01 \x01(\v2#.millrace.internal.v1.TableWideningR\bwidening\x12M\n" +
+	"\x0flater_functions\x18\xaa\x01 \x03(\v2#.millrace.internal.v1.LaterFunctionR\x0elaterFunctions\x12 \n" +
+	"\vvacuum_tick\x18\xab\x01 \x01(\x04R\n" +
+	"vacuumTick\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -3299,7 +3450,12 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aE\n" +
 	"\x17ConstraintCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x98\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +
+	"\rLaterFunction\x12\x1e\n" +
+	"\n" +
+	"expression\x18\x01 \x01(\tR\n" +
+	"expression\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\x04R\bfunction\"\x98\x02\n" +
 	"\rTableWidening\x12?\n" +
 	"\x05phase\x18\x01 \x01(\x0e2).millrace.internal.v1.TableWidening.PhaseR\x05phase\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\x12\x12\n" +
@@ -3345,7 +3501,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\x80\t\n" +
+	" \x01(\bR\tunchecked\"\xc9\t\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3386,10 +3542,15 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x06inputs\x18\x97\x01 \x03(\v2\x1f.millrace.internal.v1.ViewInputR\x06inputs\x12?\n" +
 	"\bwidening\x18\x98\x01 \x01(\v2\".millrace.internal.v1.ViewWideningR\bwidening\x12 \n" +
 	"\vnot_widened\x18\x99\x01 \x01(\tR\n" +
-	"notWidened\x1a;\n" +
+	"notWidened\x12G\n" +
+	"\rchecked_reads\x18\xaa\x01 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"W\n" +
+	"\vCheckedRead\x12\x16\n" +
+	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x18\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\x06R\x06digest\"p\n" +
 	"\tViewInput\x12\x18\n" +
 	"\aplanned\x18\x01 \x01(\x04R\aplanned\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12!\n" +
@@ -3476,7 +3637,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(TableWidening_Phase)(0), // 1: millrace.internal.v1.TableWidening.Phase
@@ -3494,98 +3655,102 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*Member)(nil),           // 13: millrace.internal.v1.Member
 	(*PartitionConfig)(nil),  // 14: millrace.internal.v1.PartitionConfig
 	(*StreamDef)(nil),        // 15: millrace.internal.v1.StreamDef
-	(*TableWidening)(nil),    // 16: millrace.internal.v1.TableWidening
-	(*Session)(nil),          // 17: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),     // 18: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),        // 19: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),    // 20: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),          // 21: millrace.internal.v1.ViewDef
-	(*ViewInput)(nil),        // 22: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 23: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 24: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 25: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 26: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 27: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 28: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 29: millrace.internal.v1.IndexDef
-	nil,                      // 30: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 31: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 32: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 33: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 34: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 35: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 36: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 37: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 38: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 39: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 40: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 41: millrace.internal.v1.Access
-	(*Change)(nil),           // 42: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 43: millrace.internal.v1.DashboardDef
-	(*v1.Check)(nil),         // 44: millrace.v1.Check
-	(*v1.Stream)(nil),        // 45: millrace.v1.Stream
-	(*v1.Column)(nil),        // 46: millrace.v1.Column
+	(*LaterFunction)(nil),    // 16: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),    // 17: millrace.internal.v1.TableWidening
+	(*Session)(nil),          // 18: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),     // 19: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),        // 20: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),    // 21: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),          // 22: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),      // 23: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 24: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 25: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 26: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 27: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 28: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 29: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),           // 30: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 31: millrace.internal.v1.IndexDef
+	nil,                      // 32: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 33: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 34: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 35: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 36: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 37: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 38: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 39: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 40: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 41: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 42: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 43: millrace.internal.v1.Access
+	(*Change)(nil),           // 44: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 45: millrace.internal.v1.DashboardDef
+	(*v1.Check)(nil),         // 46: millrace.v1.Check
+	(*v1.Stream)(nil),        // 47: millrace.v1.Stream
+	(*v1.Column)(nil),        // 48: millrace.v1.Column
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	13, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
 	14, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	15, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	21, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	27, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	25, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	26, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	22, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	29, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	27, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	28, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
 	12, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
 	8,  // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	9,  // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	11, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	41, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	42, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	43, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	44, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	5,  // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	6,  // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	7,  // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	18, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	19, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	4,  // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	3,  // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	43, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
-	28, // 20: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	44, // 21: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	30, // 22: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	31, // 23: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	32, // 24: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	33, // 25: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	45, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	30, // 20: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	46, // 21: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	32, // 22: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	33, // 23: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	34, // 24: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	35, // 25: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
 	10, // 26: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
 	0,  // 27: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	45, // 28: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	34, // 29: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	47, // 28: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	36, // 29: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
 	10, // 30: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	35, // 31: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	19, // 32: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	20, // 33: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	17, // 34: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	36, // 35: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	16, // 36: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	1,  // 37: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	17, // 38: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	44, // 39: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	46, // 40: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	29, // 41: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	28, // 42: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	24, // 43: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	37, // 44: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	4,  // 45: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	22, // 46: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	23, // 47: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	38, // 48: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	39, // 49: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	46, // 50: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	28, // 51: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	40, // 52: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	17, // 53: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	37, // 31: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	20, // 32: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	21, // 33: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	18, // 34: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	38, // 35: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	17, // 36: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	16, // 37: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	1,  // 38: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	18, // 39: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	46, // 40: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	48, // 41: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	31, // 42: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	30, // 43: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	26, // 44: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	39, // 45: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	4,  // 46: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	24, // 47: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	25, // 48: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	23, // 49: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	40, // 50: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	41, // 51: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	48, // 52: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	30, // 53: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	42, // 54: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	18, // 55: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -3601,7 +3766,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

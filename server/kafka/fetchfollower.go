@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -31,7 +30,7 @@ const (
 
 // redirect directs the client to a follower in its zone, if this node is the leader and there is one. The position must be in range.
 func (f *fetching) redirect(t *topic, p *fetched) bool {
-	if f.rack == "" || f.near || p.unsure || p.records.size > 0 || t.groupOffsets || !catalog.Upgraded(t.of.state) {
+	if f.rack == "" || f.near || p.unsure || p.records.size > 0 || t.groupOffsets {
 		return false
 	}
 	at, _ := t.place(int(p.index))

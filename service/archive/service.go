@@ -33,7 +33,6 @@ const (
 // Coordinator changes the cluster's state.
 type Coordinator interface {
 	Propose(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error)
-	RequireUpgrade(feature string) error
 }
 
 // Deps is what the Service needs.
@@ -62,9 +61,6 @@ func (s *Service) Register(r grpc.ServiceRegistrar) { internalv1.RegisterTiering
 func (s *Service) Set(ctx context.Context, url string) error {
 	if !strings.Contains(url, "://") && !filepath.IsAbs(url) {
 		return fault.New(fault.Invalid, "%q is a relative path; give the absolute path that the directory has on every node", url)
-	}
-	if err := s.Coord.RequireUpgrade("tiered storage"); err != nil {
-		return err
 	}
 	store, err := s.Location.Open(url)
 	if err != nil {

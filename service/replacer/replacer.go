@@ -111,7 +111,7 @@ func unrecorded(c *catalogcache.Snapshot, d *internalv1.ViewDef) bool {
 	if d.ReplacedBy != 0 {
 		d = c.Views[ids.StreamID(d.ReplacedBy)]
 	}
-	return d.GetSwapIndex() != 0 && d.FirstTick == 0 && catalog.Upgraded(c.State)
+	return d.GetSwapIndex() != 0 && d.FirstTick == 0
 }
 
 func (r *Replacer) replaceViews(ctx context.Context, c *catalogcache.Snapshot, since map[uint64]time.Time) {

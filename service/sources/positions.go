@@ -64,10 +64,6 @@ func textValue(s string) record.Value { return record.Value{Type: record.Text, B
 
 // takeOver fences the previous task of a job and returns the checkpoint from which this task continues.
 func (r *Runner) takeOver(ctx context.Context, j *Job) (*positionStore, error) {
-	// The previous release can read neither the positions nor the batches that a source writes. The error is retryable, so that the source waits.
-	if err := r.RequireUpgrade("running a source"); err != nil {
-		return nil, fault.New(fault.Unavailable, "%v", err)
-	}
 	ctx, cancel := context.WithTimeout(ctx, clusterPatience)
 	defer cancel()
 	if err := r.MakeInternal(ctx, createPositions); err != nil {

@@ -34,8 +34,6 @@ type Deps struct {
 	Gateway  reading.Gateway
 	Follower reading.Follower
 	Legacy   LegacyPositions
-	// RequireUpgrade returns an error that names the feature until all nodes are upgraded.
-	RequireUpgrade func(feature string) error
 
 	TempDir        string
 	MaxRecord      int   // bytes

@@ -14,9 +14,6 @@ import (
 // a superuser may cancel those of a superuser.
 func (ex *Executor) CancelStatement(ctx context.Context, st *syntax.CancelStatement) (string, error) {
 	const tag = "CANCEL STATEMENT"
-	if err := ex.cfg.Versions.RequireUpgrade(tag); err != nil {
-		return "", err
-	}
 	target, err := ex.findStatement(ctx, st.ID)
 	if err != nil {
 		return "", err

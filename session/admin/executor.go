@@ -14,11 +14,6 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// Versions rejects a feature that some node of the cluster lacks.
-type Versions interface {
-	RequireUpgrade(feature string) error
-}
-
 // Auditor records an administrative action.
 type Auditor interface {
 	Succeeded(who access.Identity, action, object string)
@@ -43,7 +38,6 @@ type Receivers interface {
 // Config lists the components that an Executor uses.
 type Config struct {
 	Catalog    *catalogcache.Applied
-	Versions   Versions
 	Auditor    Auditor
 	Statements Statements
 	Groups     Groups

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -26,7 +25,7 @@ func (ex *Executor) ResetOffsets(ctx context.Context, st *syntax.ResetOffsets, o
 	if ex.tx.InBlock() {
 		return "", fault.SQL(fault.Conflict, "25001", "%s cannot run inside a transaction block; it takes effect immediately, so end the transaction first", tag)
 	}
-	if err := cmp.Or(ex.tx.Writable(tag), ex.cfg.Versions.RequireUpgrade(tag)); err != nil {
+	if err := ex.tx.Writable(tag); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, ex.tx.Timeout())

@@ -79,6 +79,8 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.RenameConstraint](): statementRule(func(pr *Principal, st *syntax.RenameConstraint) error { return pr.Owns(st.Table) }),
 	reflect.TypeFor[*syntax.AlterSequence]():    statementRule(func(pr *Principal, st *syntax.AlterSequence) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.AlterReplacement](): statementRule(func(pr *Principal, st *syntax.AlterReplacement) error { return pr.Owns(st.Name) }),
+	reflect.TypeFor[*syntax.RebuildView]():      statementRule(func(pr *Principal, st *syntax.RebuildView) error { return pr.Owns(st.Name) }),
+	reflect.TypeFor[*syntax.SetBarrier]():       statementRule(func(pr *Principal, st *syntax.SetBarrier) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.AlterPartitions]():  statementRule(func(pr *Principal, st *syntax.AlterPartitions) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.Rename]():           statementRule((*Principal).MayRename),
 	reflect.TypeFor[*syntax.Comment]():          statementRule((*Principal).mayComment),

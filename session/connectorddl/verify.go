@@ -14,9 +14,6 @@ var VerifyFields = record.Schema{result.BigInt("rows"), result.BigInt("missing")
 
 // Verify compares a captured table or a sink with the other system.
 func (ex *Executor) Verify(ctx context.Context, st *syntax.Verify, out result.Output) (string, error) {
-	if err := ex.cluster.RequireUpgrade("VERIFY"); err != nil {
-		return "", err
-	}
 	compare := ex.verifyTable
 	if st.Kind == syntax.ObjectSink {
 		compare = ex.verifySink
@@ -33,9 +30,6 @@ func (ex *Executor) Verify(ctx context.Context, st *syntax.Verify, out result.Ou
 
 // Resync repairs the differences that Verify reports.
 func (ex *Executor) Resync(ctx context.Context, st *syntax.Resync, out result.Output) (string, error) {
-	if err := ex.cluster.RequireUpgrade("RESYNC"); err != nil {
-		return "", err
-	}
 	if st.Kind == syntax.ObjectSink {
 		return "ALTER SINK", ex.resyncSink(ctx, st, out)
 	}

@@ -51,9 +51,6 @@ func (ex *Executor) createReader(ctx context.Context, text string, out result.Ou
 
 // createChangelog creates the stream for a relation's changes and returns its name, or "" if another session was faster.
 func (ex *Executor) createChangelog(ctx context.Context, of *sql.Object) (string, error) {
-	if err := ex.cluster.RequireUpgrade("CHANGELOG"); err != nil {
-		return "", err
-	}
 	c := ex.catalog.Snapshot()
 	def := c.Views[ids.StreamID(of.ID)]
 	if def == nil || c.Internal(of) {
@@ -65,6 +62,10 @@ func (ex *Executor) createChangelog(ctx context.Context, of *sql.Object) (string
 	name := base
 	for n := 1; c.Taken(name); n++ {
 		name = base + strconv.Itoa(n)
+	}
+	// The stream outlives its first reader, which may be a temporary view of a role that can create nothing permanent.
+	if ex.auth.Owns(of.Name) != nil && c.Policy.MayCreate(ex.auth.Current(), name) != nil {
+		return "", fault.New(fault.Denied, "permission denied to start recording the changes of %q; its owner, or a role with CREATE on its schema, must create the first view with CHANGELOG FROM", of.Name)
 	}
 	stream, err := sql.ChangelogStream(name, c.Objects[ids.StreamID(of.ID)], def.Columns)
 	if err == nil {

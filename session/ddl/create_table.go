@@ -39,11 +39,6 @@ func (ex *Executor) CreateStream(ctx context.Context, st *syntax.CreateStream, o
 	if err != nil {
 		return "", err
 	}
-	if len(configs) > 0 {
-		if err := ex.cluster.RequireUpgrade("tiered storage"); err != nil {
-			return "", err
-		}
-	}
 	def, err := sql.StreamOf(st)
 	if err != nil {
 		return "", err
@@ -144,9 +139,6 @@ func (ex *Executor) CreateTable(ctx context.Context, st *syntax.CreateTable, out
 	if err := cmp.Or(ex.temp.registerTable(log, st.OnCommit), ex.alter.nameKey(log, st.KeyName)); err != nil {
 		return "", err
 	}
-	if err := ex.checkTableWidth(def); err != nil {
-		return "", err
-	}
 	res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: log, IfNotExists: st.IfNotExists, Sequences: sequences}}})
 	if err != nil {
 		return "", err
@@ -187,9 +179,6 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 	}
 	log := &internalv1.StreamDef{Stream: def, Sql: st.Text(), NextNumber: st.FirstNumber()}
 	if err := ex.temp.registerTable(log, st.OnCommit); err != nil {
-		return "", err
-	}
-	if err := ex.checkTableWidth(def); err != nil {
 		return "", err
 	}
 	res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: log, IfNotExists: st.IfNotExists}}})

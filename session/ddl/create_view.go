@@ -160,7 +160,13 @@ func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v
 	if err := ex.tx.CommitBeforeCreate(ctx, st.Name, st.Replace); err != nil {
 		return nil, err
 	}
+	if create.Def.CheckedReads, err = ex.names.CheckedReads(ex.catalog.Snapshot(), &sql.Object{Name: st.Name, Text: st.Text(), DependsOn: v.depends}); err != nil {
+		return nil, err
+	}
 	if st.Replace { // after the commit, which may drop dependents
+		if res, err := ex.keepUnchanged(ctx, create.Def); res != nil || err != nil {
+			return res, err
+		}
 		if err := ex.planReplacement(ctx, create); err != nil {
 			return nil, err
 		}
@@ -181,6 +187,11 @@ type checkedView struct {
 func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainView, out result.Output) (string, error) {
 	if err := ex.tx.BeginDDL("CREATE VIEW"); err != nil {
 		return "", err
+	}
+	if st.HasOptions() { // the previous release could not parse the stored text
+		if err := ex.cluster.RequireUpgrade("security_barrier"); err != nil {
+			return "", err
+		}
 	}
 	err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (checkedView, error) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/javascript"
@@ -27,7 +26,7 @@ func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunctio
 	if err != nil {
 		return "", err
 	}
-	if err := ex.checkUserCode(st); err != nil {
+	if err := checkJavaScript(st); err != nil {
 		return "", err
 	}
 	def := &internalv1.FunctionDef{Name: st.Signature(), Sql: st.Text(), Body: st.StoredBody()}
@@ -63,19 +62,12 @@ func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunctio
 	return tag, ex.tx.Created(tag, def.Name, out)
 }
 
-// checkUserCode checks what the binder cannot: that all nodes can run an aggregate or a JavaScript function, and the JavaScript syntax.
-func (ex *Executor) checkUserCode(st *syntax.CreateFunction) error {
-	state := ex.catalog.Snapshot().State
-	switch {
-	case st.Aggregate != nil:
-		return catalog.RequireUpgrade(state, st.Tag())
-	case st.JavaScript:
-		if err := catalog.RequireUpgrade(state, "LANGUAGE javascript"); err != nil {
-			return err
-		}
-		return javascript.Check(&javascript.Function{Name: st.Name, Source: st.JavaScriptSource()})
+// checkJavaScript checks the syntax of a JavaScript function, which the binder cannot.
+func checkJavaScript(st *syntax.CreateFunction) error {
+	if st.Aggregate != nil || !st.JavaScript {
+		return nil
 	}
-	return nil
+	return javascript.Check(&javascript.Function{Name: st.Name, Source: st.JavaScriptSource()})
 }
 
 // sameShape rejects a replacement of a function that would break existing calls.

@@ -36,9 +36,7 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 	})
 	_, _, err := catalog.Try(before.State, createViewCommand(create))
 	if fault.HasReason(err, catalog.ReasonDependents) {
-		if err = ex.cluster.RequireUpgrade("replacing a view that other objects read"); err == nil {
-			create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def)
-		}
+		create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def)
 	}
 	if err != nil {
 		return err
@@ -92,8 +90,12 @@ func (ex *Executor) replan(c *catalogcache.Snapshot, view *sql.Object) (*interna
 	if err := runnable(view.Name, p); err != nil {
 		return nil, err
 	}
+	reads, err := ex.names.CheckedReads(c, view)
+	if err != nil {
+		return nil, err
+	}
 	encoded, err := plan.Marshal(p)
-	return &internalv1.RebuiltView{Replaces: view.ID, Plan: encoded, DependsOn: depends}, err
+	return &internalv1.RebuiltView{Replaces: view.ID, Plan: encoded, DependsOn: depends, CheckedReads: reads}, err
 }
 
 // errBreaksDependent keeps the SQLSTATE of err, but not its position, which is in the dependent's text.

@@ -58,11 +58,6 @@ func (al *Alterer) AlterRelation(ctx context.Context, st *syntax.AlterColumns, o
 	if len(settings) == 0 {
 		return al.alterColumns(ctx, st, out)
 	}
-	if settings[partition.ConfigLocalRetention] != "" || settings[partition.ConfigArchive] != "" {
-		if err := al.cluster.RequireUpgrade("tiered storage"); err != nil {
-			return "", err
-		}
-	}
 	tag := "ALTER TABLE"
 	if st.Kind == syntax.ObjectStream {
 		tag = "ALTER STREAM"

@@ -114,10 +114,6 @@ func (sb *subjects) pinSubject(ctx context.Context, def *millracev1.Stream, subj
 	if def.Format != record.FormatAvro {
 		return nil
 	}
-	// Checked first, so that the registry gets no entry that older nodes cannot read.
-	if err := sb.cluster.RequireUpgrade("format avro"); err != nil {
-		return err
-	}
 	if subject != nil {
 		def.Reading.AvroReader, def.Reading.AvroWriter = subject.ID, subject.ID
 		byID := func(a, b *millracev1.AvroSchema) int { return cmp.Compare(a.Id, b.Id) }

@@ -9,7 +9,6 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -41,9 +40,6 @@ func (ex *Executor) AlterPartitions(ctx context.Context, st *syntax.AlterPartiti
 	if st.Partitions == c.Width(o) {
 		return tag, out.Notice("00000", fmt.Sprintf("%s %q already has %d partitions", o.Kind, o.Name, st.Partitions))
 	}
-	if err := ex.cluster.RequireUpgrade("changing the number of partitions"); err != nil {
-		return "", err
-	}
 	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {
 		return "", err
 	}
@@ -73,12 +69,4 @@ func checkWidening(c *catalogcache.Snapshot, o *sql.Object, width int) error {
 			o.Kind, o.Name, have, width, 2*have)
 	}
 	return catalog.CheckWidth(c.State, o.Name, width)
-}
-
-// checkTableWidth rejects a table with its own width during an upgrade, because the previous release knows the field and would ignore it.
-func (ex *Executor) checkTableWidth(def *millracev1.Stream) error {
-	if def.Topic == nil {
-		return nil
-	}
-	return ex.cluster.RequireUpgrade("the option partitions of a table")
 }

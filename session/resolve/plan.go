@@ -4,9 +4,11 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/sql"
@@ -95,4 +97,25 @@ func (g guardedCatalog) UserType(name string) *syntax.UserType {
 func (nr *Resolver) AsOwner(c *catalogcache.Snapshot, view *sql.Object) sql.Catalog {
 	owner := c.Policy.OwnerOf(access.Object{Class: access.Relation, Name: view.Name, Kind: string(view.Kind)})
 	return guardedCatalog{c, pgcatalog.New(nr.System), New(nr.catalog, authz.New(nr.catalog, owner), nr.System), nil}
+}
+
+// recordingCatalog records privilege checks instead of performing them.
+type recordingCatalog struct {
+	guardedCatalog
+	recorder *catalogcache.ReadRecorder
+}
+
+// Allow implements sql.Guard.
+func (r recordingCatalog) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
+	return r.recorder.Allow(o, want, through)
+}
+
+// CheckedReads returns the value of ViewDef.CheckedReads, which stays empty while nodes of the previous release would reject it.
+func (nr *Resolver) CheckedReads(c *catalogcache.Snapshot, view *sql.Object) ([]*internalv1.CheckedRead, error) {
+	if !catalog.Upgraded(c.State) || !c.ReadsPlainView(view.DependsOn) {
+		return nil, nil
+	}
+	var r catalogcache.ReadRecorder
+	_, _, err := sql.Replan(view, recordingCatalog{guardedCatalog{c, pgcatalog.New(nr.System), nr, nil}, &r})
+	return r.Reads, err
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
@@ -53,7 +52,7 @@ func (c *changer) allowsBulk() bool {
 			}
 		}
 	}
-	return catalog.Upgraded(c.wr.catalog.Snapshot().State)
+	return true
 }
 
 // runBulk runs the statement as a bulk transaction. If a row rules that out, it falls back to the ordinary path.

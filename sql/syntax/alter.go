@@ -99,6 +99,12 @@ func (c *cursor) alterRelation(r *Rename) (Statement, error) {
 	if w := c.word(c.i); (w == "wait" || w == "cancel") && (r.Kind == ObjectView || r.Kind == ObjectAlert) {
 		return c.alterReplacement(r)
 	}
+	if r.Kind == ObjectView && c.accept("rebuild") {
+		return &RebuildView{Base: r.Base, Name: r.Name, IfExists: r.IfExists}, c.finish()
+	}
+	if w := c.word(c.i); r.Kind == ObjectPlainView && (w == "reset" || w == "set" && c.word(c.i+1) != "schema") {
+		return c.setBarrier(r)
+	}
 	if r.Kind == ObjectAlert && c.word(c.i) != "rename" {
 		return c.alterAlert(r)
 	}

@@ -9,6 +9,13 @@ type AlterReplacement struct {
 	Cancel   bool
 }
 
+// RebuildView is ALTER MATERIALIZED VIEW [IF EXISTS] name REBUILD.
+type RebuildView struct {
+	Base
+	Name     string
+	IfExists bool
+}
+
 func (c *cursor) alterReplacement(r *Rename) (Statement, error) {
 	s := &AlterReplacement{Base: r.Base, Kind: r.Kind, Name: r.Name, IfExists: r.IfExists, Cancel: c.accept("cancel", "replacement")}
 	if !s.Cancel && !c.accept("wait", "for", "replacement") {

@@ -186,17 +186,26 @@ func (v *CreateView) lifetime(o Option) (int64, error) {
 
 // CreatePlainView is CREATE [OR REPLACE] VIEW name [(columns)] AS SELECT ...: a name for a query, which becomes a part of each
 // statement that reads it.
-type CreatePlainView struct{ CreateView }
+type CreatePlainView struct {
+	CreateView
+	Barrier bool // the option security_barrier
+
+	options Span // of WITH (...); empty before AS if there is none
+}
 
 // createPlainView parses what stands behind VIEW.
 func (c *cursor) createPlainView(replace bool) (*CreatePlainView, error) {
-	v := &CreatePlainView{CreateView{Base: c.base(), Replace: replace}}
+	v := &CreatePlainView{CreateView: CreateView{Base: c.base(), Replace: replace}}
 	if err := c.viewName(&v.CreateView, ObjectPlainView); err != nil {
 		return nil, err
 	}
-	if c.word(c.i) == "with" {
-		return nil, c.src.Unsupported(c.Pos(), "omit the options", "options of CREATE VIEW are not supported")
+	if v.options.From = c.Pos(); c.accept("with") {
+		var err error
+		if v.Barrier, err = c.barrierOption(); err != nil {
+			return nil, err
+		}
 	}
+	v.options.To = c.Pos()
 	if i := len(c.tokens) - 1; c.word(i) == "option" && c.word(i-1) == "check" {
 		return nil, c.src.Unsupported(c.tokens[i-1].from, "insert into the tables that it reads", "WITH CHECK OPTION is not supported")
 	}

@@ -64,6 +64,8 @@ type Source struct {
 
 	// Made has the functions that a text may call which is kept with a table; nil: Names has them.
 	Made *Functions
+	// Ignores reports whether a stored text must not call the function with an ID, because its calls were resolved without it. It may be nil.
+	Ignores func(function uint64) bool
 
 	database  string                     // Parser's
 	tokens    []token                    // those of the text
@@ -75,7 +77,9 @@ type Source struct {
 }
 
 // Again returns a text that may call what this one may.
-func (s *Source) Again(text string) *Source { return &Source{Text: text, Made: s.Functions()} }
+func (s *Source) Again(text string) *Source {
+	return &Source{Text: text, Made: s.Functions(), Ignores: s.Ignores}
+}
 
 // Functions returns those that the text may call; nil: none.
 func (s *Source) Functions() *Functions {

@@ -416,8 +416,10 @@ type Stream struct {
 	// By partition, for those that were added to a stream with a watermark: records are late as if the partition had already seen this event time.
 	InheritedEventTimes map[uint32]int64 `protobuf:"bytes,150,rep,name=inherited_event_times,json=inheritedEventTimes,proto3" json:"inherited_event_times,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	EventTimesTick      uint64           `protobuf:"varint,151,opt,name=event_times_tick,json=eventTimesTick,proto3" json:"event_times_tick,omitempty"` // inherited_event_times covers the extents whose after_tick is at most this
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The object was created before cluster version 17, and the HTTP ingest endpoints keep that time's rules for it.
+	LenientIngest bool `protobuf:"varint,170,opt,name=lenient_ingest,json=lenientIngest,proto3" json:"lenient_ingest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Stream) Reset() {
@@ -637,6 +639,13 @@ func (x *Stream) GetEventTimesTick() uint64 {
 		return x.EventTimesTick
 	}
 	return 0
+}
+
+func (x *Stream) GetLenientIngest() bool {
+	if x != nil {
+		return x.LenientIngest
+	}
+	return false
 }
 
 // Avro holds the registry's schemas that a stream's records are decoded with. Entries are only added, and none changes how a record that
@@ -1996,7 +2005,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x16DescribeStreamResponse\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.millrace.v1.RouteR\x06routes\x12(\n" +
-	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xb8\b\n" +
+	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xe0\b\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -2027,7 +2036,8 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\ttruncated\x18\x18 \x01(\bR\ttruncated\x12\"\n" +
 	"\rmax_behind_us\x18\x19 \x01(\x03R\vmaxBehindUs\x12a\n" +
 	"\x15inherited_event_times\x18\x96\x01 \x03(\v2,.millrace.v1.Stream.InheritedEventTimesEntryR\x13inheritedEventTimes\x12)\n" +
-	"\x10event_times_tick\x18\x97\x01 \x01(\x04R\x0eeventTimesTick\x1aF\n" +
+	"\x10event_times_tick\x18\x97\x01 \x01(\x04R\x0eeventTimesTick\x12&\n" +
+	"\x0elenient_ingest\x18\xaa\x01 \x01(\bR\rlenientIngest\x1aF\n" +
 	"\x18InheritedEventTimesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x91\x01\n" +

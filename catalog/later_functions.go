@@ -1,0 +1,85 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/access"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+)
+
+// Stored SQL text is bound at each use, so a new overload could change what it computes. Views and functions with dependencies call only the functions
+// that they depend on. The other texts have no such list, and record the functions that they must ignore.
+
+// hideFromEarlierCalls keeps a function that has just got its name out of the existing calls of that name.
+func (a *application) hideFromEarlierCalls(f *internalv1.FunctionDef) {
+	if a.cmd.Version <= version20086f11 {
+		return
+	}
+	calls := a.callsOf(f.Name)
+	for at, s := range a.st.Streams {
+		texts := slices.DeleteFunc(expressionsOf(s), func(text string) bool { return !calls.MatchString(text) })
+		if len(texts) == 0 || isLane(s) {
+			continue
+		}
+		def := editStream(s)
+		def.LaterFunctions = slices.DeleteFunc(def.LaterFunctions, func(l *internalv1.LaterFunction) bool { return a.function(l.Function) < 0 })
+		for _, text := range texts {
+			def.LaterFunctions = append(def.LaterFunctions, &internalv1.LaterFunction{Expression: text, Function: f.Id})
+		}
+		a.setStream(at, def)
+	}
+	// As in PostgreSQL, a body in quotes sees new overloads, but only those whose owner could replace that body anyway.
+	policy := access.NewPolicy(a.st.Access)
+	owner := policy.Owner(access.Object{Class: access.Relation, Name: f.Name})
+	if owner == 0 || policy.RoleByID(owner).GetSuperuser() {
+		return
+	}
+	for at, caller := range a.st.Functions {
+		if calls.MatchString(caller.Sql+" "+caller.Body) && !policy.Member(owner, policy.Owner(access.Object{Class: access.Relation, Name: caller.Name})) {
+			def := a.editFunction(at)
+			def.LaterFunctions = append(slices.DeleteFunc(def.LaterFunctions, func(id uint64) bool { return id == f.Id || a.function(id) < 0 }), f.Id)
+		}
+	}
+}
+
+// expressionsOf returns the texts of the defaults, generated columns, checks and index predicates of a stream or table.
+func expressionsOf(s *internalv1.StreamDef) (texts []string) {
+	for _, c := range s.Stream.Columns {
+		texts = append(texts, c.Default, c.Generated)
+	}
+	for _, c := range s.Stream.Checks {
+		texts = append(texts, c.Expression)
+	}
+	for _, u := range s.Uniques {
+		texts = append(texts, u.Where.GetExpression())
+	}
+	return slices.DeleteFunc(texts, func(text string) bool { return text == "" })
+}
+
+// keptLaterFunctions returns the entries of def for the expressions that an ALTER has neither dropped nor defined again. old is the stream before it.
+func keptLaterFunctions(def *internalv1.StreamDef, old *millracev1.Stream, changes []*internalv1.ColumnChange) (kept []*internalv1.LaterFunction) {
+	current := map[string]string{} // the new texts by the old ones
+	for _, text := range expressionsOf(def) {
+		current[text] = text
+	}
+	for _, ch := range changes {
+		delete(current, ch.GetSetDefault())
+		for _, was := range old.Checks {
+			if at := slices.IndexFunc(def.Stream.Checks, func(c *millracev1.Check) bool { return c.Name == was.Name }); at >= 0 && ch.GetRename() != "" {
+				current[was.Expression] = def.Stream.Checks[at].Expression
+			}
+		}
+	}
+	for _, l := range def.LaterFunctions {
+		if text, ok := current[l.Expression]; ok {
+			kept = append(kept, &internalv1.LaterFunction{Expression: text, Function: l.Function})
+		}
+	}
+	return kept
+}
+
+// mayCall reports whether a stored expression of a stream or table is allowed to resolve to a function.
+func mayCall(s *internalv1.StreamDef, expression string, function uint64) bool {
+	return !slices.ContainsFunc(s.LaterFunctions, func(l *internalv1.LaterFunction) bool { return l.Function == function && l.Expression == expression })
+}

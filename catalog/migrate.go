@@ -1,0 +1,29 @@
+package catalog
+
+import internalv1 "github.com/millrace/millrace/proto/internalv1"
+
+// LenientBelow returns the ID below which a state's objects keep the HTTP ingest rules of bf9dab99. It is 0 for a state of 20086f11 or later, which
+// does not record the release that created an object.
+func LenientBelow(st *internalv1.ClusterState) uint64 {
+	if ReachedVersion17(st) {
+		return 0
+	}
+	return st.NextObjectId
+}
+
+// migrate adapts existing objects when an upgrade or a restore raises the state to a version.
+func (a *application) migrate(version uint32, lenientBelow uint64) {
+	if a.st.Version > version20086f11 || version <= version20086f11 {
+		return
+	}
+	for at, s := range a.st.Streams {
+		if s.Stream.Id < lenientBelow && !isLane(s) && !s.Internal {
+			def := editStream(s)
+			def.Stream.LenientIngest = true
+			a.setStream(at, def)
+		}
+		if of := a.view(s.ChangelogOf); of >= 0 {
+			a.followOwner(a.st.Views[of].Name)
+		}
+	}
+}

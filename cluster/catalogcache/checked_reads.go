@@ -1,0 +1,73 @@
+package catalogcache
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// A materialized view depends on the relations behind the plain views that it reads, but its dependencies do not say whose privileges cover them.
+// It may read one relation both directly and through a plain view, which may be replaced later.
+
+// ReadRecorder is the part of a catalog that records the planner's privilege checks.
+type ReadRecorder struct{ Reads []*internalv1.CheckedRead }
+
+// Allow implements sql.Guard.
+func (r *ReadRecorder) Allow(o *sql.Object, _ access.Privilege, through *sql.Object) error {
+	read := &internalv1.CheckedRead{Object: o.ID}
+	if o.Kind == syntax.ObjectPlainView {
+		read.Digest = catalog.DigestOf(o.Text)
+	}
+	if through != nil {
+		read.Through = through.ID
+	}
+	if !slices.ContainsFunc(r.Reads, func(c *internalv1.CheckedRead) bool { return c.Object == read.Object && c.Through == read.Through }) {
+		r.Reads = append(r.Reads, read)
+	}
+	return nil
+}
+
+// ReadsPlainView reports whether a list of dependencies contains a plain view.
+func (c *Snapshot) ReadsPlainView(dependsOn []uint64) bool {
+	return slices.ContainsFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return slices.Contains(dependsOn, v.Id) })
+}
+
+// deriveReads plans the text of a materialized view or alert, and returns the privileges that this requires.
+func (c *Snapshot) deriveReads(v *internalv1.ViewDef) []*internalv1.CheckedRead {
+	var r ReadRecorder
+	// If the text can no longer be planned, the reads up to the error are checked in addition to the dependencies.
+	_, _, _ = sql.Replan(c.Objects[ids.StreamID(v.Id)], struct {
+		*Snapshot
+		*ReadRecorder
+	}{c, &r})
+	// The stored plan may read rows that ALTER TABLE has since replaced. Their ID stays valid as long as the view.
+	for _, read := range r.Reads {
+		if at := slices.IndexFunc(v.DependsOn, func(id uint64) bool { return c.Newest(id) == read.Object }); at >= 0 {
+			read.Object = v.DependsOn[at]
+		}
+	}
+	return r.Reads
+}
+
+// setCheckedReads derives the checked reads of the views whose definitions lack them, because an earlier release created them.
+func (c *Snapshot) setCheckedReads(prev *Snapshot) {
+	c.checkedReads = map[*internalv1.ViewDef][]*internalv1.CheckedRead{}
+	if len(c.State.PlainViews) == 0 {
+		return
+	}
+	for _, v := range c.State.Views {
+		reads, known := v.CheckedReads, len(v.CheckedReads) > 0
+		if !known && prev != nil {
+			reads, known = prev.checkedReads[v]
+		}
+		if !known && c.ReadsPlainView(v.DependsOn) {
+			reads = c.deriveReads(v)
+		}
+		c.checkedReads[v] = reads
+	}
+}

@@ -1,0 +1,80 @@
+package ddl
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/session/resolve"
+	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// alterView runs change with a view and the leader's catalog, as the DDL statement with a tag.
+func (ex *Executor) alterView(ctx context.Context, tag string, kind syntax.ObjectKind, name string, ifExists bool, out result.Output,
+	change func(*catalogcache.Snapshot, *sql.Object) error) (string, error) {
+	if err := ex.tx.BeginDDL(tag); err != nil {
+		return "", err
+	}
+	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {
+		return "", err
+	}
+	if err := ex.catalog.Sync(ctx); err != nil {
+		return "", err
+	}
+	c := ex.catalog.Snapshot()
+	err := resolve.Exists(c, kind, name)
+	if ifExists && fault.KindOf(err) == fault.NotFound {
+		return tag, out.Notice("42P01", err.Error()+", skipping")
+	}
+	if err == nil {
+		err = change(c, c.ByName[name])
+	}
+	if err != nil {
+		return "", err
+	}
+	return tag, ex.tx.EndDDL(tag, out)
+}
+
+// RebuildView replaces a materialized view with a new plan of its stored text.
+func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out result.Output) (string, error) {
+	return ex.alterView(ctx, "ALTER MATERIALIZED VIEW", syntax.ObjectView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) error {
+		if catalog.Pending(c.State, view.ID) != nil { // the rebuild would cancel the replacement
+			return fault.SQL(fault.Conflict, "55006", "materialized view %q is being replaced; wait for the replacement, or cancel it", st.Name).WithReason(catalog.ReasonBeingReplaced)
+		}
+		rebuilt, err := ex.replan(c, view)
+		if err != nil {
+			return err
+		}
+		create := &internalv1.CreateView{Def: catalog.Rebuilt(c.Views[ids.StreamID(view.ID)], rebuilt), Replace: true}
+		if err := ex.planReplacement(ctx, create); err != nil {
+			return err
+		}
+		res, err := ex.tx.Propose(ctx, createViewCommand(create))
+		if err != nil {
+			return err
+		}
+		return ex.describeReplacement(ctx, res.ObjectId, out)
+	})
+}
+
+// SetBarrier changes the option security_barrier of a plain view. The names in its text keep their meaning.
+func (ex *Executor) SetBarrier(ctx context.Context, st *syntax.SetBarrier, out result.Output) (string, error) {
+	if err := ex.cluster.RequireUpgrade("security_barrier"); err != nil {
+		return "", err
+	}
+	return ex.alterView(ctx, "ALTER VIEW", syntax.ObjectPlainView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) (err error) {
+		def := proto.CloneOf(c.State.PlainViews[slices.IndexFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == view.ID })])
+		if def.Sql, err = syntax.WithBarrier(def.Sql, st.Barrier); err == nil {
+			_, err = ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreatePlainView{CreatePlainView: &internalv1.CreatePlainView{Def: def, Replace: true}}})
+		}
+		return err
+	})
+}

@@ -1,0 +1,84 @@
+package ddl
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// keepUnchanged handles a CREATE OR REPLACE that repeats a materialized view's definition, and returns nil for any other. A rebuild would lose what
+// the view has computed from records that are no longer retained.
+func (ex *Executor) keepUnchanged(ctx context.Context, def *internalv1.ViewDef) (*internalv1.CommandResult, error) {
+	if err := ex.catalog.Sync(ctx); err != nil {
+		return nil, err
+	}
+	c := ex.catalog.Snapshot()
+	o := c.ByName[def.Name]
+	if o == nil || o.Kind != syntax.ObjectView || def.Alert != nil {
+		return nil, nil
+	}
+	current, pending := c.Views[ids.StreamID(o.ID)], catalog.Pending(c.State, o.ID)
+	notice := fmt.Sprintf("materialized view %q is unchanged, skipping; ALTER MATERIALIZED VIEW ... REBUILD computes it again", def.Name)
+	switch {
+	case catalog.IsRebuilt(pending): // the statement waits for the replacement of an input
+		return nil, nil
+	case pending != nil && ex.sameView(c, pending, def) && !ex.hasFailed(ctx, catalog.Group(c.State, pending)...):
+	case !ex.sameView(c, current, def) || ex.hasFailed(ctx, current):
+		return nil, nil
+	case pending != nil && !catalog.IsWiderCopy(pending):
+		res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CancelReplacement{CancelReplacement: &internalv1.CancelReplacement{
+			Name: def.Name, Kind: internalv1.ObjectKind_OBJECT_KIND_VIEW,
+		}}})
+		if err != nil || res.Notice != "" { // with a notice, the other definition has just taken over
+			return nil, err
+		}
+		notice = fmt.Sprintf("materialized view %q keeps its definition, and its pending replacement is canceled", def.Name)
+	}
+	return &internalv1.CommandResult{Index: c.State.Index, Notice: notice}, nil
+}
+
+// sameView reports whether a new definition computes the same rows from the same objects as an existing view, with the same options.
+func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.ViewDef) bool {
+	switch {
+	case old.StartNow != def.StartNow, old.HistoryUs != def.HistoryUs, catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def),
+		!slices.EqualFunc(old.DependsOn, def.DependsOn, func(was, is uint64) bool { return c.Newest(was) == is }),
+		!slices.EqualFunc(old.Columns, def.Columns, func(a, b *millracev1.Column) bool { return a.Name == b.Name }):
+		return false
+	case bytes.Equal(old.Plan, def.Plan):
+		return true
+	case !samePlainViews(c, old, def):
+		return false
+	}
+	// An upgrade, a widening or a change of unused columns gives the same text another plan, so both texts are compared by their current plans.
+	view := c.Objects[ids.StreamID(old.Id)]
+	names := ex.alter.node.Names(c)
+	was, err := sql.Meaning(view, names)
+	if err != nil {
+		return false
+	}
+	is, err := sql.Meaning(&sql.Object{Name: def.Name, Text: def.Sql, Columns: view.Columns, DependsOn: def.DependsOn}, names)
+	return err == nil && bytes.Equal(was, is)
+}
+
+// samePlainViews reports whether the plain views that a view reads are known to have the definitions that it was planned with.
+func samePlainViews(c *catalogcache.Snapshot, old, def *internalv1.ViewDef) bool {
+	return !c.ReadsPlainView(def.DependsOn) || len(old.CheckedReads) > 0 &&
+		slices.EqualFunc(old.CheckedReads, def.CheckedReads, func(a, b *internalv1.CheckedRead) bool { return a.Digest == b.Digest }) &&
+		slices.EqualFunc(old.Calls, def.Calls, func(a, b *internalv1.FunctionDef) bool { return a.Sql == b.Sql })
+}
+
+func (ex *Executor) hasFailed(ctx context.Context, views ...*internalv1.ViewDef) bool {
+	return slices.ContainsFunc(views, func(v *internalv1.ViewDef) bool {
+		totals := ex.stats.ViewTotals(ctx, v.Id)[v.Id]
+		return totals != nil && totals.State == "failed"
+	})
+}
