@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"github.com/millrace/millrace/internal/javascript"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
@@ -10,7 +11,11 @@ import (
 // callJavaScript returns the call of a JavaScript function. The script's result is JSON, which ordinary expressions convert to the declared type.
 func (b *binder) callJavaScript(fn *syntax.Function, args []*tree.Node, pos int) (*tree.Node, error) {
 	formals := make([]*tree.Node, len(args))
-	passed := []*tree.Node{tree.Text(fn.JavaScriptSource(), pos)}
+	signature := javascript.Signature{Result: scriptType(formalField(&fn.Result))}
+	for i := range fn.Args {
+		signature.Args = append(signature.Args, scriptType(formalField(&fn.Args[i].ColumnDef)))
+	}
+	passed := []*tree.Node{tree.Text(signature.Prefix(fn.JavaScriptSource()), pos)}
 	for i := range fn.Args {
 		formals[i] = tree.Argument(i, formalField(&fn.Args[i].ColumnDef), pos)
 		value := formals[i]
@@ -34,4 +39,12 @@ func (b *binder) callJavaScript(fn *syntax.Function, args []*tree.Node, pos int)
 		return nil, syntax.InFunction(fn.Name, err)
 	}
 	return tree.Bind(strictly(fn, tree.Bind(n, pos, call), formals, pos), pos, args...), nil
+}
+
+func scriptType(f record.Field) javascript.Type {
+	t := javascript.Type{Name: f.Name, Kind: f.Type.Elem().String(), Array: f.Type.IsArray()}
+	for _, field := range f.Declared.Fields {
+		t.Fields = append(t.Fields, scriptType(field))
+	}
+	return t
 }

@@ -16,6 +16,9 @@ import (
 //go:embed prelude.js
 var prelude string
 
+//go:embed values.js
+var values string
+
 const (
 	maxCallDepth = 2000 // nested JavaScript calls
 	maxCompiled  = 256  // cached functions
@@ -25,6 +28,7 @@ const (
 type interpreter struct {
 	vm       *goja.Runtime
 	adapt    goja.Callable // the value of prelude.js
+	typed    goja.Callable // the value of values.js
 	compiled map[string]goja.Value
 }
 
@@ -43,12 +47,16 @@ func newInterpreter() *interpreter {
 		panic(err)
 	}
 	adapt, _ := goja.AssertFunction(value)
-	return &interpreter{vm: vm, adapt: adapt, compiled: map[string]goja.Value{}}
+	if value, err = vm.RunString(values); err != nil {
+		panic(err)
+	}
+	typed, _ := goja.AssertFunction(value)
+	return &interpreter{vm: vm, adapt: adapt, typed: typed, compiled: map[string]goja.Value{}}
 }
 
 // compile returns a function from a JSON array of arguments to the JSON object with the result.
 func (in *interpreter) compile(f *javascript.Function) (func(args string) (string, error), error) {
-	key := fmt.Sprint(f.Args, f.Source)
+	key, signature := fmt.Sprint(f.Args, f.Source), javascript.SignatureOf(f.Source)
 	adapted := in.compiled[key]
 	if adapted == nil {
 		fn, err := in.evaluate(f.Source)
@@ -59,7 +67,12 @@ func (in *interpreter) compile(f *javascript.Function) (func(args string) (strin
 		for i, c := range f.Args {
 			conversions[i] = string(c)
 		}
-		if adapted, err = in.adapt(goja.Undefined(), fn, in.vm.NewArray(conversions...)); err != nil {
+		if signature != "" {
+			adapted, err = in.typed(goja.Undefined(), fn, in.vm.ToValue(signature))
+		} else {
+			adapted, err = in.adapt(goja.Undefined(), fn, in.vm.NewArray(conversions...))
+		}
+		if err != nil {
 			return nil, err
 		}
 		if len(in.compiled) == maxCompiled {
@@ -69,11 +82,17 @@ func (in *interpreter) compile(f *javascript.Function) (func(args string) (strin
 	}
 	call, _ := goja.AssertFunction(adapted)
 	return func(args string) (string, error) {
+		if signature != "" {
+			args = quoteLongNumbers(args)
+		}
 		value, err := call(goja.Undefined(), in.vm.ToValue(args))
 		if err != nil {
 			return "", in.describe(err)
 		}
 		result := value.String()
+		if signature != "" {
+			result = unquoteNumbers(result)
+		}
 		if len(result) > javascript.MaxResultBytes {
 			return "", fmt.Errorf("its result exceeds %d MiB", javascript.MaxResultBytes>>20)
 		}

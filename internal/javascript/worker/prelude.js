@@ -1,4 +1,4 @@
-// Freezes everything that scripts share. Evaluates to the function that adapts a user's function to JSON input and output.
+// Freezes everything that scripts share. Evaluates to the function that adapts a function without a signature to JSON input and output.
 (function () {
   'use strict';
 
