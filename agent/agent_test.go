@@ -412,7 +412,6 @@ func TestValidate(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{``, "nothing to collect"},
 		{"[[file]]\npaths = [\"[\"]", `"[" is not a valid path pattern`},
-		{"[[file]]\npaths = [\"logs/**.log\"]", "logs/**/*.log"},
 		{"[[file]]\npaths = [\"a\"]\nformat = \"xml\"", `format "xml"`},
 		{"[[file]]\npaths = [\"a\"]\nmultiline = \"(\"", "multiline"},
 		{"[[file]]\npaths = [\"a\"]\npath = 1", `unknown key "file.path"`},

@@ -20,9 +20,6 @@ func checkPattern(pattern string) error {
 		if _, err := filepath.Match(e, ""); err != nil {
 			return fmt.Errorf("%q is not a valid path pattern", pattern)
 		}
-		if e != anyDepth && strings.Contains(e, anyDepth) {
-			return fmt.Errorf("%q is not a valid path pattern: ** must be a whole path element, as in logs/**/*.log", pattern)
-		}
 	}
 	return nil
 }

@@ -169,7 +169,7 @@ func TestAnyDepth(t *testing.T) {
 func TestRelativePatterns(t *testing.T) {
 	w := newWorld(t, allLogs)
 	t.Chdir(w.dir)
-	for _, pattern := range []string{"./logs/*.log", "**/*.log"} {
+	for _, pattern := range []string{"./logs/*.log", "**/*.log", "logs/**.log"} {
 		w.cfg.Paths, w.cfg.Exclude, w.queue = []string{pattern}, []string{"logs/a-20261226.log"}, memoryQueue{}
 		w.remove("logs")
 		w.write("logs/a.log", "1\n")

@@ -190,14 +190,28 @@ func undated(index string) string {
 // versioned is the version at the end of an index's name: Beats have theirs there, filebeat-9.2.1, and would begin a stream with each upgrade.
 var versioned = regexp.MustCompile(`^(.+)-\d{1,2}\.\d+\.\d+$`)
 
-// unversioned is the name of an index's stream: without the version, unless there is one with it.
-func (s *streams) unversioned(ctx context.Context, name string) string {
-	if parts := versioned.FindStringSubmatch(name); parts != nil {
-		if _, err := s.find(ctx, name); fault.KindOf(err) == fault.NotFound {
-			return parts[1]
+// lenientSuffixes match what release bf9dab99 removed from an index name, in order. They include week numbers.
+var lenientSuffixes = []*regexp.Regexp{regexp.MustCompile(`[-_.]\d{4}[-._]\d{2}([-._]\d{2})?$`), regexp.MustCompile(`-\d+\.\d+\.\d+$`)}
+
+// ofIndex returns the name of the stream for an undated index name. A stream with the whole name takes precedence.
+func (s *streams) ofIndex(ctx context.Context, index string) string {
+	if _, err := s.find(ctx, index); fault.KindOf(err) != fault.NotFound {
+		return index
+	}
+	name := index
+	for _, suffix := range lenientSuffixes {
+		if shorter := suffix.ReplaceAllString(name, ""); shorter != name {
+			name = shorter
+			// If the catalog is unavailable, storing the rows fails too, instead of creating a second stream.
+			if t, err := s.find(ctx, name); err == nil && t.Def.LenientIngest || err != nil && fault.KindOf(err) == fault.Unavailable {
+				return name
+			}
 		}
 	}
-	return name
+	if parts := versioned.FindStringSubmatch(index); parts != nil {
+		return parts[1]
+	}
+	return index
 }
 
 // bulk takes documents with an action before each.
@@ -242,7 +256,7 @@ func (s *Server) storeItems(ctx context.Context, opts options, items []bulkItem,
 	taken := false
 	var again error
 	for _, name := range names {
-		out, err := s.store(ctx, opts, s.streams.unversioned(ctx, name), autoschema.AnyShape, parts[name], nil)
+		out, err := s.store(ctx, opts, s.streams.ofIndex(ctx, name), autoschema.AnyShape, parts[name], nil)
 		taken = taken || err == nil
 		if err != nil {
 			if again == nil && statusOf(err) >= http.StatusTooManyRequests {
