@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -23,6 +24,7 @@ type cleaning struct {
 // cleaned is how far a replica's copy is compacted. Only the compaction loop uses it; a restart begins anew, and finds little to do.
 type cleaned struct {
 	cleaning
+	unique    ids.Offset  // below, no key has two records; lower than to if the pass included the last batch
 	deletions int         // left above tombstones
 	passes    []cleanPass // the primary's, whose deletions are still kept
 }
@@ -37,6 +39,7 @@ type cleanSettings struct {
 	active     int64         // bytes at the end of the log that are left alone, unless they are older than segment.ms
 	activeAge  int64         // microseconds
 	lag        int64         // microseconds: younger records are never taken out
+	maxLag     int64         // microseconds: an older record is compacted whatever the other settings are
 	ratio      float64       // of the log that must be new since the last pass
 	tombstones time.Duration // how long deletions stay
 }
@@ -75,7 +78,7 @@ func (h *Host) cleanSettingsOf(def *internalv1.StreamDef) cleanSettings {
 	micros := func(millis int64) int64 { return min(millis, 1<<50) * 1000 }
 	s := cleanSettings{
 		active: min(number("segment.bytes", 1<<30), h.cfg.CompactBytes), activeAge: micros(number("segment.ms", week)),
-		lag: micros(number("min.compaction.lag.ms", 0)), ratio: 0.5,
+		lag: micros(number("min.compaction.lag.ms", 0)), maxLag: micros(number("max.compaction.lag.ms", math.MaxInt64)), ratio: 0.5,
 		tombstones: time.Duration(min(number("delete.retention.ms", day), 1<<40)) * time.Millisecond,
 	}
 	if r, err := strconv.ParseFloat(def.Configs["min.cleanable.dirty.ratio"], 64); err == nil && r >= 0 && r <= 1 {
@@ -145,11 +148,11 @@ func (h *Host) cleanTopics(ctx context.Context, hd *hosted) error {
 		if want.to <= c.to && (want.tombstones <= c.tombstones || c.deletions == 0) {
 			continue
 		}
-		p := &cleaner{h: h, hd: hd, s: t.s, start: t.st.start, load: load, from: max(c.to, t.st.start), cleaning: want}
+		p := &cleaner{h: h, hd: hd, s: t.s, start: t.st.start, load: load, from: max(c.unique, t.st.start), committed: t.st.committed, cleaning: want}
 		if err := p.run(ctx); err != nil {
 			return err
 		}
-		c.cleaning, c.deletions = p.cleaning, p.deletions
+		c.cleaning, c.deletions, c.unique = p.cleaning, p.deletions, p.unique
 		if primary {
 			c.passes = append(c.passes, cleanPass{p.to, h.now()})
 		}
@@ -166,8 +169,8 @@ func (h *Host) cleanable(hd *hosted, s ids.StreamID, st *streamLog, stable ids.O
 	now := h.clock.passed(h.cfg.Now().UnixMicro())
 	at, err := h.searchLocal(hd.r.id, s, st.start, st.committed, func(b *header) bool {
 		behind := int64(st.committedBytes - b.streamBytes - uint64(b.payloadLen))
-		active := b.timeMicros > now-set.activeAge && behind < set.active
-		return active || b.timeMicros > now-set.lag || b.end() > stable || b.end() >= st.committed
+		active := b.timeMicros > now-set.activeAge && behind < set.active || b.end() >= st.committed
+		return active && b.timeMicros > now-set.maxLag || b.timeMicros > now-set.lag || b.end() > stable
 	})
 	if err != nil {
 		return false, h.damaged(hd, err)
@@ -187,7 +190,12 @@ func (h *Host) cleanable(hd *hosted, s ids.StreamID, st *streamLog, stable ids.O
 		if err != nil {
 			return false, h.damaged(hd, err)
 		}
-		if dirty, all := at.bytes-from.bytes, at.bytes-st.startBytes; float64(dirty) < set.ratio*float64(all) {
+		recent, err := h.searchLocal(hd.r.id, s, st.start, st.committed, func(b *header) bool { return b.timeMicros > now-set.maxLag })
+		if err != nil {
+			return false, h.damaged(hd, err)
+		}
+		overdue := recent.base > from.base
+		if dirty, all := at.bytes-from.bytes, at.bytes-st.startBytes; !overdue && float64(dirty) < set.ratio*float64(all) {
 			want.to = c.to
 		}
 	}

@@ -20,6 +20,8 @@ type cleaner struct {
 	from  ids.Offset // below, no key has two records
 	cleaning
 	deletions int
+	committed ids.Offset // the end of the log
+	unique    ids.Offset // the value of from after this pass
 
 	last    map[string]ids.Offset // record of each key that has one in [from, to)
 	aborted []abortedRange
@@ -51,7 +53,12 @@ func (c *cleaner) run(ctx context.Context) error {
 	if err := c.findLast(ctx); err != nil {
 		return err
 	}
+	c.unique = c.to
 	err = c.read(ctx, c.start, func(b *Batch) (bool, error) {
+		if b.BaseOffset+ids.Offset(b.Count) >= c.committed { // the last batch supersedes earlier records, but is not rewritten itself
+			c.unique = b.BaseOffset
+			return false, nil
+		}
 		if err := c.clean(b); err != nil || c.size < cleanWriteBytes {
 			return true, err
 		}

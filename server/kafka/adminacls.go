@@ -150,7 +150,9 @@ func (s *Server) createACLs(ctx context.Context, _ *client, req *kmsg.CreateACLs
 			case s.checkRoles() != nil:
 				err = noRoles
 			case along:
-				err = s.goesAlong(a)
+				if err = s.goesAlong(a); err == nil && (a.kind == kmsg.ACLResourceTypeGroup || a.kind == kmsg.ACLResourceTypeTransactionalId) {
+					s.Log.Warn("an ACL for a group or transactional ID has no effect", "name", a.name)
+				}
 			default:
 				err = s.SQL(ctx, statement)
 			}

@@ -150,6 +150,7 @@ func (s *Server) alterSettings(ctx context.Context, c *client, kind kmsg.ConfigR
 	if err := checkTogether(next); err != nil {
 		return err
 	}
+	s.warnOfIgnored(name, set)
 	return s.changeOrValidate(ctx, 0, dry, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{Name: name, Set: set, Unset: unset}}})
 }
 

@@ -51,7 +51,7 @@ var topicSettings = []setting{
 	{name: "leader.replication.throttled.replicas", kind: kmsg.ConfigTypeList, doc: noEffect + "replication is not throttled."},
 	{name: "local.retention.bytes", kind: kmsg.ConfigTypeLong, value: "-2", broker: "log.local.retention.bytes", min: -2, doc: "With an archive, how many bytes of a partition stay on the local disks; negative: no limit."},
 	{name: "local.retention.ms", kind: kmsg.ConfigTypeLong, value: "-2", broker: "log.local.retention.ms", min: -2, doc: "With an archive, how long records stay on the local disks; negative: as long as the topic retains them."},
-	{name: "max.compaction.lag.ms", kind: kmsg.ConfigTypeLong, value: everLonger, broker: "log.cleaner.max.compaction.lag.ms", min: 1, doc: noEffect + "compaction follows its own schedule."},
+	{name: "max.compaction.lag.ms", kind: kmsg.ConfigTypeLong, value: everLonger, broker: "log.cleaner.max.compaction.lag.ms", min: 1, doc: "The age at which a record is compacted regardless of segment.ms and min.cleanable.dirty.ratio."},
 	{name: "max.message.bytes", kind: kmsg.ConfigTypeInt, broker: "message.max.bytes", doc: "The largest batch that the topic accepts, after compression."},
 	{name: "message.timestamp.after.max.ms", kind: kmsg.ConfigTypeLong, value: "3600000", broker: "log.message.timestamp.after.max.ms", doc: noEffect + "any timestamp is accepted."},
 	{name: "message.timestamp.before.max.ms", kind: kmsg.ConfigTypeLong, value: everLonger, broker: "log.message.timestamp.before.max.ms", doc: noEffect + "any timestamp is accepted."},
@@ -169,6 +169,16 @@ func checkSettings(set func(yield func(name string, value *string) bool)) (map[s
 		out[name] = strings.TrimSpace(*value)
 	}
 	return out, nil
+}
+
+// warnOfIgnored logs the configs without effect to which a client gives another value than the default. Kafka's protocol has no warnings.
+func (s *Server) warnOfIgnored(topic string, configs map[string]string) {
+	for _, config := range topicSettings {
+		reason, ignored := strings.CutPrefix(config.doc, noEffect)
+		if value, set := configs[config.name]; set && ignored && value != config.value {
+			s.Log.Warn("a topic config has no effect", "topic", topic, "config", config.name, "reason", reason)
+		}
+	}
 }
 
 // checkTogether refuses settings of a topic that contradict each other.

@@ -73,6 +73,7 @@ func (s *Server) alterClientQuotas(ctx context.Context, c *client, req *kmsg.Alt
 			err = refused
 		}
 		if err == nil && !req.ValidateOnly {
+			s.Log.Warn("a client quota has no effect; limit a role with ALTER ROLE instead", "entity", string(key))
 			err = s.setEntities(ctx, set)
 		}
 		out.ErrorCode, out.ErrorMessage = adminError(err)

@@ -178,6 +178,10 @@ func (s *Server) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest,
 		return nil, err
 	}
 	if t := s.topics().byLog[ids.StreamID(res.ObjectId)]; t != nil {
+		s.warnOfIgnored(t.name, configs)
+		if len(asked.ReplicaAssignment) > 0 || int(asked.ReplicationFactor) > t.of.replicas() {
+			s.Log.Warn("a topic's replication factor or replica assignment has no effect", "topic", t.name, "replicas", t.of.replicas())
+		}
 		return t, nil
 	}
 	return nil, refuse(kerr.UnknownTopicOrPartition, "topic %q was deleted immediately after it was created", asked.Topic)

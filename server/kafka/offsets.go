@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
 )
 
@@ -114,12 +116,44 @@ func (s *Server) listOffset(ctx context.Context, t *topic, req *kmsg.ListOffsets
 	}
 	p, stream := t.place(int(req.Partition))
 	offset, timestamp, epoch, found, err := s.Logs.OffsetAtTimestamp(p, stream, at)
+	// The log's maximum includes records that have been removed, or that the client cannot read yet.
+	if req.Timestamp == offsetMaxTimestamp && err == nil && (!found || offset >= end) {
+		if at, err = s.highestTimestamp(ctx, p, stream, log.Start, end); err == nil {
+			offset, timestamp, epoch, found, err = s.Logs.OffsetAtTimestamp(p, stream, at)
+		}
+	}
 	if err != nil {
 		out.ErrorCode = readCode(err)
 	} else if found && offset < end {
 		out.Offset, out.Timestamp, out.LeaderEpoch = int64(offset), timestamp, int32(epoch)
 	}
 	return out
+}
+
+// highestTimestamp scans the records from start up to end for their highest timestamp.
+func (s *Server) highestTimestamp(ctx context.Context, p ids.PartitionID, stream ids.StreamID, start, end ids.Offset) (highest int64, err error) {
+	var buf []byte
+	err = s.Logs.Read(p, stream, start, 0, func(b *partition.Batch) (bool, error) {
+		switch {
+		case b.BaseOffset >= end, b.Control:
+			return b.BaseOffset < end, ctx.Err()
+		case !b.Kafka:
+			highest = max(highest, b.TimeMicros/1000)
+			return true, ctx.Err()
+		}
+		// A batch's own maximum may belong to a record that was deleted or compacted.
+		it, err := recordbatch.Open(b.Payload, &buf)
+		if err != nil {
+			return false, err
+		}
+		for it.Next() {
+			if b.BaseOffset+ids.Offset(it.OffsetDelta) >= start {
+				highest = max(highest, it.Timestamp)
+			}
+		}
+		return true, cmp.Or(it.Err(), ctx.Err())
+	})
+	return highest, err
 }
 
 // offsetForLeaderEpoch tells where the records of an epoch end, by which consumers see whether what they have read is still there.

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"net/http"
 	"slices"
@@ -304,7 +305,20 @@ func (s *Server) deleteSubject(r *http.Request) (any, error) {
 		}
 		return e, nil
 	})
+	if err == nil && permanent {
+		err = s.forgetConfig(r.Context(), subject)
+	}
 	return out, err
+}
+
+// forgetConfig removes the compatibility level of a subject without versions, which a new subject of that name would otherwise inherit.
+func (s *Server) forgetConfig(ctx context.Context, subject string) error {
+	return s.change(ctx, func(c *content) (*Entry, error) {
+		if len(c.subjects[subject]) > 0 || c.configs[subject] == "" && c.normalize[subject] == nil {
+			return nil, nil
+		}
+		return &Entry{Kind: kindConfig, Subject: subject}, nil
+	})
 }
 
 func (s *Server) deleteVersion(r *http.Request) (any, error) {
@@ -340,5 +354,8 @@ func (s *Server) deleteVersion(r *http.Request) (any, error) {
 		}
 		return &Entry{Kind: kindHide, Subject: subject, Version: v.number}, nil
 	})
+	if err == nil && permanent {
+		err = s.forgetConfig(r.Context(), subject)
+	}
 	return out, err
 }
