@@ -56,11 +56,12 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 			}
 		}
 		if c.Reading != nil {
-			e.changed, next.Reading = true, c.Reading
+			e.changed, next.Reading = true, proto.CloneOf(c.Reading)
 			if c.Reading.Version <= record.ReadingExact {
 				next.Reading = nil
 			}
 		}
+		a.allowAltitudes(next.Reading, next.Columns)
 		return nil
 	})
 	if e.quietAfter != nil && err == nil { // this option does not affect decoding, so it needs no new schema
@@ -431,5 +432,13 @@ func (a *application) moveReaders(old object, to *internalv1.ViewDef) {
 				}
 			}
 		}
+	}
+}
+
+// allowAltitudes lets the records of a new schema have altitudes in GeoJSON, once all nodes decode them.
+func (a *application) allowAltitudes(reading *millracev1.Reading, columns []*millracev1.Column) {
+	hasGeometry := func(c *millracev1.Column) bool { return strings.Contains(c.Type+c.Declared, "geometry") }
+	if a.cmd.Version > version20086f11 && reading != nil && slices.ContainsFunc(columns, hasGeometry) {
+		reading.Altitudes = true
 	}
 }

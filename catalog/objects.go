@@ -237,6 +237,7 @@ func (a *application) createStream(c *internalv1.CreateStream) error {
 	}
 	def := proto.CloneOf(c.Def)
 	def.Stream.Id, def.CreatedTick = id, a.cmd.Tick
+	a.allowAltitudes(def.Stream.Reading, def.Stream.Columns)
 	if err := a.checkConnector(def.Stream.Name, def.Connector); err != nil {
 		return err
 	}
@@ -261,6 +262,7 @@ func (a *application) createTable(c *internalv1.CreateTable) error {
 	a.res.ObjectId = rows
 	def := proto.CloneOf(c.Log)
 	def.Stream.Id, def.CreatedTick = log, a.cmd.Tick
+	a.allowAltitudes(def.Stream.Reading, def.Stream.Columns)
 	def.Uniques, def.References = nil, nil // added below
 	width := a.newWidth(def)
 	if err := CheckWidth(a.st, def.Stream.Name, width); err != nil {

@@ -42,6 +42,7 @@ type compacted struct {
 	stable ids.Offset // no transaction is open that began below
 	closed ids.Tick
 
+	vacuum   ids.Tick // see StreamDef.VacuumTick
 	width    uint32
 	widening *internalv1.TableWidening // nil if the table has never been widened
 }
@@ -50,9 +51,6 @@ func (l *compacted) bytes() int64 { return int64(l.log.committedBytes - l.log.st
 
 // compact is the loop that compacts the logs of tables, one after the other.
 func (h *Host) compact(ctx context.Context) {
-	if h.cfg.CompactBytes == 0 {
-		return
-	}
 	ticker := time.NewTicker(h.cfg.RetentionInterval)
 	defer ticker.Stop()
 	for {
@@ -68,6 +66,9 @@ func (h *Host) compact(ctx context.Context) {
 					if err := h.compactLog(ctx, hd, l); err != nil && ctx.Err() == nil {
 						h.log.Warn("compaction of a table's log was interrupted; it will be retried", "partition", hd.r.id, "stream", l.stream, "error", err)
 					}
+				}
+				if h.cfg.CompactBytes == 0 {
+					return
 				}
 				if err := h.cleanTopics(ctx, hd); err != nil && ctx.Err() == nil {
 					h.log.Warn("compaction of a topic's log was interrupted; it will be retried", "partition", hd.r.id, "error", err)
@@ -103,17 +104,21 @@ func (r *replica) tableLog(def *internalv1.StreamDef) *compacted {
 	st := cmp.Or(r.streams[s], &streamLog{})
 	l := &compacted{
 		stream: s, def: def.Stream, epoch: r.epoch(), since: r.primary.since, log: *st, stable: st.stable(), closed: r.primary.closed,
-		width: r.cat.widthOf(def), widening: def.Widening,
+		width: r.cat.widthOf(def), widening: def.Widening, vacuum: ids.Tick(def.VacuumTick),
 	}
 	l.log.recent, l.log.open = nil, nil
 	return l
 }
 
-// precedesSwitch reports whether a log begins with records that were placed by an earlier width. They are compacted whatever their size, because a Kafka
-// consumer that starts at the beginning would find old versions of the rows that have moved.
-func (h *Host) precedesSwitch(p ids.PartitionID, l *compacted) (old bool) {
+// mustCompact reports whether a log begins with records that are compacted whatever their size: those before a VACUUM FULL, and those that were placed
+// by an earlier width, among which a Kafka consumer would find old versions of the rows that have moved.
+func (h *Host) mustCompact(p ids.PartitionID, l *compacted) (old bool) {
+	through := ids.Tick(l.widening.GetLastOldTick())
+	if l.closed >= l.vacuum { // otherwise the copies could get a tick that is to be compacted again
+		through = max(through, l.vacuum)
+	}
 	// An error only postpones the pass.
-	_ = h.ReadTicks(p, l.stream, l.log.start, ids.Tick(l.widening.GetLastOldTick()), func(*Batch) (bool, error) {
+	_ = h.ReadTicks(p, l.stream, l.log.start, through, func(*Batch) (bool, error) {
 		old = true
 		return false, nil
 	})
@@ -133,8 +138,8 @@ func (h *Host) compactLog(ctx context.Context, hd *hosted, l *compacted) error {
 	if c.trimTo != 0 {
 		return h.trimCompacted(hd, l, c)
 	}
-	forced := h.precedesSwitch(hd.r.id, l)
-	if l.bytes() < c.again && !forced || l.stable < c.repeatAt {
+	forced := h.mustCompact(hd.r.id, l)
+	if (l.bytes() < c.again || h.cfg.CompactBytes == 0) && !forced || l.stable < c.repeatAt {
 		return nil
 	}
 	pass := &compactionPass{h: h, hd: hd, l: l, front: l.log.committed, limit: min(l.stable, cmp.Or(c.repeatFront, l.stable)), forced: forced}

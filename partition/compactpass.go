@@ -50,6 +50,8 @@ type compactionPass struct {
 	uncommitted map[string]bool
 	skipped     bool // a copy was omitted for that reason, so the front must stay
 
+	eraser *columnEraser // nil unless VACUUM FULL has to remove dropped columns
+
 	dec  *record.Decoder
 	rows *record.Delta
 	key  []record.Value
@@ -85,6 +87,11 @@ type liveRecord struct {
 func (p *compactionPass) run(ctx context.Context) (worth bool, err error) {
 	if err := p.prepare(); err != nil {
 		return false, err
+	}
+	if p.forced && p.l.vacuum != 0 {
+		if p.eraser, err = newColumnEraser(p.l.def); err != nil {
+			return false, err
+		}
 	}
 	if err := p.findLive(ctx); err != nil {
 		return false, err
@@ -269,6 +276,9 @@ func (p *compactionPass) keep(b *Batch, offset ids.Offset, k []byte, has bool, v
 		return
 	}
 	l := liveRecord{key: key, offset: offset, schema: b.Schema}
+	if p.eraser != nil {
+		value, l.schema = p.eraser.rewrite(b, k, has, value)
+	}
 	l.record.key, l.record.hasKey, l.record.value = bytes.Clone(k), has, bytes.Clone(value)
 	p.pending = append(p.pending, l)
 	p.pendSize += len(k) + len(l.record.value)

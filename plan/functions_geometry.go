@@ -9,7 +9,7 @@ var geometryFunctions = []string{
 	"st_geomfromtext(text) geometry", "st_geomfromtext(text, bigint) geometry", "st_geomfromewkt(text) geometry",
 	"st_geomfromgeojson(text) geometry", "st_geomfromgeojson(jsonb) geometry",
 	"st_geomfromwkb(bytea) geometry", "st_geomfromwkb(bytea, bigint) geometry", "st_geomfromewkb(bytea) geometry",
-	"st_setsrid(geometry, bigint) geometry",
+	"st_setsrid(geometry, bigint) geometry", "st_force2d(geometry) geometry",
 
 	"st_astext(geometry) text", "st_astext(geometry, bigint) text", "st_asewkt(geometry) text", "st_asewkt(geometry, bigint) text",
 	"st_asgeojson(geometry) text", "st_asgeojson(geometry, bigint) text", "st_asbinary(geometry) bytea", "st_asewkb(geometry) bytea",

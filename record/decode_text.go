@@ -116,6 +116,9 @@ func (r *textReader) syntax(t Type, s []byte, v *Value) (err error) {
 		v.Bytes = r.since(start)
 		return err
 	case Geometry:
+		if r.reading.rejectsAltitude(s) {
+			return errAltitude
+		}
 		start := len(r.buf)
 		r.buf, err = geometry.AppendFromText(r.buf, unsafeString(s))
 		v.Bytes = r.since(start)

@@ -8,6 +8,14 @@ import (
 	"github.com/millrace/millrace/internal/geometry"
 )
 
+var errAltitude = fault.SQL(fault.Unsupported, "0A000", "the decoding rules of this stream or table reject GeoJSON with an altitude; ALTER ... SET (reading = 3) accepts it in later records")
+
+// rejectsAltitude reports whether a geometry's text has an altitude that the rules do not allow. A stored dead letter must not turn into a row,
+// which views have not counted.
+func (r *Reading) rejectsAltitude(text []byte) bool {
+	return (r == nil || r.flat) && geometry.HasAltitude(text)
+}
+
 // appendGeometryJSON appends a geometry as GeoJSON. A delta's codec does not validate values, so this does before it follows their counts.
 func appendGeometryJSON(dst, v []byte) []byte {
 	g, err := geometry.AppendFromWKB(make([]byte, 0, len(v)), v)

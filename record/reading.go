@@ -19,6 +19,7 @@ type Reading struct {
 
 	locale *Locale // set: PostgreSQL's syntax alone is read, as a client with these settings means it
 	older  bool    // records have no values that came later than their types
+	flat   bool    // GeoJSON with an altitude is invalid
 }
 
 // hasAllValues tells whether records may have all values that their columns' types have.
@@ -103,6 +104,8 @@ func (r *Reading) parse(t Type, s string) (Value, error) {
 	switch {
 	case r.locale != nil:
 		return r.locale.parse(t, s, r)
+	case t == Geometry && r.rejectsAltitude([]byte(s)):
+		return Value{}, errAltitude
 	case t.IsInstant() || t == Date:
 		micros, err := r.instant(t, []byte(s))
 		return Value{Type: t, Int: micros}, err
@@ -161,7 +164,7 @@ func readingOf(s *millracev1.Stream) (*Reading, error) {
 	case !ok || !known:
 		return nil, fault.New(fault.Invalid, "stream %q has an unknown time_unit %q or date_order %q", s.Name, def.TimeUnit, def.DateOrder)
 	case def.GetVersion() >= ReadingLenient:
-		return &Reading{Unit: unit, Order: order, older: !def.AllValues}, nil
+		return &Reading{Unit: unit, Order: order, older: !def.AllValues, flat: !def.Altitudes}, nil
 	case unit != UnitBySize || order != OrderByValue:
 		return nil, fault.New(fault.Invalid, "stream %q: time_unit and date_order need reading = %d", s.Name, ReadingLenient)
 	}

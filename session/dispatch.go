@@ -35,6 +35,9 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, errStatementTimeout)
 		defer cancel()
 	}
+	if err := reportIgnored(st, out); err != nil {
+		return "", err
+	}
 	watched := &result.Tracker{Output: out}
 	if s.tx.Followed || s.tx.IsImplicit() {
 		out = watched
@@ -59,6 +62,16 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		s.srv.cfg.Metrics.Statement(s.protocol, statementKind(st), began, err)
 	}
 	return tag, err
+}
+
+// reportIgnored notifies the client of the clauses of a statement that have no effect.
+func reportIgnored(st syntax.Statement, out result.Output) error {
+	for _, n := range syntax.Ignored(st) {
+		if err := out.Notice(n.State, n.Message); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // deadlineSkew is how much earlier a statement's deadline may expire on another node. Internal waits also end a tenth earlier.
@@ -247,6 +260,8 @@ func (s *Session) dispatchDDL(ctx context.Context, st syntax.Statement, out resu
 		return s.ddl.Drop(ctx, st, out)
 	case *syntax.Provided:
 		return s.ddl.Provided(ctx, st, out)
+	case *syntax.VacuumFull:
+		return s.ddl.VacuumFull(ctx, st, out)
 	case *syntax.AlterColumns:
 		return s.alter.AlterRelation(ctx, st, out)
 	case *syntax.RenameConstraint:

@@ -27,7 +27,8 @@ type setting struct {
 	// apply validates and applies a value, and returns it as SHOW reports it. It is nil for a read-only setting.
 	apply func(*Session, string) (string, error)
 	// show computes the value for SHOW. It is nil if that is the last value set, or the default.
-	show func(*Session) string
+	show    func(*Session) string
+	ignored bool // the value is stored, and has no effect
 }
 
 // settings lists the settings by their lower-case names. A PostgreSQL setting is accepted if the value matches what Millrace does, and rejected
@@ -48,29 +49,29 @@ var settings = map[string]setting{
 	"extra_float_digits":            {initial: "1", apply: acceptAny},
 	"intervalstyle":                 {initial: "postgres", apply: setIntervalStyle},
 	"bytea_output":                  {initial: "hex", apply: acceptOnly("hex")},
-	"xmloption":                     {initial: "content", apply: acceptAny},
-	"lock_timeout":                  {initial: "0", apply: acceptAny},
-	"row_security":                  {initial: "on", apply: acceptAny},
+	"xmloption":                     {initial: "content", apply: acceptAny, ignored: true},
+	"lock_timeout":                  {initial: "0", apply: setLockTimeout},
+	"row_security":                  {initial: "on", apply: acceptAny, ignored: true},
 	"search_path":                   {initial: `"$user", public`, apply: setSearchPath},
 	"session_authorization":         {initial: authz.Anonymous, apply: setAuthorization},
 	"role":                          {initial: "none", apply: setRole},
 	"standard_conforming_strings":   {initial: "on", apply: acceptOnly("on")},
-	"synchronous_commit":            {initial: "on", apply: acceptAny},
+	"synchronous_commit":            {initial: "on", apply: acceptAny, ignored: true},
 	"timezone":                      {initial: "UTC", apply: setTimeZone},
 	"transaction_isolation":         {apply: isolationSetter(setIsolation), show: showIsolation},
 	"transaction_read_only":         {initial: "off", apply: boolSetter(setReadOnly), show: showReadOnly},
-	"enable_seqscan":                {initial: "on", apply: acceptAny},
-	"jit":                           {initial: "off", apply: acceptAny},
-	"default_text_search_config":    {initial: "pg_catalog.simple", apply: acceptAny},
+	"enable_seqscan":                {initial: "on", apply: acceptAny, ignored: true},
+	"jit":                           {initial: "off", apply: acceptAny, ignored: true},
+	"default_text_search_config":    {initial: "pg_catalog.simple", apply: acceptAny, ignored: true},
 	"default_table_access_method":   {initial: "heap", apply: acceptOnly("heap")},
-	"default_tablespace":            {apply: acceptAny},
-	"temp_tablespaces":              {apply: acceptAny},
-	"check_function_bodies":         {initial: "on", apply: acceptAny},
-	"escape_string_warning":         {initial: "on", apply: acceptAny},
-	"lc_messages":                   {initial: "C", apply: acceptAny},
-	"lc_monetary":                   {initial: "C", apply: acceptAny},
-	"lc_numeric":                    {initial: "C", apply: acceptAny},
-	"lc_time":                       {initial: "C", apply: acceptAny},
+	"default_tablespace":            {apply: acceptAny, ignored: true},
+	"temp_tablespaces":              {apply: acceptAny, ignored: true},
+	"check_function_bodies":         {initial: "on", apply: acceptAny, ignored: true},
+	"escape_string_warning":         {initial: "on", apply: acceptAny, ignored: true},
+	"lc_messages":                   {initial: "C", apply: acceptAny, ignored: true},
+	"lc_monetary":                   {initial: "C", apply: acceptAny, ignored: true},
+	"lc_numeric":                    {initial: "C", apply: acceptAny, ignored: true},
+	"lc_time":                       {initial: "C", apply: acceptAny, ignored: true},
 	"idle_session_timeout":          {initial: "0", apply: acceptOnly("0")},
 	"password_encryption":           {initial: "scram-sha-256", apply: acceptOnly("scram-sha-256")}, // psql's \password reads it
 	"array_nulls":                   {initial: "on", apply: acceptOnly("on")},
@@ -90,7 +91,7 @@ var settings = map[string]setting{
 	"max_connections":        {show: func(s *Session) string { return strconv.Itoa(s.srv.cfg.MaxConnections) }},
 	"max_identifier_length":  {initial: "63"},
 	"max_index_keys":         {initial: "32"},
-	"transaction_deferrable": {initial: "off", apply: acceptAny},
+	"transaction_deferrable": {initial: "off", apply: acceptAny, ignored: true},
 	"wal_level":              {initial: "replica"},
 }
 
@@ -157,6 +158,17 @@ func timeoutSetter(apply func(*Session, time.Duration)) func(*Session, string) (
 		apply(s, time.Duration(n)*unit)
 		return v, nil
 	}
+}
+
+// setLockTimeout accepts every value, as it always has. hasNoEffect reports those that are no timeout.
+func setLockTimeout(s *Session, v string) (string, error) {
+	s.locks.Timeout, _ = parseLockTimeout(v)
+	return v, nil
+}
+
+func parseLockTimeout(v string) (timeout time.Duration, ok bool) {
+	_, err := timeoutSetter(func(_ *Session, d time.Duration) { timeout = d })(nil, v)
+	return timeout, err == nil
 }
 
 func boolSetter(apply func(*Session, bool)) func(*Session, string) (string, error) {

@@ -1,5 +1,10 @@
 package session
 
+import (
+	"strconv"
+	"strings"
+)
+
 // ignoredSettings are PostgreSQL's tuning parameters, with their defaults. Scripts, ORMs and dumps set them routinely, so they are accepted. They
 // have no effect, and SHOW ALL omits them.
 var ignoredSettings = map[string]string{
@@ -35,5 +40,19 @@ func findSetting(name string) (setting, bool) {
 		return def, true
 	}
 	standard, ok := ignoredSettings[name]
-	return setting{initial: standard, apply: acceptAny}, ok
+	return setting{initial: standard, apply: acceptAny, ignored: true}, ok
+}
+
+// hasNoEffect reports whether a value of a setting asks for something that Millrace does not do.
+func hasNoEffect(name, value string) bool {
+	switch name {
+	case "extra_float_digits": // all positive values mean the shortest exact form
+		digits, _ := strconv.Atoi(value)
+		return digits <= 0
+	case "lock_timeout":
+		_, ok := parseLockTimeout(value)
+		return !ok
+	}
+	def, known := findSetting(name)
+	return known && def.ignored && !strings.EqualFold(value, def.initial)
 }

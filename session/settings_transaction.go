@@ -71,13 +71,10 @@ func (s *Session) setStatement(st *syntax.Set, out result.Output) (string, error
 	case st.Local:
 		s.tx.SaveLocal(st.Name, s.values[st.Name])
 	}
-	if st.Name == "table.exec.state.ttl" { // a Flink user would otherwise believe that state is bounded
-		const text = "table.exec.state.ttl has no effect; use the view option state_ttl, as in CREATE MATERIALIZED VIEW v WITH (state_ttl = '1 hour') AS ..."
-		if err := out.Notice("00000", text); err != nil {
-			return "", err
-		}
+	if err := s.set(st.Name, st.Value); err != nil || !hasNoEffect(st.Name, st.Value) {
+		return "SET", err
 	}
-	return "SET", s.set(st.Name, st.Value)
+	return "SET", out.Notice("00000", st.Name+" has no effect: Millrace only stores this value")
 }
 
 // setModes runs SET TRANSACTION (local) and SET SESSION CHARACTERISTICS.

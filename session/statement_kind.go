@@ -36,7 +36,7 @@ func statementKind(st syntax.Statement) string {
 		return "show"
 	case *syntax.Transaction: // COMMIT writes
 		return "transaction"
-	case *syntax.Set, *syntax.SetConstraints, *syntax.Provided, *syntax.DoBlock, *syntax.PrepareStatement, *syntax.ExecutePrepared, *syntax.Deallocate, *syntax.Discard,
+	case *syntax.Set, *syntax.SetConstraints, *syntax.Provided, *syntax.VacuumFull, *syntax.DoBlock, *syntax.PrepareStatement, *syntax.ExecutePrepared, *syntax.Deallocate, *syntax.Discard,
 		*syntax.Listen, *syntax.Unlisten, *syntax.Notify:
 		return "session"
 	case *syntax.Subscribe:

@@ -39,6 +39,7 @@ type binder struct {
 	calling *calling
 	// functions are those that it may call; nil: the catalog or the text tells.
 	functions *syntax.Functions
+	types     Catalog        // has the user-defined types if there is no analyzer; may be nil
 	locale    *record.Locale // of literals
 	match     *matchBinder   // within DEFINE and MEASURES of MATCH_RECOGNIZE; else nil
 }

@@ -85,6 +85,7 @@ func (b *binder) common(nodes []*tree.Node, what string) ([]*tree.Node, record.T
 
 // cast is CAST(x AS type), x::type and type '...'.
 func (b *binder) cast(e *syntax.CastTo) (*tree.Node, error) {
+	e = b.shadowed(e)
 	if _, ok := syntax.CatalogTypes[e.Name]; ok && e.Of == nil && e.Row.Kind == record.DeclaredNothing {
 		return b.castToCatalog(e)
 	}

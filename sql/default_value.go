@@ -2,6 +2,7 @@ package sql
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -78,7 +79,7 @@ func bindDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) (*tree
 // keptDefault is the text of a column's DEFAULT as it is kept. A literal of an enum is kept without the type's name, which may change.
 func keptDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) string {
 	if e, err := syntax.ParseExpression(src, s, "a DEFAULT expression"); err == nil && col.Limit.Enum != nil {
-		if cast, ok := e.(*syntax.CastTo); ok && cast.Of != nil {
+		if cast, ok := e.(*syntax.CastTo); ok && (cast.Of != nil || toOwnEnum(cast, col.Limit)) {
 			if l, ok := cast.Arg.(*syntax.Constant); ok && l.Kind == syntax.LitString {
 				return syntax.LiteralText(l.Text)
 			}
@@ -89,7 +90,8 @@ func keptDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) string
 
 // toOwnEnum tells whether a cast is to the enum that a column is of, which takes the value anyway.
 func toOwnEnum(cast *syntax.CastTo, limit record.Declared) bool {
-	return cast.Of != nil && limit.Enum != nil && strings.HasSuffix("."+limit.Enum.Name, "."+cast.Of.Name)
+	to := cmp.Or(cast.Of, cast.Shadow)
+	return to != nil && limit.Enum != nil && strings.HasSuffix("."+limit.Enum.Name, "."+to.Name)
 }
 
 // differs tells whether an expression has to be computed for each row, as it calls nextval(), random() or their kin.

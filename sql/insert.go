@@ -49,7 +49,7 @@ func planInsert(s *syntax.Insert, ps *parameters, c Catalog) (*Change, error) {
 		ch.Plan, err = planRows(query, ps, c, &changeQuery{of: query, name: "INSERT", change: ch,
 			edit: func(q *selection, b *binder) error { return fillTargets(s, q, b, obj, targets) }})
 	} else {
-		ch.Plan, err = insertValues(s, ps, localeOf(c), obj, targets)
+		ch.Plan, err = insertValues(s, ps, c, obj, targets)
 	}
 	if err != nil {
 		return nil, err
@@ -86,16 +86,16 @@ func typedQuery(s *syntax.Insert, obj *Object, targets []int) *syntax.Select {
 }
 
 // insertValues plans VALUES.
-func insertValues(s *syntax.Insert, ps *parameters, l *record.Locale, obj *Object, targets []int) (*plan.Plan, error) {
+func insertValues(s *syntax.Insert, ps *parameters, c Catalog, obj *Object, targets []int) (*plan.Plan, error) {
 	var rows [][]plan.Expr
 	for _, row := range s.Rows {
-		out, err := insertRow(s, ps, l, obj, targets, row)
+		out, err := insertRow(s, ps, c, obj, targets, row)
 		if err != nil {
 			return nil, err
 		}
 		rows = append(rows, out)
 	}
-	return valuesPlan(obj.Columns, rows, l), nil
+	return valuesPlan(obj.Columns, rows, localeOf(c)), nil
 }
 
 // insertTargets returns the positions of the columns that are given.
@@ -126,7 +126,7 @@ func insertTargets(s *syntax.Insert, obj *Object) ([]int, error) {
 	return out, nil
 }
 
-func insertRow(s *syntax.Insert, ps *parameters, l *record.Locale, obj *Object, targets []int, row []syntax.Expr) ([]plan.Expr, error) {
+func insertRow(s *syntax.Insert, ps *parameters, c Catalog, obj *Object, targets []int, row []syntax.Expr) ([]plan.Expr, error) {
 	switch {
 	case len(row) > len(targets):
 		return nil, s.Src.Fail(row[len(targets)].Pos(), syntax.StateSyntax, "", "more values (%d) than columns (%d)", len(row), len(targets))
@@ -144,7 +144,7 @@ func insertRow(s *syntax.Insert, ps *parameters, l *record.Locale, obj *Object, 
 		}
 		out[i] = n.Expr(nil)
 	}
-	b := &binder{src: s.Src, scope: newScope(nil), noAggs: "VALUES", noOver: "VALUES", params: ps, once: true, locale: l, functions: obj.Functions}
+	b := &binder{src: s.Src, scope: newScope(nil), noAggs: "VALUES", noOver: "VALUES", params: ps, once: true, locale: localeOf(c), functions: obj.Functions, types: c}
 	b.scope.none = "string literals use single quotes"
 	for i, e := range row {
 		n, err := insertValue(s, b, obj, targets[i], e)

@@ -31,7 +31,7 @@ func userType(c Catalog, name string) *syntax.UserType {
 
 func (b *binder) userType(name string) *syntax.UserType {
 	if b.a == nil {
-		return nil
+		return userType(b.types, name)
 	}
 	return userType(b.a.catalog, name)
 }
@@ -40,6 +40,9 @@ func (b *binder) userType(name string) *syntax.UserType {
 func UseTypes(src *syntax.Source, columns []syntax.ColumnDef, c Catalog) error {
 	for i := range columns {
 		col := &columns[i]
+		if col.Shadow != nil && userType(c, col.Shadow.Name) != nil {
+			col.Of, col.JSON = col.Shadow, false
+		}
 		if col.Of == nil {
 			continue
 		}
@@ -137,6 +140,24 @@ func DomainOf(s *syntax.CreateDomain, c Catalog) (*syntax.UserType, error) {
 	return out, nil
 }
 
+// shadowed returns the cast to the user-defined type that hides the built-in type of a cast, or e if there is none.
+func (b *binder) shadowed(e *syntax.CastTo) *syntax.CastTo {
+	if e.Shadow == nil || e.Of != nil {
+		return e
+	}
+	t := b.userType(e.Shadow.Name)
+	// A stored text keeps the built-in type if it was defined without this one. Views of earlier releases do not list types, so their age decides.
+	if t == nil || b.src.Ignores != nil && b.src.Ignores(t.ID) && (b.a == nil || b.a.through == nil || b.a.through.ID < t.ID) {
+		return e
+	}
+	if b.a != nil && !slices.Contains(b.a.used, t.ID) {
+		b.a.used = append(b.a.used, t.ID)
+	}
+	out := *e
+	out.Of = e.Shadow
+	return &out
+}
+
 // castToUser is a cast to a type that somebody has made.
 func (b *binder) castToUser(e *syntax.CastTo, t *syntax.UserType) (*tree.Node, error) {
 	if t.IsDomain() {
@@ -144,6 +165,7 @@ func (b *binder) castToUser(e *syntax.CastTo, t *syntax.UserType) (*tree.Node, e
 			return nil, b.src.Unsupported(e.Pos(), "cast to "+t.Base.TypeName(), "a cast to domain %s, which has constraints, is not supported", t.Name)
 		}
 		out := *e
+		out.Shadow = nil
 		out.Of, out.Type, out.Elems, out.Name = nil, t.Base.Type, t.Base.Declared, t.Base.Type.String()
 		return b.cast(&out)
 	}

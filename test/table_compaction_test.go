@@ -3,6 +3,8 @@ package test
 import (
 	"crypto/sha512"
 	"fmt"
+	"os/exec"
+	"strings"
 	"testing"
 	"time"
 )
@@ -64,4 +66,27 @@ func TestTableCompaction(t *testing.T) {
 	// Who reads the table from its beginning finds it as it is.
 	answer(t, s.grpc, "json", `CREATE MATERIALIZED VIEW late AS SELECT count(*) AS rows, sum(n) AS total, sum(k) AS keys FROM t`)
 	answers(t, s.grpc, `SELECT * FROM late`, fmt.Sprintf(`{"rows":%d,"total":%d,"keys":%d}`, keys-1, sum, keys*(keys-1)/2))
+}
+
+// TestVacuumFull erases a deleted row, an earlier version and a dropped column from a small table, across a crash.
+func TestVacuumFull(t *testing.T) {
+	t.Parallel()
+	s := serve(t, "vacuum")
+	answer(t, s.grpc, "json", `CREATE TABLE people (id BIGINT PRIMARY KEY, email TEXT, phone TEXT NOT NULL);
+		CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, min(email) AS email FROM people;
+		INSERT INTO people SELECT i, 'secret', 'secret' FROM generate_series(1, 30) i;
+		DELETE FROM people WHERE id > 3; UPDATE people SET email = 'kept'`)
+	answer(t, s.grpc, "json", "ALTER TABLE people DROP COLUMN phone; VACUUM FULL people")
+	s.kill()
+	s.hasten()
+	s.start()
+	eventuallyWithin(t, 3*time.Minute, func() string {
+		out, err := exec.Command(binary, "read", "people", "--from", "start", "--addr", s.grpc).CombinedOutput()
+		if log := string(out); err != nil || strings.Contains(log, "secret") || strings.Count(log, "kept") < 3 {
+			return fmt.Sprintf("%v; the log has\n%s", err, log)
+		}
+		return ""
+	})
+	answers(t, s.grpc, "SELECT * FROM v", `{"n":3,"email":"kept"}`)
+	answers(t, s.grpc, "SELECT sum(id) AS ids FROM people WHERE email = 'kept'", `{"ids":6}`)
 }

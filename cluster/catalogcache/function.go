@@ -1,6 +1,7 @@
 package catalogcache
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -49,10 +50,11 @@ func (c *Snapshot) setFunctions(prev *Snapshot) {
 func (c *Snapshot) parseFunction(def *internalv1.FunctionDef) *syntax.Function {
 	schema := c.schema(def.Name)
 	f, err := sql.MadeFunction(def.Id, def.Name, def.Sql, def.Body, func(name string) *syntax.UserType {
-		if t := c.Types[name]; t != nil {
-			return t
+		t := cmp.Or(c.Types[name], c.Types[syntax.StoredName(schema, name)])
+		if _, builtIn := syntax.TypeNames[name]; builtIn && t != nil && t.ID > def.Id { // the function was defined with the built-in type
+			return nil
 		}
-		return c.Types[syntax.StoredName(schema, name)]
+		return t
 	})
 	if err != nil { // a type of it is gone, perhaps: who calls it is told
 		return &syntax.Function{ID: def.Id, Name: syntax.FunctionOf(def.Name), Broken: syntax.InFunction(def.Name, err)}

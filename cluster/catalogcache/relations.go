@@ -101,7 +101,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		add(r)
 	}
 	for _, v := range c.State.PlainViews {
-		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Columns: SchemaOf(v.Columns), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(v.DependsOn), Comments: v.Comments})
+		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: syntax.IsBarrier(v.Sql), Columns: SchemaOf(v.Columns), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(v.DependsOn), Comments: v.Comments})
 	}
 	return out
 }

@@ -10,7 +10,7 @@ import (
 
 // userTypeOf is a type as statements are checked with it.
 func userTypeOf(t *internalv1.TypeDef) *syntax.UserType {
-	out := &syntax.UserType{Name: t.Name, Base: record.Field{Name: "value", Type: record.Text}, Default: t.Default, NotNull: t.NotNull, Checks: t.Checks}
+	out := &syntax.UserType{ID: t.Id, Name: t.Name, Base: record.Field{Name: "value", Type: record.Text}, Default: t.Default, NotNull: t.NotNull, Checks: t.Checks}
 	if e := catalog.EnumOf(t); e != nil {
 		out.Base.Declared = e.Declared()
 		return out

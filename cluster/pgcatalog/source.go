@@ -33,6 +33,7 @@ type Relation struct {
 	Schema     *Schema // nil: public
 	View       bool
 	Plain      bool // of a view: it isn't materialized
+	Barrier    bool // a plain view with security_barrier
 	System     bool // it is the server's own: lists of what users have made leave it out
 	Columns    record.Schema
 	Key        []int             // columns that identify a row; nil: none do, or a primary key does that is among Uniques

@@ -76,6 +76,13 @@ func (r *Relation) persistence() string {
 	return "p"
 }
 
+func (r *Relation) options() Value {
+	if r.Barrier {
+		return []Value{"security_barrier=true"}
+	}
+	return nil
+}
+
 func fillClasses(x *execution, add func(row)) {
 	for _, r := range x.relations() {
 		add(row{
@@ -85,6 +92,7 @@ func fillClasses(x *execution, add func(row)) {
 			"relhastriggers": len(r.References) > 0 || x.isReferred(&r), // by which psql knows that there are foreign keys to ask for
 			"relacl":         x.rights.acl(r.object()),
 			"reltype":        r.rowType(),
+			"reloptions":     r.options(),
 		})
 		for _, ix := range r.indexes() {
 			add(row{

@@ -107,6 +107,9 @@ func (c *compiler) compile(e *plan.Expr, depth int) (Expression, error) {
 
 // combine makes the expression of e over its compiled arguments.
 func (c *compiler) combine(e *plan.Expr, args []Expression) (Expression, error) {
+	if e.ParsesGeoJSON() && !e.Altitudes {
+		args[0] = newCall(unaryBytes(getBytes, rejectAltitude), args[0].Typ(), []Expression{args[0]}, true, c.errs)
+	}
 	switch e.Kind {
 	case plan.ExprAnd, plan.ExprOr:
 		return newLogic(e, args)

@@ -30,6 +30,7 @@ var geometryImpls = map[string]impl{
 	"st_geomfromwkb(bytea)":         unaryBytes(getBytes, geometry.AppendFromWKB),
 	"st_geomfromwkb(bytea, bigint)": withSRID(geometry.AppendFromWKB),
 	"st_geomfromewkb(bytea)":        unaryBytes(getBytes, geometry.AppendFromWKB),
+	"st_force2d(geometry)":          geometryToBytea,
 	"st_setsrid(geometry, bigint)":  binaryBytes(getGeometry, getInt, geometry.AppendWithSRID),
 
 	"st_astext(geometry)":            printGeometry(geometry.AppendWKT, wktDecimals),
@@ -190,4 +191,12 @@ func withinDistance(a, b geometry.Geometry, limit float64) (bool, error) {
 	}
 	d, ok, err := geometry.Distance(a, b)
 	return ok && d <= limit, err
+}
+
+// rejectAltitude copies the text of a geometry for a plan without plan.Expr.Altitudes.
+func rejectAltitude(dst, text []byte) ([]byte, error) {
+	if geometry.HasAltitude(text) {
+		return dst, fault.SQL(fault.Unsupported, "0A000", "an earlier release planned this expression without support for altitudes; run ALTER MATERIALIZED VIEW ... REBUILD")
+	}
+	return append(dst, text...), nil
 }

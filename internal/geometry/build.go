@@ -20,7 +20,7 @@ func newBuilder(dst []byte) builder { return builder{buf: dst, start: len(dst)} 
 var (
 	errTooLarge    = fault.SQL(fault.TooLarge, "54000", "geometry exceeds the maximum size of %d bytes; simplify or divide it", MaxBytes)
 	errNotFinite   = invalidArgument("the coordinates of a geometry must be finite numbers")
-	errDimensions  = fault.SQL(fault.Unsupported, "0A000", "geometries with Z or M coordinates are not supported; store the third coordinate in a separate column")
+	errDimensions  = fault.SQL(fault.Unsupported, "0A000", "geometries with Z or M coordinates are supported only in GeoJSON, whose altitudes are dropped")
 	errUnsupported = fault.SQL(fault.Unsupported, "0A000", "geometry collections, curves and surfaces are not supported; use points, lines, polygons or their MULTI types")
 )
 

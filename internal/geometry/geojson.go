@@ -2,6 +2,7 @@ package geometry
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"strconv"
 	"strings"
@@ -10,7 +11,23 @@ import (
 )
 
 // AppendFromGeoJSON appends the geometry of a GeoJSON geometry object (RFC 7946). It has the given SRID unless the object has a crs member.
+// Altitudes are dropped.
 func AppendFromGeoJSON(dst, doc []byte, srid int64) ([]byte, error) {
+	return appendFromGeoJSON(dst, doc, srid, false)
+}
+
+// HasAltitude reports whether a text is GeoJSON with more than two numbers in a position.
+func HasAltitude(text []byte) bool {
+	if !bytes.HasPrefix(bytes.TrimLeft(text, whitespace), []byte("{")) {
+		return false
+	}
+	_, err := appendFromGeoJSON(nil, text, 0, true)
+	return errors.Is(err, errAltitude)
+}
+
+var errAltitude = errors.New("a position has an altitude")
+
+func appendFromGeoJSON(dst, doc []byte, srid int64, flat bool) ([]byte, error) {
 	var name, coordinates, crs []byte
 	if err := readMembers(doc, member{"type", &name}, member{"coordinates", &coordinates}, member{"crs", &crs}); err != nil {
 		return dst, err
@@ -27,7 +44,7 @@ func AppendFromGeoJSON(dst, doc []byte, srid int64) ([]byte, error) {
 			return dst, err
 		}
 	}
-	p := geoJSONParser{scanner{newBuilder(dst), string(coordinates)}}
+	p := geoJSONParser{scanner{newBuilder(dst), string(coordinates)}, flat}
 	p.header(kind, srid)
 	p.body(kind)
 	return p.finish()
@@ -116,7 +133,10 @@ func sridOfCRS(crs []byte) (int64, error) {
 }
 
 // geoJSONParser reads the member "coordinates".
-type geoJSONParser struct{ scanner }
+type geoJSONParser struct {
+	scanner
+	flat bool // an altitude is an error
+}
 
 func (p *geoJSONParser) body(kind Kind) {
 	switch kind {
@@ -159,8 +179,10 @@ func (p *geoJSONParser) coordinates() {
 	x := p.number()
 	p.expect(',')
 	p.position(x, p.number())
-	if p.accept(',') {
-		p.fail(errDimensions)
+	for p.ok() && p.accept(',') {
+		if p.number(); p.flat {
+			p.fail(errAltitude)
+		}
 	}
 	p.expect(']')
 }

@@ -375,6 +375,9 @@ func (c *conn) fatal(err error) {
 }
 
 func (c *conn) notice(severity, code, message string) {
+	if least, _ := c.sess.Setting("client_min_messages"); strings.EqualFold(least, "error") || strings.EqualFold(least, "warning") && severity == "NOTICE" {
+		return
+	}
 	c.send(&pgproto3.NoticeResponse{Severity: severity, SeverityUnlocalized: severity, Code: code, Message: oneLine(message)})
 }
 

@@ -58,6 +58,9 @@ func (c *conn) open(ctx context.Context, p *portal) error {
 		return fault.SQL(fault.Conflict, "25P02", "current transaction is aborted, commands ignored until end of transaction block")
 	}
 	p.changes = c.changes
+	for _, n := range syntax.Ignored(p.bound()) { // the output of a portal has no notices
+		c.notice(severityOf(n.State), n.State, n.Message)
+	}
 	var err error
 	switch st := p.bound().(type) {
 	case *syntax.Select, *syntax.Subscribe:

@@ -115,6 +115,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.Describe](): statementRule((*Principal).mayDescribe),
 
 	reflect.TypeFor[*syntax.Provided]():         free,
+	reflect.TypeFor[*syntax.VacuumFull]():       free, // as in PostgreSQL, it skips the tables of other owners
 	reflect.TypeFor[*syntax.InsertCall]():       byPlan,
 	reflect.TypeFor[*syntax.DoBlock]():          free, // the nested statement has its own rule
 	reflect.TypeFor[*syntax.SetConstraints]():   free,

@@ -2,6 +2,7 @@ package ddl
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -35,6 +36,11 @@ func (ex *Executor) createType(ctx context.Context, tag string, def *internalv1.
 	res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateType{CreateType: &internalv1.CreateType{Def: def}}})
 	if err != nil {
 		return "", err
+	}
+	if schema, name := ex.catalog.Snapshot().Split(def.Name); syntax.IsBuiltInType(name) {
+		if err := out.Notice("01000", fmt.Sprintf("%s is also a built-in type; name the new type with its schema: %s.%s", name, syntax.NameText(schema), syntax.NameText(name))); err != nil {
+			return "", err
+		}
 	}
 	return tag, ex.tx.EndCreate(res, tag, def.Name, out)
 }

@@ -41,6 +41,12 @@ func (ls *Set) takeLock(ctx context.Context, l pgcatalog.Lock, wait bool) (bool,
 	}
 	ctx, cancel := ls.lifetime.WhileServing(ctx)
 	defer cancel()
+	// The timeout must not interrupt a proposal, which could then acquire the lock unnoticed.
+	waiting := ctx
+	if ls.Timeout > 0 {
+		waiting, cancel = context.WithTimeout(ctx, ls.Timeout)
+		defer cancel()
+	}
 	take := ls.lockDef(l)
 	ls.asked = true
 	for {
@@ -53,14 +59,16 @@ func (ls *Set) takeLock(ctx context.Context, l pgcatalog.Lock, wait bool) (bool,
 		case !wait:
 			return false, nil
 		}
-		if retry.Pause(ctx, retry.Soon) == nil { // this node may not know of the holder yet
-			_ = ls.catalog.Await(ctx, func(c *catalogcache.Snapshot) (bool, error) { return !catalog.LockConflicts(c.State, take), nil }) // ctx is checked below
+		if retry.Pause(waiting, retry.Soon) == nil { // this node may not know of the holder yet
+			_ = ls.catalog.Await(waiting, func(c *catalogcache.Snapshot) (bool, error) { return !catalog.LockConflicts(c.State, take), nil }) // ctx is checked below
 		}
 		switch {
 		case ls.lifetime.Serving().Err() != nil:
 			return false, reading.Stopping()
 		case ctx.Err() != nil:
 			return false, fault.SQL(fault.Deadline, "57014", "canceling statement while waiting for an advisory lock")
+		case waiting.Err() != nil:
+			return false, fault.SQL(fault.Conflict, "55P03", "canceling statement due to lock timeout")
 		}
 	}
 }

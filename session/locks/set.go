@@ -29,7 +29,8 @@ type Lifetime interface {
 
 // Set holds the locks of one session.
 type Set struct {
-	Owner *internalv1.Session // nil if the session has no lasting connection, and cannot hold locks
+	Owner   *internalv1.Session // nil if the session has no lasting connection, and cannot hold locks
+	Timeout time.Duration       // lock_timeout; 0: none
 
 	catalog  *catalogcache.Applied
 	leader   Leader

@@ -237,7 +237,7 @@ func (c *cursor) alterColumn(a *ColumnAction) (err error) {
 		if err != nil {
 			return err
 		}
-		if a.JSON = t.Name == "json"; t.made() {
+		if a.JSON, a.Shadow = t.Name == "json", t.shadow(); t.made() {
 			a.Of = &t
 		} else if a.Type, a.Limit, err = t.column(c.src); err != nil {
 			return err

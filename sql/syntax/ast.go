@@ -311,6 +311,8 @@ type (
 		Elems record.Declared // NUMERIC(5, 2)[]
 
 		Catalog record.DeclaredKind // of a type in CatalogTypes
+		// Shadow replaces Of if a user-defined type has its name, which is also that of a built-in type.
+		Shadow *typeName
 	}
 	InList struct {
 		At

@@ -32,6 +32,6 @@ func (c *cursor) check(name string) (CheckDef, error) {
 	d.Expr = Span{c.tokens[start].from, c.tokens[c.i-1].to}
 	c.i++
 	c.accept("no", "inherit") // nothing inherits
-	c.accept("not", "valid")  // the rows that are there are looked at all the same
+	c.acceptIgnored(misleading, "the existing rows are checked too", "not", "valid")
 	return d, nil
 }

@@ -240,7 +240,7 @@ func (c *converter) withClause(w *pgquery.WithClause) ([]*CteDef, error) {
 		} else if s == nil {
 			err = c.changingQuery(d, w, e.Ctequery)
 		} else {
-			d.Query, err = c.selectStmt(s, d.Pos(), c.to)
+			d.Query, err = c.subquery(s, d.Pos(), c.to)
 		}
 		if err == nil && d.Recursive && d.outer {
 			err = c.src.Unsupported(d.Pos(), "", "a recursive query that references an enclosing recursive query is not supported")

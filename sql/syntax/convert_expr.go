@@ -473,6 +473,12 @@ func (c *converter) castOf(t *pgquery.TypeCast, arg Expr) (Expr, error) {
 	}
 	n.setModifiers(t.TypeName.Typmods)
 	out := &CastTo{At: At(arg.Pos()), Arg: arg, Name: n.Name}
+	if names := t.TypeName.Names; len(names) > 1 {
+		n.schema = names[len(names)-2].GetString_().GetSval()
+	}
+	if out.Shadow = n.shadow(); out.Shadow != nil {
+		out.Shadow.Name = StoredName(n.schema, n.Name)
+	}
 	if row, ok := c.rows[n.At]; ok {
 		var err error
 		out.Name = "row"
@@ -561,6 +567,6 @@ func (c *converter) subLink(s *pgquery.SubLink) (Expr, error) {
 		}
 	}
 	var err error
-	out.Query, err = c.selectStmt(s.Subselect.GetSelectStmt(), out.Pos(), c.to)
+	out.Query, err = c.subquery(s.Subselect.GetSelectStmt(), out.Pos(), c.to)
 	return out, err
 }

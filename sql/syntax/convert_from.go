@@ -29,7 +29,7 @@ func (c *converter) fromItem(n *pgquery.Node) (*FromItem, error) {
 		return c.relation(n.RangeVar)
 	case *pgquery.Node_RangeSubselect:
 		s := n.RangeSubselect
-		sub, err := c.selectStmt(s.Subquery.GetSelectStmt(), c.base, c.to)
+		sub, err := c.subquery(s.Subquery.GetSelectStmt(), c.base, c.to)
 		if err != nil {
 			return nil, err
 		}
@@ -344,7 +344,7 @@ func (c *converter) window(f *FromItem, fn *pgquery.FuncCall) error {
 			return c.src.Fail(f.Pos(), StateSyntax, usage, "first argument of %s must be a relation", strings.ToUpper(f.Name))
 		}
 		pos := c.at(in.SubLink.Location)
-		sub, err := c.selectStmt(in.SubLink.Subselect.GetSelectStmt(), pos, c.to)
+		sub, err := c.subquery(in.SubLink.Subselect.GetSelectStmt(), pos, c.to)
 		if err != nil {
 			return err
 		}

@@ -7,11 +7,10 @@ import (
 	pgquery "github.com/pganalyze/pg_query_go/v6"
 )
 
-// known tells whether the name is that of a type.
+// known reports whether the name is that of a built-in type. The name of an unsupported type is free for a user-defined one.
 func (n typeName) known() bool {
 	_, ours := TypeNames[n.Name]
-	_, other := otherTypes[n.Name]
-	return ours || other
+	return ours || DeclaredKinds[n.Name] != record.DeclaredNothing
 }
 
 // Populates returns "record" for jsonb_populate_record, "recordset" for jsonb_populate_recordset, and "" for other functions.

@@ -83,6 +83,7 @@ func (c *cursor) copyOption(o *copyOptions, listed bool) error {
 	case word == "force_quote":
 		return c.copyColumns(&o.ForceQuote, listed, true)
 	case word == "freeze":
+		c.src.noEffect(at, harmless, "FREEZE", "rows need no freezing")
 		c.i++
 		_, err := c.copyBoolean(listed, "freeze requires a Boolean value")
 		return err

@@ -95,6 +95,8 @@ func (c *cursor) aggregateOption(a *Aggregate) (err error) {
 	}
 	if name == "initcond" {
 		a.Init, err = c.initialCondition(from)
+	} else {
+		c.src.noEffect(at, harmless, upper(name), "an aggregate is computed with SFUNC and FINALFUNC alone")
 	}
 	return err
 }

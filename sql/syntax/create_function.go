@@ -131,6 +131,9 @@ func (c *cursor) functionOptions(s *CreateFunction, n *pgquery.CreateFunctionStm
 	for _, o := range n.Options {
 		d := o.GetDefElem()
 		at := s.From + int(d.Location)
+		if slices.Contains([]string{"rows", "cost", "parallel", "leakproof"}, d.Defname) {
+			c.src.noEffect(at, harmless, upper(d.Defname), "the planner examines the function's body instead")
+		}
 		switch d.Defname {
 		case "language", "as", "rows":
 		case "strict":

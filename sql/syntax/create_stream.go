@@ -51,6 +51,8 @@ type ColumnDef struct {
 	Identity millracev1.Identity
 	start    int64            // of identity; 0: 1
 	Numbers  *SequenceOptions // of identity, where they don't grow one by one; nil: they do
+	// Shadow replaces Of if a user-defined type has its name, which is also that of a built-in type.
+	Shadow *typeName
 }
 
 type watermarkDef struct {
@@ -227,7 +229,7 @@ func (c *cursor) declaredType(name string, pos int) (col ColumnDef, err error) {
 	if name := serialTypes[t.Name]; name != "" && !t.Array {
 		t.Name, col.Identity, col.NotNull = name, millracev1.Identity_IDENTITY_SERIAL, true
 	}
-	col.JSON = t.Name == "json"
+	col.JSON, col.Shadow = t.Name == "json", t.shadow()
 	col.Type, col.Limit, err = t.column(c.src)
 	return col, err
 }
@@ -273,7 +275,7 @@ func (c *cursor) typeNameWithin(depth int) (typeName, error) {
 		if t.Name != systemSchemas[0] {
 			name = StoredName(t.Name, name)
 		}
-		t.Name = name
+		t.schema, t.Name = t.Name, name
 	}
 	switch {
 	case t.Name == "double" && c.accept("precision"):

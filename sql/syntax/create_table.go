@@ -201,7 +201,7 @@ func (c *cursor) primaryKey(t *CreateTable) error {
 	if err != nil {
 		return err
 	}
-	c.accept("not", "enforced") // as Flink has it
+	c.acceptIgnored(misleading, "the key is enforced", "not", "enforced") // as Flink has it
 	return t.SetKey(pos, key...)
 }
 

@@ -73,7 +73,7 @@ func (c *cursor) explainOptions(e *ExplainStatement) error {
 		}
 	}
 	e.Analyze = c.accept("analyze") || c.accept("analyse")
-	c.accept("verbose")
+	c.acceptIgnored(harmless, "EXPLAIN has one level of detail", "verbose")
 	return nil
 }
 
@@ -91,7 +91,11 @@ func (c *cursor) explainOption(e *ExplainStatement) error {
 	switch {
 	case name == "analyze" || name == "analyse":
 		e.Analyze = !off
-	case name == "format" && LowerASCII(value) == "text", slices.Contains(explainDetails, name):
+	case name == "format" && LowerASCII(value) == "text":
+	case slices.Contains(explainDetails, name):
+		if !off {
+			c.src.noEffect(pos, harmless, upper(name), "EXPLAIN has one level of detail")
+		}
 	case name == "format" && LowerASCII(value) == "json":
 		e.JSON = true
 	case name == "format":

@@ -176,10 +176,14 @@ func (c *cursor) grantOfNothing(n *pgquery.GrantStmt) *Provided {
 	case pgquery.ObjectType_OBJECT_DATABASE:
 		if !n.IsGrant {
 			p.notice("01000", "there is one database, and each role with LOGIN may connect to it; use NOLOGIN")
+		} else {
+			p.notice(harmless, "GRANT on a database has no effect: each role with LOGIN may connect, and CREATE is granted on schemas")
 		}
 	default:
 		if !n.IsGrant {
 			p.notice("01006", "no privileges could be revoked: every role can use functions and types")
+		} else {
+			p.notice(harmless, "GRANT has no effect: every role can use functions and types")
 		}
 	}
 	return p
@@ -187,10 +191,11 @@ func (c *cursor) grantOfNothing(n *pgquery.GrantStmt) *Provided {
 
 func (c *cursor) defaultPrivileges(n *pgquery.AlterDefaultPrivilegesStmt) (Statement, error) {
 	if nothing := c.grantOfNothing(n.Action); nothing != nil {
-		nothing.Tag, nothing.Notices = "ALTER DEFAULT PRIVILEGES", nil
+		nothing.Tag = "ALTER DEFAULT PRIVILEGES"
 		return nothing, nil
 	}
-	if n.Action.Objtype == pgquery.ObjectType_OBJECT_SEQUENCE { // a new one has the default privileges on relations
+	if n.Action.Objtype == pgquery.ObjectType_OBJECT_SEQUENCE {
+		c.src.noEffect(c.tokens[0].from, misleading, "ALTER DEFAULT PRIVILEGES on sequences", "a new sequence gets the default privileges on tables")
 		return &Provided{Base: c.base(), Tag: "ALTER DEFAULT PRIVILEGES"}, nil
 	}
 	if n.Action.Objtype != pgquery.ObjectType_OBJECT_TABLE {

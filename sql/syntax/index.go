@@ -83,7 +83,8 @@ func (c *cursor) index(s *CreateIndex) error {
 		return err
 	}
 	s.On, s.OnAt, s.on = on.stored, at, on
-	if c.accept("using") && !c.accept("btree") && !c.accept("hash") && !c.accept("brin") {
+	const oneMethod = "there is only one index method"
+	if c.accept("using") && !c.accept("btree") && !c.acceptIgnored(harmless, oneMethod, "hash") && !c.acceptIgnored(harmless, oneMethod, "brin") {
 		return c.src.Unsupported(c.Pos(), "omit USING", "index method %s is not supported", upper(c.word(c.i)))
 	}
 	if err := c.indexColumns(s); err != nil {
@@ -94,7 +95,7 @@ func (c *cursor) index(s *CreateIndex) error {
 	} else {
 		s.Name = beside(on, s.Name)
 	}
-	if c.accept("include") {
+	if c.acceptIgnored(harmless, "an index finds whole rows", "include") {
 		also := &CreateIndex{}
 		if err := c.indexColumns(also); err != nil {
 			return err
@@ -181,6 +182,7 @@ func (c *cursor) indexOrder(s *CreateIndex) {
 		order &^= IndexNullsFirst
 	}
 	if order != 0 {
+		c.src.noEffect(c.tokens[0].from, harmless, "the sort order", "an index finds rows, but does not sort them")
 		s.Order = append(s.Order, make([]uint32, len(s.Columns)-len(s.Order))...)
 		s.Order[len(s.Columns)-1] = order
 	} else if len(s.Order) > 0 {

@@ -18,6 +18,13 @@ func (c *converter) lockingClause(nodes []*pgquery.Node) *Locking {
 	for _, n := range nodes {
 		l := n.GetLockingClause()
 		out.Shared = out.Shared && (l.Strength == pgquery.LockClauseStrength_LCS_FORSHARE || l.Strength == pgquery.LockClauseStrength_LCS_FORKEYSHARE)
+		const optimistic = "row locks never wait or hide rows, so two transactions can read the same row, and the second commit fails with 40001"
+		switch l.WaitPolicy {
+		case pgquery.LockWaitPolicy_LockWaitSkip:
+			c.src.noEffect(out.Pos(), misleading, "SKIP LOCKED", optimistic)
+		case pgquery.LockWaitPolicy_LockWaitError:
+			c.src.noEffect(out.Pos(), misleading, "NOWAIT", optimistic)
+		}
 		for _, r := range l.LockedRels {
 			out.Of = append(out.Of, r.GetRangeVar().Relname)
 		}
@@ -27,4 +34,13 @@ func (c *converter) lockingClause(nodes []*pgquery.Node) *Locking {
 		out.Of = nil
 	}
 	return out
+}
+
+// subquery is selectStmt for a query within another statement.
+func (c *converter) subquery(s *pgquery.SelectStmt, from, to int) (*Select, error) {
+	out, err := c.selectStmt(s, from, to)
+	if err == nil && out.Lock != nil {
+		c.src.noEffect(out.Lock.Pos(), misleading, "FOR UPDATE or FOR SHARE in a subquery", "only the rows that the statement changes are protected from concurrent changes")
+	}
+	return out, err
 }

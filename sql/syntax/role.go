@@ -219,6 +219,7 @@ func (c *cursor) roleOption(to *RoleOptions, o *pgquery.DefElem) error {
 			to.Ignored = append(to.Ignored, map[string]string{"createdb": "CREATEDB", "isreplication": "REPLICATION", "bypassrls": "BYPASSRLS"}[o.Defname])
 		}
 	case "sysid":
+		to.Ignored = append(to.Ignored, "SYSID")
 	default:
 		return c.src.Unsupported(pos, "", "option %s of a role is not supported", upper(o.Defname))
 	}

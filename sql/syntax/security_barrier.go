@@ -68,3 +68,16 @@ func WithBarrier(text string, on bool) (string, error) {
 
 // HasOptions reports whether the statement has a WITH clause.
 func (v *CreatePlainView) HasOptions() bool { return v.options.From < v.options.To }
+
+// IsBarrier reports whether the stored definition of a plain view has the option security_barrier.
+func IsBarrier(text string) bool {
+	if !strings.Contains(LowerASCII(text), "security_barrier") { // most views need no parsing
+		return false
+	}
+	statements, err := Parse(text)
+	if err != nil {
+		return false
+	}
+	v, ok := statements[0].(*CreatePlainView)
+	return ok && v.Barrier
+}

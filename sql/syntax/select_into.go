@@ -23,7 +23,7 @@ func (c *cursor) selectInto() (Statement, error) {
 	if _ = c.accept("local") || c.accept("global"); c.accept("temporary") || c.accept("temp") {
 		what = "CREATE TEMPORARY TABLE "
 	}
-	c.accept("unlogged")
+	c.acceptIgnored(harmless, "every table has a log", "unlogged")
 	c.accept("table")
 	name := c.Pos()
 	if _, _, err := c.newRelation("the table's name"); err != nil {

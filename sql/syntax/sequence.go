@@ -129,10 +129,13 @@ func (c *cursor) sequenceOption(o *SequenceOptions) (known bool, err error) {
 		if c.accept("with") || !c.done() && c.word(c.i) == "" && c.tokens[c.i].tok != tokenClose {
 			return number(&o.RestartAt)
 		}
-	case c.accept("cache"): // nodes take blocks of a size of their own
+	case c.accept("cache"):
 		var n *int64
 		if _, err := number(&n); err != nil || *n < 1 {
 			return true, c.src.Fail(c.Pos(), StateParameter, "", "CACHE must be greater than zero")
+		}
+		if *n > 1 { // dumps spell out the default
+			c.src.noEffect(c.tokens[0].from, harmless, "CACHE", "each node chooses the size of its blocks of numbers")
 		}
 	case c.accept("cycle"):
 		return flag(true)

@@ -130,6 +130,13 @@ func (c *cursor) settingName(what string) (string, error) {
 	}
 	if !c.done() && c.tokens[c.i].tok == pgquery.Token_SCONST { // as Flink and ksqlDB write theirs, which change nothing
 		if name, err := c.stringValue(c.tokens[c.i]); err == nil && strings.Contains(name, ".") {
+			reason := "Millrace has no such setting"
+			if LowerASCII(name) == "table.exec.state.ttl" { // a Flink user would otherwise believe that state is bounded
+				reason = "use the view option state_ttl, as in CREATE MATERIALIZED VIEW v WITH (state_ttl = '1 hour') AS ..."
+			}
+			if c.word(0) == "set" {
+				c.src.noEffect(c.Pos(), harmless, shorten(name), reason)
+			}
 			c.i++
 			return LowerASCII(name), nil
 		}

@@ -56,6 +56,7 @@ const (
 // Source is the text that Parse was given; positions are byte offsets in it.
 type Source struct {
 	changelogs []int // positions of the names after CHANGELOG FROM
+	ignored    []ignoredClause
 
 	Text  string
 	Known func(name string) bool // Parser's; may be nil

@@ -31,6 +31,9 @@ func (c *cursor) passStorage() {
 			break
 		}
 		if n := c.storage(i, depth); n > 0 {
+			if c.word(i) != "collate" && c.word(i) != "without" { // these two state what holds anyway
+				c.ignoreStorage(i, i+n)
+			}
 			i += n - 1
 			continue
 		}
@@ -121,6 +124,8 @@ func (c *cursor) storageAlter(r *Rename) *Provided {
 				kept = append(kept, c.tokens[i-1]) // the comma
 			}
 			kept = append(kept, c.tokens[i:end]...)
+		} else {
+			c.ignoreStorage(i, end)
 		}
 		i = end + 1
 	}
@@ -129,4 +134,15 @@ func (c *cursor) storageAlter(r *Rename) *Provided {
 	}
 	c.tokens = kept
 	return nil
+}
+
+// ignoreStorage reports the tokens from first up to end as a clause without effect.
+func (c *cursor) ignoreStorage(first, end int) {
+	from := c.tokens[first].from
+	state, reason := harmless, "Millrace has no such setting"
+	if c.words(first, []string{"disable", "trigger", "all"}) {
+		state, reason = misleading, "foreign keys are still checked"
+	}
+	// The statement may end before a clause that was removed from it.
+	c.src.noEffect(c.tokens[0].from, state, shorten(c.src.Text[from:c.tokens[min(end, len(c.tokens))-1].to]), reason)
 }

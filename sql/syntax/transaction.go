@@ -103,7 +103,7 @@ func (c *cursor) transactionModes() (TransactionModes, error) {
 			m.ReadOnly, m.ReadWrite = true, false
 		case c.accept("read", "write"):
 			m.ReadOnly, m.ReadWrite = false, true
-		case c.accept("deferrable"), c.accept("not", "deferrable"):
+		case c.acceptIgnored(harmless, "a transaction never waits for a snapshot", "deferrable"), c.accept("not", "deferrable"):
 		default:
 			return m, c.expect("a mode of a transaction, such as READ ONLY")
 		}

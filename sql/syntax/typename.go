@@ -18,6 +18,7 @@ type typeName struct {
 	At    int
 	// Relation is set in a cast to a type that is not built in: the stored name of the relation whose row type it may be.
 	Relation string
+	schema   string // as written; empty: none
 
 	row    bool // STRUCT<...>
 	fields record.Schema
@@ -56,6 +57,21 @@ var otherTypes = map[string]string{
 // made tells whether it can only be the name of a type that somebody has made.
 func (n typeName) made() bool {
 	return !n.row && !n.known() && serialTypes[n.Name] == "" && len(n.mods) == 0
+}
+
+// shadow returns n if a user-defined type of that name takes precedence over the built-in one, and otherwise nil. That holds for a qualified name,
+// and for GEOMETRY, which is not built into PostgreSQL.
+func (n typeName) shadow() *typeName {
+	if n.row || len(n.mods) > 0 || n.schema == systemSchemas[0] || n.schema == "" && n.Name != geometryType {
+		return nil
+	}
+	return &n
+}
+
+// IsBuiltInType reports whether an unqualified name means a built-in type even if a user-defined type has it.
+func IsBuiltInType(name string) bool {
+	_, ofCatalog := CatalogTypes[name]
+	return name != geometryType && (ofCatalog || !typeName{Name: name}.made())
 }
 
 // Resolve returns the type, or an error that names what it lacks.

@@ -1,11 +1,25 @@
 package syntax
 
 import (
+	"slices"
+
 	pgquery "github.com/pganalyze/pg_query_go/v6"
 )
 
-// upkeep takes VACUUM, ANALYZE, CLUSTER, REINDEX, CHECKPOINT and REFRESH MATERIALIZED VIEW, which scripts run against PostgreSQL and for which nothing is to be
-// done here: the log is compacted by itself, there are no statistics, rows lie by their key, what is acknowledged is on disk, and a view is always up to date.
+// VacuumFull is VACUUM FULL [table, ...].
+type VacuumFull struct {
+	Base
+	Tables []string // empty: all tables
+}
+
+// upkeepReasons explains, by tag, why a maintenance statement has no effect.
+var upkeepReasons = map[string]string{
+	"VACUUM": "logs are compacted automatically, and VACUUM FULL removes deleted rows on request", "ANALYZE": "the planner uses no statistics",
+	"ANALYSE": "the planner uses no statistics", "CLUSTER": "rows are stored in the order of their key", "REINDEX": "indexes need no maintenance",
+	"CHECKPOINT": "acknowledged changes are already on disk", "REFRESH MATERIALIZED VIEW": "the view is always up to date",
+}
+
+// upkeep parses PostgreSQL's maintenance statements, of which only VACUUM FULL has an effect.
 func (c *cursor) upkeep() (Statement, error) {
 	from, to := c.tokens[0].from, c.end()
 	tree, err := parseText(c.src.Text[from:to])
@@ -35,5 +49,12 @@ func (c *cursor) upkeep() (Statement, error) {
 	for _, r := range named {
 		p.Relations = append(p.Relations, c.rangeVar(r, from+int(r.Location)))
 	}
+	for _, n := range tree.Stmts[0].Stmt.GetVacuumStmt().GetOptions() {
+		o := n.GetDefElem()
+		if on := o.Arg == nil || o.Arg.GetInteger().GetIval() != 0 || slices.Contains([]string{"true", "on"}, LowerASCII(o.Arg.GetString_().GetSval())); on && o.Defname == "full" {
+			return &VacuumFull{Base: p.Base, Tables: p.Relations}, nil
+		}
+	}
+	c.src.noEffect(from, harmless, p.Tag, upkeepReasons[p.Tag])
 	return p, nil
 }

@@ -11,6 +11,7 @@ import (
 
 // UserType is an enum or a domain.
 type UserType struct {
+	ID   uint64
 	Name string       // as it is stored
 	Base record.Field // of an enum TEXT, declared as the enum; of a domain what it is over
 	// Of a domain.

@@ -207,6 +207,7 @@ func (n *Node) Expr(pos map[int]int) plan.Expr {
 			e.Args[i] = a.Expr(pos)
 		}
 	}
+	e.Altitudes = e.ParsesGeoJSON()
 	return e
 }
 

@@ -1024,6 +1024,7 @@ type Reading struct {
 	AllValues     bool   `protobuf:"varint,4,opt,name=all_values,json=allValues,proto3" json:"all_values,omitempty"`    // NUMERIC may be infinite, and arrays may have several dimensions; otherwise such records don't decode
 	AvroReader    uint32 `protobuf:"varint,5,opt,name=avro_reader,json=avroReader,proto3" json:"avro_reader,omitempty"` // ID of the schema in Stream.avro whose defaults and aliases apply; 0: none
 	AvroWriter    uint32 `protobuf:"varint,6,opt,name=avro_writer,json=avroWriter,proto3" json:"avro_writer,omitempty"` // ID of the schema in Stream.avro that SQL writes records with
+	Altitudes     bool   `protobuf:"varint,7,opt,name=altitudes,proto3" json:"altitudes,omitempty"`                     // GeoJSON positions may have altitudes, which are dropped; otherwise such records do not decode
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1098,6 +1099,13 @@ func (x *Reading) GetAvroWriter() uint32 {
 		return x.AvroWriter
 	}
 	return 0
+}
+
+func (x *Reading) GetAltitudes() bool {
+	if x != nil {
+		return x.Altitudes
+	}
+	return false
 }
 
 // Schema is the columns of a stream or table, and how records are read, as they were from one ALTER to the next.
@@ -2074,7 +2082,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\rR\x05first\x12\x12\n" +
 	"\x04lane\x18\x03 \x01(\rR\x04lane\x12\x1d\n" +
 	"\n" +
-	"after_tick\x18\x04 \x01(\x04R\tafterTick\"\xc0\x01\n" +
+	"after_tick\x18\x04 \x01(\x04R\tafterTick\"\xde\x01\n" +
 	"\aReading\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1b\n" +
 	"\ttime_unit\x18\x02 \x01(\tR\btimeUnit\x12\x1d\n" +
@@ -2085,7 +2093,8 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\vavro_reader\x18\x05 \x01(\rR\n" +
 	"avroReader\x12\x1f\n" +
 	"\vavro_writer\x18\x06 \x01(\rR\n" +
-	"avroWriter\"\xd8\x01\n" +
+	"avroWriter\x12\x1c\n" +
+	"\taltitudes\x18\a \x01(\bR\taltitudes\"\xd8\x01\n" +
 	"\x06Schema\x12-\n" +
 	"\acolumns\x18\x01 \x03(\v2\x13.millrace.v1.ColumnR\acolumns\x12*\n" +
 	"\x06checks\x18\x02 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
