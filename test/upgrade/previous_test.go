@@ -25,6 +25,9 @@ func checkout(t *testing.T) string {
 	return dir
 }
 
+// testTags are those of the Makefile, so that the previous release reuses the compiled libraries.
+const testTags = "-tags=invariants,pebblegozstd"
+
 var builtPrevious string
 
 // previousBinary returns MILLRACE_PREVIOUS_BINARY if that is set, and otherwise builds the previous release into bin/.
@@ -36,7 +39,7 @@ func previousBinary(t *testing.T) string {
 	root, err := systems.Root()
 	must(t, err)
 	path := filepath.Join(root, "bin", "millrace-"+previous)
-	run(t, "go", "-C", checkout(t), "build", "-trimpath", "-ldflags=-s -w", "-o", path, "./cmd/millrace")
+	run(t, "go", "-C", checkout(t), "build", "-trimpath", testTags, "-ldflags=-s -w", "-o", path, "./cmd/millrace")
 	builtPrevious = path
 	return path
 }

@@ -31,7 +31,7 @@ const sourceTests = "^(TestLayers|TestCommentNames|TestGeneratedCodeIsFresh)$"
 func TestPreviousSuite(t *testing.T) {
 	suite, original := filepath.Join(checkout(t), "test"), filepath.Join(checkout(t), "test")
 	adaptSuite(t, suite)
-	run(t, "go", "-C", suite, "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", "suite.test", ".")
+	run(t, "go", "-C", suite, "test", "-c", "-vet=off", testTags, "-ldflags=-s -w", "-o", "suite.test", ".")
 
 	// With -rewrite, a test of golden files records all results instead of stopping at the first difference.
 	found := runSuite(t, suite, *suiteFilter)
@@ -39,6 +39,7 @@ func TestPreviousSuite(t *testing.T) {
 	if failed := failedTests(found); len(failed) > 0 {
 		found = runSuite(t, suite, "^("+strings.Join(failed, "|")+")$")
 	}
+	maps.Copy(found, runScenarios(t, suite))
 	maps.Copy(found, goldenDifferences(t, original, suite))
 
 	expected := expectedDifferences(t)
@@ -52,6 +53,24 @@ func TestPreviousSuite(t *testing.T) {
 			t.Logf("%s is listed, but did not differ", key)
 		}
 	}
+}
+
+// startProcess replaces the beginning of the scenarios' startNode, which would otherwise run the previous release's own code.
+const startProcess = `if len(configure) > 0 {
+		t.Fatal("this test configures a node within its own process")
+	}
+	n := process.Start(t, "--name", "n1", "--partitions", "1", "--memory", "1GiB")
+	return node.Addresses{GRPC: n.GRPC, HTTP: n.HTTP, PG: n.PG, Kafka: n.Kafka}
+	const anyPort`
+
+// runScenarios is runSuite for the previous release's SQL and wire scenarios.
+func runScenarios(t *testing.T, suite string) map[string]string {
+	dir := filepath.Join(suite, "scenarios")
+	const nodePackage = `"github.com/millrace/millrace/node"`
+	suiteEdit{"node_test.go", "const anyPort", startProcess}.apply(t, dir)
+	suiteEdit{"node_test.go", nodePackage, nodePackage + `; "github.com/millrace/millrace/test/process"`}.apply(t, dir)
+	run(t, "go", "-C", dir, "test", "-c", "-vet=off", testTags, "-ldflags=-s -w", "-o", "suite.test", ".")
+	return runSuite(t, dir, *suiteFilter)
 }
 
 // lacksText replaces !strings.Contains in the previous suite. It accepts any text in place of a phrase of the previous binary, but still compares
@@ -93,14 +112,7 @@ func lacksText(s, text string) bool {
 type suiteEdit struct{ file, from, to string }
 
 // suiteEdits are for steps that would wait until their test times out, so that its later steps would not be compared.
-var suiteEdits = []suiteEdit{
-	// These wait for a message that was reworded.
-	{"secrets_test.go", "the token isn't known", "the token is unknown"},
-	{"resource_limits_test.go", "one tick makes too many rows", "produced too many rows in one tick"},
-	// These subscriptions were rejected, and now run.
-	{"three_nodes_test.go", `fails(t, at, "SUBSCRIBE TO plain", ` + "`\"plain\"`)", ""},
-	{"testdata/scenarios/plain_views", "SUBSCRIBE TO big", "SUBSCRIBE TO missing"},
-}
+var suiteEdits = []suiteEdit{}
 
 func (e suiteEdit) apply(t *testing.T, suite string) {
 	path := filepath.Join(suite, e.file)
@@ -145,7 +157,7 @@ func adaptSuite(t *testing.T, suite string) {
 func runSuite(t *testing.T, suite, pattern string) map[string]string {
 	cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "./suite.test", "-test.v=test2json", "-test.timeout=1h", "-test.parallel=2",
 		"-test.run="+pattern, "-test.skip="+sourceTests, "-rewrite")
-	cmd.Dir = suite
+	cmd.Dir, cmd.Env = suite, append(os.Environ(), "MILLRACE_BINARY="+process.Binary(t))
 	out, runErr := cmd.Output()
 	output, failures, passed, running := map[string]string{}, map[string]string{}, 0, 0
 	position := regexp.MustCompile(`(?m)^ +(\w+_test\.go:\d+): `)

@@ -33,6 +33,7 @@ func TestWriteFixtures(t *testing.T) {
 	if *release != releases[0] {
 		t.Run("connectors", writeConnectors)
 		t.Run("agent", writeAgent)
+		t.Run("behavior", writeBehavior)
 	}
 }
 
@@ -117,6 +118,32 @@ func writeConnectors(t *testing.T) {
 	n.SQL("ALTER SINK writer PAUSE")
 	n.Stop()
 	pack(t, n.Dir, fixture(*release, "connectors.tar.gz"))
+}
+
+// writeBehavior writes the fixture of behavior_test.go, whose objects a later release would create differently.
+func writeBehavior(t *testing.T) {
+	n := process.Start(t, "--partitions", "1")
+	n.SQL("CREATE TABLE t (id BIGINT PRIMARY KEY); CREATE STREAM csv (id BIGINT) WITH (format = 'csv'); CREATE STREAM ex (day DATE, at TIMESTAMP, extra JSONB)")
+	post(t, n, "/_bulk", weeklyIndex)
+	switch *release {
+	case "bf9dab99":
+		n.SQL(`CREATE TYPE geometry AS ENUM ('round', 'square'); CREATE TABLE g (shape geometry); INSERT INTO g VALUES ('round');
+			CREATE VIEW round AS SELECT * FROM g WHERE shape = 'round'::geometry`)
+	case "20086f11":
+		execute(t, n, "CREATE ROLE analyst", "CREATE ROLE other", "CREATE TABLE pay (id INT PRIMARY KEY, name VARCHAR(9), salary INT)", "INSERT INTO pay VALUES (1, 'ann', 9)",
+			"CREATE VIEW staff AS SELECT id, md5(name) AS name FROM pay", "GRANT SELECT ON pay, staff TO analyst", "GRANT CREATE ON SCHEMA public TO analyst",
+			"SET ROLE analyst", "CREATE MATERIALIZED VIEW salaries AS SELECT salary FROM staff JOIN pay USING (id)", "CREATE FUNCTION md5(t VARCHAR) RETURNS TEXT RETURN t",
+			"CREATE TABLE cards (id INT PRIMARY KEY)", "CREATE VIEW history AS WITH c AS CHANGELOG FROM cards SELECT * FROM c",
+			"RESET ROLE", "REVOKE SELECT ON pay FROM analyst", "ALTER TABLE cards OWNER TO other",
+			"CREATE FUNCTION id_of(d JSONB) RETURNS JSONB LANGUAGE javascript AS 'return d.id'", "CREATE TABLE docs (id INT, doc JSONB)",
+			"CREATE MATERIALIZED VIEW converted AS SELECT id_of(doc), ST_X(ST_GeomFromGeoJSON(doc -> 'g')), sum(id) FROM docs GROUP BY 1, 2",
+			`INSERT INTO docs VALUES (1, '{"id":1234567890123456789,"g":`+highPoint+`}')`, "SELECT * FROM converted", "CREATE STREAM feed (g GEOMETRY)",
+			"CREATE STREAM truncated (n INT)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM truncated", "INSERT INTO truncated VALUES (5)",
+			"SELECT * FROM total", "TRUNCATE truncated")
+		post(t, n, "/ingest/feed", `{"g":`+highPoint+`}`)
+	}
+	n.Stop()
+	pack(t, n.Dir, fixture(*release, "behavior.tar.gz"))
 }
 
 // writeAgent writes the fixture of TestAgentPositions.
