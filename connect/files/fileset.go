@@ -137,9 +137,9 @@ func (s *fileSet) write(ctx context.Context, e entry, repeated bool) error {
 		}
 		var err error
 		if f := s.open[folder]; f == nil {
-			_, err = putRows(ctx, s.store, name(folder), s.layout.encoder, slices.Values(s.waiting[folder]))
+			err = putRows(ctx, s.store, name(folder), s.layout.encoder, slices.Values(s.waiting[folder]))
 		} else if f.rows > 0 {
-			_, err = f.put(ctx, s.store, name(folder))
+			err = f.put(ctx, s.store, name(folder))
 		} else { // all its rows were refused
 			continue
 		}
@@ -166,12 +166,9 @@ func (s *fileSet) close() error {
 }
 
 func newOpenFile(newEncoder func(io.Writer) (encoder, error)) (*openFile, error) {
-	temp, err := os.CreateTemp("", "millrace-sink-*")
+	temp, err := newTemp()
 	if err != nil {
 		return nil, err
-	}
-	if err = os.Remove(temp.Name()); err != nil {
-		return nil, errors.Join(err, temp.Close())
 	}
 	enc, err := newEncoder(temp)
 	if err != nil {
@@ -188,28 +185,28 @@ func (f *openFile) add(row []record.Value) error {
 	return nil
 }
 
-// put completes the file, stores it, and returns its size.
-func (f *openFile) put(ctx context.Context, store Store, name string) (int64, error) {
+// put completes the file and stores it.
+func (f *openFile) put(ctx context.Context, store Store, name string) error {
 	if err := f.enc.finish(); err != nil {
-		return 0, err
+		return err
 	}
 	size, err := f.temp.Seek(0, io.SeekEnd)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	return size, store.Put(ctx, name, io.NewSectionReader(f.temp, 0, size), size)
+	return store.Put(ctx, name, io.NewSectionReader(f.temp, 0, size), size)
 }
 
-// putRows encodes and stores a file at once, and returns its size.
-func putRows(ctx context.Context, store Store, name string, newEncoder func(io.Writer) (encoder, error), rows iter.Seq[[]record.Value]) (int64, error) {
+// putRows encodes and stores a file at once.
+func putRows(ctx context.Context, store Store, name string, newEncoder func(io.Writer) (encoder, error), rows iter.Seq[[]record.Value]) error {
 	f, err := newOpenFile(newEncoder)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer f.temp.Close()
 	for row := range rows {
 		if err := f.add(row); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	return f.put(ctx, store, name)

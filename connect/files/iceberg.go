@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 
@@ -16,11 +18,15 @@ import (
 // Each commit sets the sink's tick as a table property, and requires that the table is still at the tick of the previous commit. So neither a retry nor a
 // stale writer can add the same changes twice. Other programs may commit in between, for example to compact the table.
 type icebergTable struct {
-	id, name string // of the sink
-	epoch    int64
-	keyed    bool
-	keep     int // number of snapshots; 0 disables expiry
-	shapes   []*shape
+	id, name    string // of the sink
+	epoch       int64
+	log         *slog.Logger
+	keep        int // number of snapshots; 0 disables expiry
+	compacts    bool
+	fileSize    int64 // the target size of data files, in bytes
+	compression string
+	shapes, key []*shape
+	partitionBy []transform // the option; without it, the table's spec decides
 
 	catalog icebergCatalog
 	rest    *restCatalog // nil without a REST catalog
@@ -29,22 +35,42 @@ type icebergTable struct {
 	files     *tableFiles // nil while the location is unknown
 
 	// The state after begin and after each commit.
-	uuid     string
-	tick     uint64
-	hasRows  bool
-	isShared bool
-	witness  string      // the URL of an old file of the table; if it disappears, the table is being deleted
-	expired  []*snapshot // whose files await deletion
+	uuid        string
+	tick        uint64
+	hasRows     bool
+	isShared    bool
+	witness     string      // the URL of an old file of the table; if it disappears, the table is being deleted
+	expired     []*snapshot // whose files await deletion
+	partitioner *partitioner
+	maintained  bool // the current snapshot needs no maintenance
+
+	// What the sink knows about the current snapshot's files.
+	listed  map[string][]*liveFile // by manifest
+	skipped map[string]bool        // files that cannot be compacted
+	cache   rowCache
 }
+
+// minFileSize is the least target size of data files, in bytes. A smaller option size only makes commits more frequent.
+const minFileSize = 8 << 20
 
 // commitAttempts bounds the retries after conflicts with other writers.
 const commitAttempts = 20
 
-var errTableChanged = fault.New(fault.Unavailable, "another writer changed the table's schema, history or position, so the sink restarts")
+var errTableChanged = fault.New(fault.Unavailable, "another writer changed the table's schema, partitioning, history or position, so the sink restarts")
 
 func openIcebergTable(ctx context.Context, spec connect.SinkSpec, shapes []*shape, open Opener) (*icebergTable, error) {
 	o := spec.Options
-	t := &icebergTable{id: spec.ID, name: spec.Name, epoch: spec.Epoch, keyed: len(spec.Key) > 0, keep: o.Int("keep_snapshots"), shapes: shapes}
+	partitionBy, err := parseTransforms(o.List("partition_by"), shapes)
+	if err != nil {
+		return nil, err
+	}
+	t := &icebergTable{
+		id: spec.ID, name: spec.Name, epoch: spec.Epoch, log: spec.Log, keep: o.Int("keep_snapshots"), compacts: o.Bool("compact"), shapes: shapes,
+		fileSize: max(o.Size("size"), minFileSize), compression: cmp.Or(o.Text("compression"), "zstd"), partitionBy: partitionBy, skipped: map[string]bool{},
+	}
+	for _, i := range spec.Key {
+		t.key = append(t.key, shapes[i])
+	}
 	t.openStore = func(ctx context.Context, location string) (Store, string, error) { return open(ctx, o, location) }
 	switch {
 	case o.Has("table") && !o.Has("catalog_url"):
@@ -95,21 +121,43 @@ func (t *icebergTable) load(ctx context.Context) (*tableMetadata, error) {
 		return nil, err
 	case m.FormatVersion != 2:
 		return nil, fault.New(fault.Unsupported, "the table %s has Iceberg format version %d, but the sink writes only version 2; write to another table", m.Location, m.FormatVersion)
-	case m.partitioned():
-		return nil, fault.New(fault.Unsupported, "the table %s is partitioned, which the sink does not support; write to an unpartitioned table", m.Location)
 	}
 	m.normalize()
 	if t.files == nil {
-		return m, t.useLocation(ctx, m.Location)
-	}
-	if folder, _ := t.files.resolve(m.Location); t.rest != nil && folder != t.files.folder && folder != t.files.folder+"/" {
+		if err := t.useLocation(ctx, m.Location); err != nil {
+			return nil, err
+		}
+	} else if folder, _ := t.files.resolve(m.Location); t.rest != nil && folder != t.files.folder && folder != t.files.folder+"/" {
 		return nil, &connect.OptionError{Option: "path", Message: "the catalog has this table at " + m.Location, Hint: "omit path, or write to another table"}
 	}
+	t.files.location = m.Location
 	return m, nil
 }
 
+// reload is load for a table that must exist.
+func (t *icebergTable) reload(ctx context.Context) (*tableMetadata, error) {
+	m, err := t.load(ctx)
+	if errors.Is(err, ErrMissing) || err == nil && t.uuid != "" && t.uuid != m.UUID {
+		return nil, errDeleted
+	}
+	return m, err
+}
+
+// encoding returns a text that changes when gathered rows no longer fit the table.
+func (t *icebergTable) encoding() string {
+	return fmt.Sprint(icebergFields(t.shapes), t.partitioner.typ.spec)
+}
+
+// matchSchema adopts the table's field IDs and partitioning.
 func (t *icebergTable) matchSchema(m *tableMetadata) error {
-	if err := adoptIDs(t.shapes, m.schema(), ""); err != nil {
+	err := adoptIDs(t.shapes, m.schema(), "")
+	if err == nil {
+		t.partitioner, err = newPartitioner(m.spec(m.SpecID), t.shapes)
+	}
+	if err == nil && len(t.partitionBy) > 0 && !slices.Equal(t.partitionBy, t.partitioner.transforms) {
+		return &connect.OptionError{Option: "partition_by", Message: "the table " + m.Location + " is partitioned differently", Hint: "omit partition_by to use the table's partitioning, or write to another table"}
+	}
+	if err != nil {
 		return fault.Wrap(fault.Conflict, err, "the table %s does not match the sink; alter the table, or write to another one", m.Location)
 	}
 	return nil
@@ -137,10 +185,8 @@ func (t *icebergTable) check(ctx context.Context) (hasRows bool, err error) {
 func (t *icebergTable) update(ctx context.Context, prepare func(*tableMetadata, *tableUpdate) error) (*tableUpdate, error) {
 	var u *tableUpdate
 	for range commitAttempts {
-		m, err := t.load(ctx)
+		m, err := t.reload(ctx)
 		switch {
-		case errors.Is(err, ErrMissing) || err == nil && t.uuid != "" && t.uuid != m.UUID:
-			return nil, errDeleted
 		case err != nil:
 			return nil, err
 		case u != nil && u.appliedIn(m): // the conflict was with this very update, whose response was lost
@@ -179,7 +225,7 @@ func (t *icebergTable) claim(m *tableMetadata, u *tableUpdate) error {
 func (t *icebergTable) begin(ctx context.Context) error {
 	_, err := t.load(ctx)
 	if errors.Is(err, ErrMissing) {
-		err = t.catalog.create(ctx, t.shapes)
+		err = t.catalog.create(ctx, t.shapes, newSpec(t.partitionBy))
 	}
 	if err != nil && !errors.Is(err, ErrExists) {
 		return err
@@ -193,47 +239,57 @@ func (t *icebergTable) begin(ctx context.Context) error {
 			return err
 		}
 		t.uuid, t.tick = m.UUID, tick
-		u.set[t.property(propertyName)], u.set[t.property(propertyKeyed)] = t.name, strconv.FormatBool(t.keyed)
+		u.set[t.property(propertyName)], u.set[t.property(propertyKeyed)] = t.name, strconv.FormatBool(len(t.key) > 0)
 		u.set[t.property(propertyTick)], u.set[t.property(propertySnapshot)] = strconv.FormatUint(tick, 10), strconv.FormatInt(snapshotID, 10)
 		return t.findWitness(ctx, m)
 	})
 	return err
 }
 
-// commit advances the table to a tick. It adds the files or, if replace is set, makes them the table's only contents.
-func (t *icebergTable) commit(ctx context.Context, tick uint64, files []dataFile, replace bool) error {
-	ids := fieldIDs(t.shapes)
+// commit advances the table to a tick. If complete is not nil, each attempt calls it to add the changes that depend on the table's current files.
+func (t *icebergTable) commit(ctx context.Context, tick uint64, given fileChanges, complete func(*contents, *fileChanges) error) error {
+	encoding := t.encoding()
+	var ch fileChanges
 	u, err := t.update(ctx, func(m *tableMetadata, u *tableUpdate) error {
 		at, _, err := t.position(m)
 		if err := cmp.Or(t.claim(m, u), err, t.matchSchema(m)); err != nil {
 			return err
 		}
-		if at != t.tick || !slices.Equal(ids, fieldIDs(t.shapes)) || replace && t.isShared {
+		if at != t.tick || encoding != t.encoding() || given.whole && t.isShared {
 			return errTableChanged
 		}
 		u.set[t.property(propertyTick)] = strconv.FormatUint(tick, 10)
-		if len(files) == 0 && (!replace || !t.hasRows) {
+		if ch = given; complete != nil {
+			c, err := t.contents(ctx, m)
+			if err != nil {
+				return err
+			}
+			if err := complete(c, &ch); err != nil {
+				return err
+			}
+		}
+		if len(ch.added)+len(ch.removed) == 0 && (!ch.whole || !t.hasRows) {
 			return nil
 		}
-		s, manifests, err := t.buildSnapshot(ctx, m, files, replace, tick)
-		if errors.Is(err, ErrMissing) { // another program may have expired the base, or the table is being deleted
-			return errTableChanged
-		} else if err != nil {
+		s, manifests, err := t.buildSnapshot(ctx, m, &ch, tick)
+		if err != nil {
 			return err
 		}
 		u.snapshot, u.expire = s, t.expirable(m, manifests)
 		u.set[t.property(propertySnapshot)] = strconv.FormatInt(s.ID, 10)
 		return nil
 	})
-	if err != nil {
+	if errors.Is(err, ErrMissing) {
+		return t.damaged(err)
+	} else if err != nil {
 		return err
 	}
-	t.tick, t.hasRows = tick, t.hasRows || u.snapshot != nil
-	if replace {
+	t.tick, t.hasRows, t.maintained = tick, t.hasRows || u.snapshot != nil, t.maintained && u.snapshot == nil
+	if ch.whole {
 		t.witness = ""
 	}
-	if t.witness == "" && len(files) > 0 {
-		t.witness = files[0].Path
+	if t.witness == "" && len(ch.added) > 0 {
+		t.witness = ch.added[0].Path
 	}
 	t.expired = append(t.expired, u.expire...)
 	if len(t.expired) >= expireAtMost {
@@ -246,7 +302,7 @@ func (t *icebergTable) commit(ctx context.Context, tick uint64, files []dataFile
 func (t *icebergTable) findWitness(ctx context.Context, m *tableMetadata) error {
 	t.witness = ""
 	manifests, err := t.files.manifests(ctx, m.current())
-	manifests = slices.DeleteFunc(manifests, func(f manifest) bool { return f.Content != contentRows || f.AddedFiles+f.ExistingFiles == 0 })
+	manifests = slices.DeleteFunc(manifests, func(f manifest) bool { return f.Content != contentRows || f.files() == 0 })
 	var files []string
 	if len(manifests) > 0 {
 		files, err = t.files.liveFiles(ctx, slices.MinFunc(manifests, func(a, b manifest) int { return cmp.Compare(a.MinSequence, b.MinSequence) }).Path)
@@ -255,10 +311,16 @@ func (t *icebergTable) findWitness(ctx context.Context, m *tableMetadata) error 
 		t.witness = files[0]
 		err = t.statWitness(ctx)
 	}
-	if errors.Is(err, ErrMissing) { // retried soon, because the directory may be in the middle of being deleted
-		return fault.New(fault.Unavailable, "the table %s is damaged (%v); restore the file, or %s to have all rows written again", m.Location, err, t.removal())
+	if errors.Is(err, ErrMissing) {
+		return t.damaged(err)
 	}
 	return err
+}
+
+// damaged reports a missing file. The error is retried soon, because the table may be in the middle of being deleted, or another program may just have
+// expired the snapshot.
+func (t *icebergTable) damaged(cause error) error {
+	return fault.New(fault.Unavailable, "the table %s is damaged (%v); restore the file, or %s to have all rows written again", t.files.location, cause, t.removal())
 }
 
 func (t *icebergTable) statWitness(ctx context.Context) error {
@@ -278,10 +340,8 @@ func (t *icebergTable) probe(ctx context.Context) error {
 		return err
 	}
 	// Compaction followed by expiry deletes the witness too.
-	m, err := t.load(ctx)
-	if errors.Is(err, ErrMissing) || err == nil && m.UUID != t.uuid {
-		return errDeleted
-	} else if err != nil {
+	m, err := t.reload(ctx)
+	if err != nil {
 		return err
 	}
 	return t.findWitness(ctx, m)
@@ -302,6 +362,7 @@ func (t *icebergTable) release(ctx context.Context) error {
 }
 
 func (t *icebergTable) close() error {
+	t.cache.close()
 	if t.rest != nil {
 		t.rest.client.http.CloseIdleConnections()
 	}

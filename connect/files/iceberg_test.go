@@ -2,7 +2,6 @@ package files
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -75,33 +74,38 @@ func scan(ctx context.Context, m *memory, s *snapshot, used map[string]bool) ([]
 	}
 	var files []file
 	for _, l := range manifests {
-		entries, err := readAvro[manifestEntry](ctx, t, l.Path, nil)
+		var entries []manifestEntry
+		used[l.Path] = true
+		err := t.eachEntry(ctx, l, func(e manifestEntry, _ *partitionType) error {
+			entries = append(entries, e)
+			return nil
+		})
 		if err != nil {
 			return nil, err
 		}
 		for _, e := range entries {
-			used[l.Path], used[e.File.Path] = true, true
+			used[e.File.Path] = true
 			rows, err := readParquet(ctx, m, strings.TrimPrefix(e.File.Path, m.URL("")))
 			if err != nil || int64(len(rows)) != e.File.Records {
 				return nil, fmt.Errorf("%s has %d rows, not %d: %w", e.File.Path, len(rows), e.File.Records, err)
 			}
-			files = append(files, file{e.File, *cmp.Or(e.Sequence, &l.Sequence), rows})
+			files = append(files, file{e.File, *e.Sequence, rows})
 		}
 	}
-	deletedAt, positions := map[any]int64{}, map[[2]any]bool{}
+	deletedAt, positions := map[any]int64{}, map[[3]any]bool{}
 	for _, d := range files {
 		for _, row := range d.rows {
 			if d.Content == contentEqualityDeletes {
 				deletedAt[row["id"]] = max(deletedAt[row["id"]], d.sequence)
 			} else if d.Content == contentPositionDeletes {
-				positions[[2]any{row["file_path"], row["pos"]}] = true
+				positions[[3]any{row["file_path"], row["pos"], fmt.Sprint(d.Partition)}] = true
 			}
 		}
 	}
 	var out []map[string]any
 	for _, f := range files {
 		for i, row := range f.rows {
-			if f.Content == contentRows && deletedAt[row["id"]] <= f.sequence && !positions[[2]any{f.Path, float64(i)}] {
+			if f.Content == contentRows && deletedAt[row["id"]] <= f.sequence && !positions[[3]any{f.Path, float64(i), fmt.Sprint(f.Partition)}] {
 				out = append(out, row)
 			}
 		}

@@ -63,7 +63,7 @@ func (c *directoryCatalog) load(ctx context.Context) (*tableMetadata, error) {
 		return nil, fault.Wrap(fault.Corrupted, err, "%s is not valid table metadata", c.store.URL(c.file(version)))
 	}
 	c.version, c.text = version, text
-	m.Location = c.store.URL(c.folder)
+	m.Location = urlLike(m.Location, c.store, c.folder)
 	// A writer that crashed after its commit left an old hint, and DuckDB reads only the hinted version.
 	if version != hinted {
 		err = c.writeHint(ctx)
@@ -116,7 +116,7 @@ func (c *directoryCatalog) removeAbandoned(ctx context.Context, version int) err
 	return fault.New(fault.Unavailable, "%s is incomplete; unless another writer is at work, delete this file", c.store.URL(c.file(version)))
 }
 
-func (c *directoryCatalog) create(ctx context.Context, shapes []*shape) error {
+func (c *directoryCatalog) create(ctx context.Context, shapes []*shape, spec partitionSpec) error {
 	lastID := 0
 	for _, s := range shapes {
 		lastID = max(lastID, s.lastID())
@@ -125,7 +125,7 @@ func (c *directoryCatalog) create(ctx context.Context, shapes []*shape) error {
 	return c.save(ctx, map[string]any{
 		"format-version": 2, "table-uuid": uuid.NewString(), "location": c.store.URL(c.folder), "last-sequence-number": 0, "last-column-id": lastID,
 		"last-updated-ms": time.Now().UnixMilli(), "schemas": []any{icebergSchema(shapes)}, "current-schema-id": 0,
-		"partition-specs": []any{map[string]any{"spec-id": 0, "fields": []any{}}}, "default-spec-id": 0, "last-partition-id": 999,
+		"partition-specs": []any{spec}, "default-spec-id": 0, "last-partition-id": firstPartitionID + len(spec.Fields) - 1,
 		"sort-orders": []any{map[string]any{"order-id": 0, "fields": []any{}}}, "default-sort-order-id": 0,
 		"properties": map[string]any{"write.parquet.compression-codec": "zstd"}, "current-snapshot-id": -1,
 		"snapshots": []any{}, "snapshot-log": []any{}, "metadata-log": []any{}, "refs": map[string]any{},

@@ -54,36 +54,44 @@ func (t *icebergTable) deleteExpired(ctx context.Context) error {
 	t.expired = nil
 	var garbage []string
 	dead := map[string]bool{} // manifests
+	lists := map[string]int{} // the number of expired snapshots that have a manifest
+	newest := int64(0)
 	for _, s := range expired {
+		newest = max(newest, s.Sequence)
 		manifests, err := t.files.manifests(ctx, s)
 		if err != nil && !errors.Is(err, ErrMissing) {
 			return err
 		}
 		for _, f := range manifests {
-			if t.files.wrote(f.Path) {
-				dead[f.Path] = true
-			}
+			dead[f.Path] = true
+			lists[f.Path]++
 		}
 		if t.files.contains(s.ManifestList) {
 			garbage = append(garbage, s.ManifestList)
 		}
 	}
-	// The oldest remaining snapshot usually has all these manifests, which ends the search.
 	live := map[string]bool{}
-	for i := 0; i < len(m.Snapshots) && len(dead) > 0; i++ {
-		manifests, err := t.files.manifests(ctx, m.Snapshots[i])
+	for _, s := range m.Snapshots {
+		// A sink's later snapshot can have a file of an expired one only by inheriting it from its parent.
+		if len(dead) == 0 || s.Sequence > newest && s.Summary[summaryID] != "" && m.snapshot(s.Parent) != nil {
+			continue
+		}
+		manifests, err := t.files.manifests(ctx, s)
 		if err != nil {
 			return err
 		}
 		for _, f := range manifests {
 			delete(dead, f.Path)
-			live[f.Path] = true
+			if lists[f.Path] < len(expired) { // two manifests of one snapshot have no file in common
+				live[f.Path] = true
+			}
 		}
 	}
 	files, err := t.unreferencedFiles(ctx, dead, live)
 	if err != nil {
 		return err
 	}
+	maps.DeleteFunc(dead, func(url string, _ bool) bool { return !t.files.wrote(url) })
 	return t.files.delete(ctx, slices.Concat(files, slices.Collect(maps.Keys(dead)), garbage))
 }
 

@@ -13,7 +13,7 @@ type icebergCatalog interface {
 	// load returns the current metadata, or ErrMissing.
 	load(ctx context.Context) (*tableMetadata, error)
 	// create creates an empty table, or returns ErrExists.
-	create(ctx context.Context, shapes []*shape) error
+	create(ctx context.Context, shapes []*shape, spec partitionSpec) error
 	// commit applies an update to base, the result of the last load. It returns ErrExists if the table has changed since. After any error, including
 	// ErrExists, the update may have been applied.
 	commit(ctx context.Context, base *tableMetadata, u *tableUpdate) error
@@ -38,8 +38,8 @@ type tableMetadata struct {
 }
 
 type partitionSpec struct {
-	ID     int32             `json:"spec-id"`
-	Fields []json.RawMessage `json:"fields"`
+	ID     int32            `json:"spec-id"`
+	Fields []partitionField `json:"fields"`
 }
 
 type snapshot struct {
@@ -119,6 +119,12 @@ func (m *tableMetadata) schema() json.RawMessage {
 	return nil
 }
 
-func (m *tableMetadata) partitioned() bool {
-	return slices.ContainsFunc(m.Specs, func(s partitionSpec) bool { return s.ID == m.SpecID && len(s.Fields) > 0 })
+// spec returns the partition spec with an ID.
+func (m *tableMetadata) spec(id int32) partitionSpec {
+	for _, s := range m.Specs {
+		if s.ID == id && s.Fields != nil {
+			return s
+		}
+	}
+	return partitionSpec{ID: id, Fields: []partitionField{}}
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,6 +29,23 @@ var CatalogOptions = []connect.Option{
 	{Name: "catalog_client_secret", Secret: true, Help: "the secret of that client"},
 	{Name: "catalog_scope", Aliases: []string{"catalog.scope"}, Default: "catalog", Help: "the OAuth 2.0 scope"},
 	{Name: "catalog_token_url", Help: "the OAuth 2.0 token endpoint, if it is not the catalog's own"},
+	{Name: "ca", Aliases: []string{"ca_certificate"}, Help: "the CA certificates (PEM) of the S3 server and the catalog, if the system does not trust them"},
+}
+
+// TrustedRoots returns the system's certificates and those of the option ca, or nil without that option. Both are trusted, because often only one of
+// the store, the catalog and the token endpoint is private.
+func TrustedRoots(o connect.Options) (*x509.CertPool, error) {
+	if !o.Has("ca") {
+		return nil, nil
+	}
+	roots, err := x509.SystemCertPool()
+	if err != nil { // a minimal container has none
+		roots = x509.NewCertPool()
+	}
+	if !roots.AppendCertsFromPEM([]byte(o.Text("ca"))) {
+		return nil, &connect.OptionError{Option: "ca", Message: "option ca contains no certificate", Hint: "to read a PEM file, use CREATE SECRET ca FROM FILE '...' and ca = SECRET ca"}
+	}
+	return roots, nil
 }
 
 // restTimeout bounds one request to a catalog.
@@ -60,8 +79,12 @@ func dialCatalog(ctx context.Context, o connect.Options) (*restClient, error) {
 	if o.Has("catalog_client_id") != o.Has("catalog_client_secret") {
 		return nil, &connect.OptionError{Option: "catalog_client_id", Message: "catalog_client_id and catalog_client_secret must be set together"}
 	}
+	roots, err := TrustedRoots(o)
+	if err != nil {
+		return nil, err
+	}
 	c := &restClient{options: o, base: strings.TrimSuffix(strings.TrimRight(u.String(), "/"), "/v1") + "/v1", token: o.Text("catalog_token"), http: &http.Client{
-		Timeout: restTimeout, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: time.Minute},
+		Timeout: restTimeout, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: time.Minute, TLSClientConfig: &tls.Config{RootCAs: roots}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 	route := "/config"
@@ -97,8 +120,17 @@ func statusOf(err error) int {
 // statusTokenExpired is what the catalog's specification allows instead of 401 for an expired token.
 const statusTokenExpired = 419
 
+func unauthenticated(err error) bool {
+	return statusOf(err) == http.StatusUnauthorized || statusOf(err) == statusTokenExpired
+}
+
 // call sends in and receives out as JSON. Either may be nil.
 func (c *restClient) call(ctx context.Context, method, route string, in, out any) error {
+	return c.callWith(ctx, "", method, route, in, out)
+}
+
+// callWith is call with a table's own token, unless that is empty.
+func (c *restClient) callWith(ctx context.Context, token, method, route string, in, out any) error {
 	var body []byte
 	var err error
 	if in != nil {
@@ -106,17 +138,23 @@ func (c *restClient) call(ctx context.Context, method, route string, in, out any
 			return err
 		}
 	}
+	if token != "" {
+		// If this token has expired, the connection's own credentials may still be accepted.
+		if err = c.send(ctx, token, method, c.base+route, "application/json", body, out); !unauthenticated(err) {
+			return err
+		}
+	}
 	renewable := c.options.Has("catalog_client_id")
 	if c.token != "" || !renewable {
-		err = c.send(ctx, method, c.base+route, "application/json", body, out)
-		if status := statusOf(err); !renewable || status != http.StatusUnauthorized && status != statusTokenExpired {
+		err = c.send(ctx, c.token, method, c.base+route, "application/json", body, out)
+		if !renewable || !unauthenticated(err) {
 			return err
 		}
 	}
 	if err := c.authenticate(ctx); err != nil {
 		return err
 	}
-	return c.send(ctx, method, c.base+route, "application/json", body, out)
+	return c.send(ctx, c.token, method, c.base+route, "application/json", body, out)
 }
 
 func (c *restClient) authenticate(ctx context.Context) error {
@@ -129,7 +167,7 @@ func (c *restClient) authenticate(ctx context.Context) error {
 		Token string `json:"access_token"`
 	}
 	c.token = ""
-	err := c.send(ctx, http.MethodPost, endpoint, "application/x-www-form-urlencoded", []byte(form.Encode()), &response)
+	err := c.send(ctx, "", http.MethodPost, endpoint, "application/x-www-form-urlencoded", []byte(form.Encode()), &response)
 	if err != nil { // flattened, so that callers do not mistake the status for that of their own request
 		return fault.New(fault.KindOf(err), "obtaining a token with catalog_client_id failed: %v", err)
 	}
@@ -137,14 +175,14 @@ func (c *restClient) authenticate(ctx context.Context) error {
 	return nil
 }
 
-func (c *restClient) send(ctx context.Context, method, address, contentType string, body []byte, out any) error {
+func (c *restClient) send(ctx context.Context, token, method, address, contentType string, body []byte, out any) error {
 	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return fault.Wrap(fault.Invalid, err, "the catalog's address")
 	}
 	req.Header.Set("Content-Type", contentType)
-	if c.token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.token)
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
@@ -156,6 +194,7 @@ func (c *restClient) send(ctx context.Context, method, address, contentType stri
 		return connect.Outage(err, "reading the catalog's response")
 	}
 	if resp.StatusCode < http.StatusMultipleChoices {
+		connect.Advanced(ctx)
 		if out != nil && json.Unmarshal(text, out) != nil {
 			return fault.New(fault.Invalid, "the response of %s is not that of an Iceberg REST catalog", address)
 		}
@@ -176,6 +215,7 @@ type restCatalog struct {
 	namespace []string
 	name      string
 	location  string // for a new table; empty lets the catalog choose
+	token     string // for commits, if the last load returned one
 }
 
 func newRESTCatalog(ctx context.Context, o connect.Options) (*restCatalog, error) {
@@ -194,28 +234,46 @@ func (c *restCatalog) tables() string {
 func (c *restCatalog) table() string { return c.tables() + "/" + url.PathEscape(c.name) }
 
 func (c *restCatalog) load(ctx context.Context) (*tableMetadata, error) {
-	var response struct{ Metadata tableMetadata }
+	var response struct {
+		Metadata tableMetadata
+		Config   struct{ Token string }
+	}
 	err := c.client.call(ctx, http.MethodGet, c.table(), nil, &response)
 	if statusOf(err) == http.StatusNotFound {
 		return nil, ErrMissing
 	}
+	c.token = response.Config.Token
 	return &response.Metadata, err
 }
 
-func (c *restCatalog) create(ctx context.Context, shapes []*shape) error {
-	request := map[string]any{"name": c.name, "schema": icebergSchema(shapes), "properties": map[string]string{"format-version": "2"}}
+func (c *restCatalog) create(ctx context.Context, shapes []*shape, spec partitionSpec) error {
+	request := map[string]any{"name": c.name, "schema": icebergSchema(shapes), "partition-spec": spec, "properties": map[string]string{"format-version": "2"}}
 	if c.location != "" {
 		request["location"] = c.location
 	}
 	err := c.client.call(ctx, http.MethodPost, c.tables(), request, nil)
 	if statusOf(err) == http.StatusNotFound {
-		err = c.client.call(ctx, http.MethodPost, "/namespaces", map[string]any{"namespace": c.namespace, "properties": map[string]string{}}, nil)
-		if err == nil || statusOf(err) == http.StatusConflict {
+		if err = c.createNamespace(ctx, c.namespace); err == nil {
 			err = c.client.call(ctx, http.MethodPost, c.tables(), request, nil)
 		}
 	}
 	if statusOf(err) == http.StatusConflict {
 		return ErrExists
+	}
+	return err
+}
+
+// createNamespace creates the parents only if the catalog requires them, because the sink may lack the privileges for existing ones.
+func (c *restCatalog) createNamespace(ctx context.Context, namespace []string) error {
+	request := map[string]any{"namespace": namespace, "properties": map[string]string{}}
+	err := c.client.call(ctx, http.MethodPost, "/namespaces", request, nil)
+	if s := statusOf(err); len(namespace) > 1 && (s == http.StatusNotFound || s == http.StatusBadRequest) {
+		if err = c.createNamespace(ctx, namespace[:len(namespace)-1]); err == nil {
+			err = c.client.call(ctx, http.MethodPost, "/namespaces", request, nil)
+		}
+	}
+	if statusOf(err) == http.StatusConflict {
+		return nil
 	}
 	return err
 }
@@ -231,6 +289,7 @@ func (c *restCatalog) commit(ctx context.Context, base *tableMetadata, u *tableU
 		{"type": "assert-table-uuid", "uuid": base.UUID},
 		{"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": head},
 		{"type": "assert-current-schema-id", "current-schema-id": base.SchemaID},
+		{"type": "assert-default-spec-id", "default-spec-id": base.SpecID},
 	}
 	updates := []map[string]any{{"action": "set-properties", "updates": u.set}}
 	if len(u.remove) > 0 {
@@ -245,7 +304,7 @@ func (c *restCatalog) commit(ctx context.Context, base *tableMetadata, u *tableU
 		updates = append(updates, map[string]any{"action": "remove-snapshots", "snapshot-ids": []int64{id}})
 	}
 	request := map[string]any{"identifier": map[string]any{"namespace": c.namespace, "name": c.name}, "requirements": requirements, "updates": updates}
-	err := c.client.call(ctx, http.MethodPost, c.table(), request, nil)
+	err := c.client.callWith(ctx, c.token, http.MethodPost, c.table(), request, nil)
 	if statusOf(err) == http.StatusConflict {
 		return ErrExists
 	}

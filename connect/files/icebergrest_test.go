@@ -2,6 +2,7 @@ package files
 
 import (
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -16,7 +17,7 @@ import (
 type restMock struct {
 	mu        sync.Mutex
 	table     *directoryCatalog
-	namespace bool
+	depth     int  // of the namespaces that exist; a parent must exist first
 	token     int  // the number of the valid token
 	loseReply bool // the next commit succeeds, but is answered with 504
 }
@@ -29,17 +30,22 @@ func (c *restMock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch route := r.Method + " " + r.URL.Path; {
 	case route == "POST /v1/oauth/tokens" && r.FormValue("client_secret") == "hush":
 		fmt.Fprintf(w, `{"access_token":"t%d"}`, c.token)
+	case route == "POST "+tables+"/t" && err == nil && r.Header.Get("Authorization") == "Bearer for-table":
+		w.WriteHeader(c.commit(r, meta))
 	case r.Header.Get("Authorization") != fmt.Sprint("Bearer t", c.token):
 		w.WriteHeader(http.StatusUnauthorized)
 	case route == "GET /v1/config" && r.FormValue("warehouse") == "w":
 		fmt.Fprint(w, `{"overrides":{"prefix":"lake"}}`)
 	case route == "POST /v1/lake/namespaces":
-		c.namespace = true
-	case route == "POST "+tables && c.namespace && c.table.create(r.Context(), newShapes(sinkColumns)) == nil:
+		var request struct{ Namespace []string }
+		if json.NewDecoder(r.Body).Decode(&request) == nil && len(request.Namespace) == c.depth+1 {
+			c.depth++
+		} else {
+			w.WriteHeader(http.StatusNotFound)
+		}
+	case route == "POST "+tables && c.depth == 2 && c.table.create(r.Context(), newShapes(sinkColumns), newSpec(nil)) == nil:
 	case route == "GET "+tables+"/t" && err == nil:
-		json.NewEncoder(w).Encode(map[string]any{"metadata": meta})
-	case route == "POST "+tables+"/t" && err == nil:
-		w.WriteHeader(c.commit(r, meta))
+		json.NewEncoder(w).Encode(map[string]any{"metadata": meta, "config": map[string]string{"token": "for-table"}})
 	default:
 		w.WriteHeader(http.StatusNotFound)
 	}
@@ -69,12 +75,13 @@ func (c *restMock) commit(r *http.Request, meta *tableMetadata) int {
 func TestRESTCatalog(t *testing.T) {
 	m := newMemory()
 	mock := &restMock{table: &directoryCatalog{store: m, folder: "out"}}
-	server := httptest.NewServer(mock)
+	server := httptest.NewTLSServer(mock)
 	defer server.Close()
 	d := newDriver(t, m, nil, asIceberg)
 	connectWith := func(secret string) (err error) {
 		d.spec.Options, err = connect.ParseOptions(slices.Concat(CatalogOptions, SinkOptions), map[string]string{
 			"format": "iceberg", "size": "1B", "table": "shop.eu.t", "catalog_url": server.URL, "catalog_warehouse": "w", "catalog_client_id": "sink", "catalog_client_secret": secret,
+			"ca": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})),
 		})
 		d.must(err)
 		return d.start()

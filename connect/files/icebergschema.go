@@ -59,19 +59,12 @@ func (s *shape) adopt(id int, typ json.RawMessage, name string) error {
 		return s.below[0].adopt(list.ID, list.Element, name+".element")
 	}
 	has, want := strings.NewReplacer(" ", "", `"`, "").Replace(string(typ)), strings.ReplaceAll(s.icebergType().(string), " ", "")
-	if has != want && (has != "long" || want != "int") {
+	if has == "long" && want == "int" {
+		s.kind = kindLong
+	} else if has != want {
 		return fmt.Errorf("column %q has type %s, not %s", name, has, want)
 	}
 	return nil
-}
-
-// fieldIDs lists the IDs of shapes and of everything nested in them.
-func fieldIDs(shapes []*shape) []int {
-	var ids []int
-	for _, s := range shapes {
-		ids = append(append(ids, s.id), fieldIDs(s.below)...)
-	}
-	return ids
 }
 
 // icebergSchema is the JSON of a schema.

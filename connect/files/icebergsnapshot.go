@@ -1,68 +1,118 @@
 package files
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/twmb/avro"
 )
 
 // Every commit adds a manifest, and every snapshot lists all manifests. Merging small ones keeps that list short.
 const (
-	mergeFrom     = 50        // small manifests of one kind
-	mergeAtMost   = 500       // manifests in one commit
-	smallManifest = 512 << 10 // bytes
+	mergeFrom       = 50   // small manifests of one kind
+	mergeAtMost     = 500  // manifests in one commit
+	manifestEntries = 1000 // in a manifest that the sink writes; one with less than half as many is small
 )
 
-// buildSnapshot writes the manifests of a snapshot that adds files to the table or, if replace is set, replaces its contents.
-func (t *icebergTable) buildSnapshot(ctx context.Context, m *tableMetadata, files []dataFile, replace bool, tick uint64) (*snapshot, []manifest, error) {
-	s := &snapshot{
-		ID: 1 + rand.Int64N(math.MaxInt64), Sequence: m.LastSequence + 1, SchemaID: m.SchemaID, Summary: t.summary(files, tick),
+// buildSnapshot writes the manifests of a snapshot.
+func (t *icebergTable) buildSnapshot(ctx context.Context, m *tableMetadata, ch *fileChanges, tick uint64) (s *snapshot, manifests []manifest, err error) {
+	s = &snapshot{
+		ID: 1 + rand.Int64N(math.MaxInt64), Sequence: m.LastSequence + 1, SchemaID: m.SchemaID, Summary: t.summary(ch, tick),
 		TimestampMs: max(time.Now().UnixMilli(), m.LastUpdatedMs), // readers reject times that go backwards
 	}
-	var manifests []manifest
-	var err error
 	if parent := m.current(); parent != nil {
-		if s.Parent = parent.ID; replace {
+		if s.Parent = parent.ID; ch.whole {
 			s.Summary["operation"] = "overwrite"
 		} else if manifests, err = t.files.manifests(ctx, parent); err != nil {
 			return nil, nil, err
 		}
 	}
-	for _, content := range []int32{contentRows, contentPositionDeletes} {
-		var entries []manifestEntry
-		for _, f := range files {
-			if min(f.Content, contentPositionDeletes) == content {
-				entries = append(entries, manifestEntry{Status: statusAdded, SnapshotID: &s.ID, File: f})
+	b := &manifestBuilder{files: t.files, metadata: m, snapshot: s}
+	rewritten := t.mergeable(m, manifests)
+	for _, f := range ch.removed {
+		rewritten[f.manifest] = true
+	}
+	for _, f := range manifests {
+		switch {
+		case f.files() == 0 && f.DeletedFiles > 0: // it only records what an earlier snapshot removed
+		case !rewritten[f.Path]:
+			b.list = append(b.list, f)
+		default:
+			if err := b.copy(ctx, f, ch.removed); err != nil {
+				return nil, nil, err
 			}
 		}
-		var merged []manifestEntry
-		if manifests, merged, err = t.takeSmallManifests(ctx, m, manifests, content); err != nil {
-			return nil, nil, err
-		}
-		if entries = append(merged, entries...); len(entries) == 0 {
-			continue
-		}
-		written, err := t.files.writeManifest(ctx, m, s, content, entries)
-		if err != nil {
-			return nil, nil, err
-		}
-		manifests = append(manifests, written)
 	}
-	addTotals(s.Summary, manifests)
-	return s, manifests, t.files.writeManifestList(ctx, s, manifests)
+	for _, f := range ch.added {
+		if err := b.add(ctx, manifestEntry{Status: statusAdded, SnapshotID: &s.ID, File: f.dataFile}, f.typ); err != nil {
+			return nil, nil, err
+		}
+	}
+	for _, p := range b.pending {
+		if err := b.flush(ctx, p); err != nil {
+			return nil, nil, err
+		}
+	}
+	addTotals(s.Summary, b.list)
+	return s, b.list, t.files.writeManifestList(ctx, s, b.list)
+}
+
+// manifestBuilder distributes entries over manifests, each of which has one partition type and either data files or delete files.
+type manifestBuilder struct {
+	files    *tableFiles
+	metadata *tableMetadata
+	snapshot *snapshot
+	pending  []*pendingManifest
+	list     []manifest
+}
+
+type pendingManifest struct {
+	typ     *partitionType
+	data    bool
+	entries []manifestEntry
+}
+
+// copy adds the entries of an existing manifest.
+func (b *manifestBuilder) copy(ctx context.Context, f manifest, removed map[string]*liveFile) error {
+	return b.files.eachEntry(ctx, f, func(e manifestEntry, typ *partitionType) error {
+		if e.Status = statusExisting; removed[e.File.Path] != nil {
+			e.Status, e.SnapshotID = statusDeleted, &b.snapshot.ID
+		}
+		return b.add(ctx, e, typ)
+	})
+}
+
+func (b *manifestBuilder) add(ctx context.Context, e manifestEntry, typ *partitionType) error {
+	data := e.File.Content == contentRows
+	i := slices.IndexFunc(b.pending, func(p *pendingManifest) bool {
+		return p.data == data && p.typ.spec == typ.spec && p.typ.schema == typ.schema
+	})
+	if i < 0 {
+		i, b.pending = len(b.pending), append(b.pending, &pendingManifest{typ: typ, data: data})
+	}
+	p := b.pending[i]
+	if p.entries = append(p.entries, e); len(p.entries) < manifestEntries {
+		return nil
+	}
+	return b.flush(ctx, p)
+}
+
+func (b *manifestBuilder) flush(ctx context.Context, p *pendingManifest) error {
+	if len(p.entries) == 0 {
+		return nil
+	}
+	written, err := b.files.writeManifest(ctx, b.metadata, b.snapshot, p.typ, p.entries)
+	b.list, p.entries = append(b.list, written), nil
+	return err
 }
 
 // addTotals adds the totals that query planners use. The specification makes them optional, but Spark's register_table fails without them.
 func addTotals(summary map[string]string, manifests []manifest) {
 	var rows, dataFiles, deleteFiles int64
 	for _, f := range manifests {
-		if files := int64(f.AddedFiles + f.ExistingFiles); f.Content == contentRows {
+		if files := int64(f.files()); f.Content == contentRows {
 			rows, dataFiles = rows+f.AddedRows+f.ExistingRows, dataFiles+files
 		} else {
 			deleteFiles += files
@@ -73,24 +123,42 @@ func addTotals(summary map[string]string, manifests []manifest) {
 	}
 }
 
-func (t *icebergTable) summary(files []dataFile, tick uint64) map[string]string {
-	var rows, deletes, dataFiles int64
-	for _, f := range files {
+func (t *icebergTable) summary(ch *fileChanges, tick uint64) map[string]string {
+	counts := map[string]int64{"added-data-files": 0, "added-records": 0}
+	count := func(files, rows string, records int64) {
+		counts[files]++
+		counts[rows] += records
+	}
+	for _, f := range ch.added {
 		if f.Content == contentRows {
-			rows, dataFiles = rows+f.Records, dataFiles+1
+			count("added-data-files", "added-records", f.Records)
 		} else {
-			deletes += f.Records
+			count("added-delete-files", "added-position-deletes", f.Records)
 		}
 	}
-	operation := "append"
-	if deletes > 0 {
-		operation = "overwrite"
+	for _, f := range ch.removed {
+		switch f.content {
+		case contentRows:
+			count("deleted-data-files", "deleted-records", f.records)
+		case contentPositionDeletes:
+			count("removed-delete-files", "removed-position-deletes", f.records)
+		default:
+			count("removed-delete-files", "removed-equality-deletes", f.records)
+		}
 	}
-	return map[string]string{
-		"operation": operation, summarySink: t.name, summaryID: t.id, summaryTick: strconv.FormatUint(tick, 10),
-		"millrace.time":    time.UnixMicro(int64(tick)).UTC().Format(time.RFC3339Nano),
-		"added-data-files": strconv.FormatInt(dataFiles, 10), "added-records": strconv.FormatInt(rows, 10), "added-delete-records": strconv.FormatInt(deletes, 10),
+	summary := map[string]string{
+		"operation": "append", summarySink: t.name, summaryID: t.id, summaryTick: strconv.FormatUint(tick, 10),
+		"millrace.time": time.UnixMicro(int64(tick)).UTC().Format(time.RFC3339Nano),
 	}
+	if ch.maintenance {
+		summary["operation"] = "replace"
+	} else if len(ch.removed) > 0 || counts["added-delete-files"] > 0 {
+		summary["operation"] = "overwrite"
+	}
+	for name, n := range counts {
+		summary[name] = strconv.FormatInt(n, 10)
+	}
+	return summary
 }
 
 // isLegacy reports whether an earlier release wrote a manifest for this sink. Such a file names no codec and has no tag, so it is always rewritten.
@@ -102,35 +170,22 @@ func (t *icebergTable) isLegacy(m *tableMetadata, f manifest) bool {
 	return s != nil && s.Summary[summaryID] == "" && s.Summary[summarySink] == t.name
 }
 
-// takeSmallManifests removes this sink's small manifests from a list if there are enough of them, and returns their entries for a new manifest.
-func (t *icebergTable) takeSmallManifests(ctx context.Context, m *tableMetadata, manifests []manifest, content int32) ([]manifest, []manifestEntry, error) {
-	var small, rest []manifest
-	legacy := false
+// mergeable returns the URLs of this sink's small manifests, if there are enough of them.
+func (t *icebergTable) mergeable(m *tableMetadata, manifests []manifest) map[string]bool {
+	out, small := map[string]bool{}, map[int32][]string{}
 	for _, f := range manifests {
-		if f.Content != content || f.Spec != m.SpecID || len(small) == mergeAtMost {
-			rest = append(rest, f)
-		} else if old := t.isLegacy(m, f); old || f.Length < smallManifest && t.files.wrote(f.Path) {
-			small, legacy = append(small, f), legacy || old
-		} else {
-			rest = append(rest, f)
+		if t.isLegacy(m, f) && len(out) < mergeAtMost {
+			out[f.Path] = true
+		} else if f.files() < manifestEntries/2 && t.files.wrote(f.Path) {
+			small[f.Content] = append(small[f.Content], f.Path)
 		}
 	}
-	if len(small) < mergeFrom && !legacy {
-		return manifests, nil, nil
-	}
-	var merged []manifestEntry
-	schema := avro.MustParse(manifestSchema)
-	for _, f := range small {
-		entries, err := readAvro[manifestEntry](ctx, t.files, f.Path, schema)
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, e := range entries {
-			// The sequence numbers decide which deletes apply to a file, so inherited ones must become explicit.
-			e.Status, e.Sequence, e.FileSeq = statusExisting, cmp.Or(e.Sequence, &f.Sequence), cmp.Or(e.FileSeq, &f.Sequence)
-			merged = append(merged, e)
+	for _, urls := range small {
+		if len(urls) >= mergeFrom {
+			for _, url := range urls[:min(len(urls), mergeAtMost)] {
+				out[url] = true
+			}
 		}
 	}
-	slices.SortStableFunc(merged, func(a, b manifestEntry) int { return cmp.Compare(*a.Sequence, *b.Sequence) })
-	return rest, merged, nil
+	return out
 }

@@ -87,14 +87,14 @@ func (t *icebergTable) join(m *tableMetadata, u *tableUpdate) error {
 			for _, suffix := range []string{propertyTick, propertyEpoch, propertyName, propertyKeyed, propertySnapshot, propertySequence, propertyDropped} {
 				u.remove = append(u.remove, sinkProperty(id, suffix))
 			}
-		case t.keyed || m.Properties[sinkProperty(id, propertyKeyed)] == "true":
+		case len(t.key) > 0 || m.Properties[sinkProperty(id, propertyKeyed)] == "true":
 			return fault.New(fault.Conflict, "sink %q already writes the table %s, and a sink with a key cannot share a table; write to another table", name, m.Location)
 		default:
 			shared = true
 		}
 	}
 	shared = shared || !inherited && m.current() != nil
-	if shared && t.keyed {
+	if shared && len(t.key) > 0 {
 		return fault.New(fault.Conflict, "the table %s has rows of another writer, which this sink would delete; write to another table, or %s", m.Location, t.removal())
 	}
 	if shared {

@@ -119,6 +119,17 @@ func (m *memory) Open(_ context.Context, name string) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(b)), m.call()
 }
 
+func (m *memory) ReadAt(_ context.Context, name string, dst []byte, position int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	b, ok := m.files[name]
+	if !ok {
+		return ErrMissing
+	}
+	copy(dst, b[position:])
+	return m.call()
+}
+
 func (m *memory) Delete(_ context.Context, name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

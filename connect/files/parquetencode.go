@@ -15,47 +15,56 @@ const rowGroupBytes = 32 << 20
 
 var parquetCodecs = map[string]compress.Codec{"none": &parquet.Uncompressed, "snappy": &parquet.Snappy, "gzip": &parquet.Gzip, "zstd": &parquet.Zstd}
 
+// shredder splits rows into the values of Parquet's columns.
+type shredder struct {
+	shapes  []*shape
+	columns [][]parquet.Value // by leaf, of the last row
+	row     parquet.Row
+}
+
+func newShredder(shapes []*shape) shredder {
+	return shredder{shapes: shapes, columns: make([][]parquet.Value, len(leavesOf(shapes)))}
+}
+
+// shred fills columns and row.
+func (s *shredder) shred(row []record.Value) error {
+	for i := range s.columns {
+		s.columns[i] = s.columns[i][:0]
+	}
+	for i, column := range s.shapes {
+		if err := column.put(s.columns, row[i], 0); err != nil {
+			return err
+		}
+	}
+	s.row = parquet.AppendRow(s.row[:0], s.columns...)
+	return nil
+}
+
 // parquetEncoder writes a Parquet file.
 type parquetEncoder struct {
-	shapes  []*shape
-	columns [][]parquet.Value // by leaf, of the row that is being written
-	row     parquet.Row
-	out     *counted
-	w       *parquet.GenericWriter[any]
-	rows    int
+	shredder
+	out  *counted
+	w    *parquet.GenericWriter[any]
+	rows int
 }
 
 func newParquetEncoder(out io.Writer, shapes []*shape, compression string) *parquetEncoder {
-	leaves := 0
-	for _, s := range shapes {
-		leaves = max(leaves, s.last()+1)
-	}
-	e := &parquetEncoder{shapes: shapes, columns: make([][]parquet.Value, leaves), out: &counted{Writer: out}}
+	e := &parquetEncoder{shredder: newShredder(shapes), out: &counted{Writer: out}}
 	// Iceberg's vectorized reader in Spark cannot decode the library's defaults, such as DELTA_LENGTH_BYTE_ARRAY for text.
 	e.w = parquet.NewGenericWriter[any](e.out, parquet.NewSchema("row", groupOf(shapes)), parquet.DataPageVersion(1), parquet.DefaultEncoding(&parquet.Plain),
 		parquet.Compression(parquetCodecs[compression]), parquet.CreatedBy("millrace", version.String(), ""))
 	return e
 }
 
-// last returns the number of the last leaf.
-func (s *shape) last() int {
-	if len(s.below) == 0 {
-		return s.leaf
+func (e *parquetEncoder) encode(row []record.Value) error {
+	if err := e.shred(row); err != nil {
+		return err
 	}
-	return s.below[len(s.below)-1].last()
+	return e.write(e.row)
 }
 
-func (e *parquetEncoder) encode(row []record.Value) error {
-	for i := range e.columns {
-		e.columns[i] = e.columns[i][:0]
-	}
-	for i, s := range e.shapes {
-		if err := s.put(e.columns, row[i], 0); err != nil {
-			return err
-		}
-	}
-	e.row = parquet.AppendRow(e.row[:0], e.columns...)
-	if _, err := e.w.WriteRows([]parquet.Row{e.row}); err != nil {
+func (e *parquetEncoder) write(row parquet.Row) error {
+	if _, err := e.w.WriteRows([]parquet.Row{row}); err != nil {
 		return err
 	}
 	// To ask for the size takes as long as a row does.

@@ -23,7 +23,7 @@ type parquetRecords struct {
 }
 
 func newParquetRecords(in io.Reader, spec fileSpec) (_ *parquetRecords, err error) {
-	temp, err := os.CreateTemp("", "millrace-source-*")
+	temp, err := newTemp()
 	if err != nil {
 		return nil, err
 	}
@@ -32,9 +32,6 @@ func newParquetRecords(in io.Reader, spec fileSpec) (_ *parquetRecords, err erro
 			temp.Close()
 		}
 	}()
-	if err := os.Remove(temp.Name()); err != nil {
-		return nil, err
-	}
 	size, err := io.Copy(temp, in)
 	if err != nil {
 		return nil, err

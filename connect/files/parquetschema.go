@@ -20,7 +20,8 @@ const (
 	freeScale  = 10
 )
 
-// shape is how a column, a row's field or an array's element is kept in Parquet: a tree whose leaves are the file's columns. All may be NULL.
+// shape is how a column, a row's field or an array's element is kept in Parquet: a tree whose leaves are the file's columns. It may be NULL
+// unless defined is 0.
 type shape struct {
 	field record.Field
 	kind  shapeKind
@@ -192,7 +193,21 @@ func (s *shape) node() parquet.Node {
 	default:
 		n = parquet.String()
 	}
-	return parquet.FieldID(parquet.Optional(n), s.id)
+	if s.defined > 0 {
+		n = parquet.Optional(n)
+	}
+	return parquet.FieldID(n, s.id)
+}
+
+// leavesOf returns the leaves of shapes in the order of the file's columns.
+func leavesOf(shapes []*shape) (leaves []*shape) {
+	for _, s := range shapes {
+		if len(s.below) == 0 {
+			leaves = append(leaves, s)
+		}
+		leaves = append(leaves, leavesOf(s.below)...)
+	}
+	return leaves
 }
 
 // decimalType is what Iceberg's specification asks for: the smallest that holds the digits.

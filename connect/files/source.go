@@ -142,6 +142,9 @@ var errEnough = errors.New("enough")
 
 // Describe reads the columns of the first file, where it is one of Parquet.
 func (s *source) Describe(ctx context.Context) (*connect.Description, error) {
+	if err := vet(ctx, s.store, s.folder); err != nil {
+		return nil, err
+	}
 	d := &connect.Description{Format: record.FormatJSON, Splits: 1}
 	if s.spec.Format == record.FormatRaw {
 		d.Format = record.FormatRaw

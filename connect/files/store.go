@@ -29,11 +29,26 @@ type Store interface {
 	Stat(ctx context.Context, name string) (Entry, error)
 	// Open reads a file, or returns ErrMissing.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
+	// ReadAt fills dst from a position in a file, or returns ErrMissing.
+	ReadAt(ctx context.Context, name string, dst []byte, position int64) error
 	// Delete removes a file. A missing file is not an error.
 	Delete(ctx context.Context, name string) error
 	// URL returns the name by which other programs know a file, such as s3://bucket/directory/file.
 	URL(name string) string
 	Close() error
+}
+
+// Vetter is a Store with conditions that only new sources and sinks must meet, so that existing ones keep running.
+type Vetter interface {
+	// Vet returns an error if CREATE should reject a directory.
+	Vet(ctx context.Context, folder string) error
+}
+
+func vet(ctx context.Context, store Store, folder string) error {
+	if v, ok := store.(Vetter); ok {
+		return v.Vet(ctx, folder)
+	}
+	return nil
 }
 
 // Entry is a file in a Store.
@@ -84,6 +99,9 @@ func createOnce(ctx context.Context, store Store, name string, content []byte) e
 
 // checkWritable verifies that files can be created, listed and deleted below root, and that the store refuses to create a file twice.
 func checkWritable(ctx context.Context, store Store, root string) error {
+	if err := vet(ctx, store, root); err != nil {
+		return err
+	}
 	folder := path.Join(root, journalFolder)
 	name := path.Join(folder, "check-"+rand.Text())
 	if err := createOnce(ctx, store, name, []byte("1")); err != nil {

@@ -150,15 +150,6 @@ func TestIcebergWithoutHint(t *testing.T) {
 	d.expect(1, 2)
 }
 
-func TestIcebergRefusesPartitionedTable(t *testing.T) {
-	d := newDriver(t, newMemory(), nil, asIceberg)
-	d.must(d.start())
-	d.edit(func(doc document) {
-		doc["partition-specs"] = []any{map[string]any{"spec-id": 0, "fields": []any{map[string]any{"source-id": 2, "transform": "identity"}}}}
-	})
-	d.fails(d.write(1, false, 1), "is partitioned")
-}
-
 func TestAdoptIDs(t *testing.T) {
 	columns := record.Schema{{Name: "id", Type: record.BigInt}, {Name: "tags", Type: record.ArrayOf(record.Text)}}
 	const tags = `{"id":7,"name":"tags","type":{"type":"list","element-id":9,"element":"string"}}`
@@ -170,8 +161,9 @@ func TestAdoptIDs(t *testing.T) {
 	} {
 		shapes := newShapes(columns)
 		err := adoptIDs(shapes, []byte(`{"fields":[`+fields+`]}`), "")
-		if problem == "" && (err != nil || !slices.Equal(fieldIDs(shapes), []int{3, 7, 9})) || problem != "" && (err == nil || !strings.Contains(err.Error(), problem)) {
-			t.Errorf("%s: %v, %v", fields, fieldIDs(shapes), err)
+		ids := []int{shapes[0].id, shapes[1].id, shapes[1].below[0].id}
+		if problem == "" && (err != nil || !slices.Equal(ids, []int{3, 7, 9})) || problem != "" && (err == nil || !strings.Contains(err.Error(), problem)) {
+			t.Errorf("%s: %v, %v", fields, ids, err)
 		}
 	}
 }

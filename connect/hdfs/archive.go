@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"net/url"
-	"os"
 	"path"
 	"strings"
 	"sync"
@@ -138,22 +137,8 @@ func (a *archive) Open(ctx context.Context, name string) (io.ReadCloser, error) 
 func (a *archive) ReadAt(ctx context.Context, name string, dst []byte, position int64) error {
 	size := len(dst) // an abandoned call must not write to dst
 	read, err := call(ctx, a, func(s *store) ([]byte, error) {
-		f, err := s.client.Open("/" + a.path(name))
-		if errors.Is(err, os.ErrNotExist) {
-			return nil, objstore.ErrMissing
-		}
-		if err != nil {
-			return nil, explain(err, a.URL(name))
-		}
-		defer f.Close()
-		if f.Stat().Size() < position+int64(size) {
-			return nil, objstore.ErrShort
-		}
 		read := make([]byte, size)
-		if n, err := f.ReadAt(read, position); n < size {
-			return nil, explain(err, a.URL(name))
-		}
-		return read, nil
+		return read, s.ReadAt(ctx, a.path(name), read, position)
 	})
 	copy(dst, read)
 	return err

@@ -117,12 +117,14 @@ func dial(addresses []string, user string, datanodeNames bool) (*hdfs.Client, er
 
 // open returns the store, and the folder that path names: hdfs://host:port/folder, or /folder.
 func open(_ context.Context, o connect.Options, path string) (files.Store, string, error) {
-	if rest, ok := strings.CutPrefix(path, "hdfs://"); ok {
-		_, path, _ = strings.Cut(rest, "/")
+	namenodes, err := namenodeAddresses(o.List("url"))
+	if err != nil {
+		return nil, "", err
 	}
 	c, err := newClient(o)
 	if err != nil {
 		return nil, "", err
 	}
-	return &store{client: c}, strings.Trim(path, "/"), nil
+	l := parseLocation(path, namenodes, path != o.Text("path"))
+	return &store{client: c, location: l}, l.folder, nil
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net"
 	"os"
+	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,7 +24,7 @@ func TestSystemStore(t *testing.T) {
 func TestSystemIceberg(t *testing.T) {
 	systems.RequireAll(t)
 	url := systems.Shared(t, "hdfs").Get("HDFS_URL")
-	spark := s3test.StartSpark(t, "spark.hadoop.fs.defaultFS="+url, "spark.sql.catalog.lake.type=hadoop", "spark.sql.catalog.lake.warehouse="+url+"/lake")
+	spark := s3test.StartSpark(t, "spark.sql.catalog.lake.type=hadoop", "spark.sql.catalog.lake.warehouse="+url+"/lake")
 	n := process.Start(t, "--partitions", "2")
 	n.SQL("CREATE TABLE t (id BIGINT PRIMARY KEY, v TEXT)")
 	n.SQL("INSERT INTO t VALUES (1, 'a'), (2, 'b')")
@@ -34,6 +36,35 @@ func TestSystemIceberg(t *testing.T) {
 	spark.Await("SELECT * FROM lake.shop.t ORDER BY id", "[[1 c]]")
 	spark.Await("DROP TABLE lake.shop.t", "[]")
 	spark.Await("SELECT * FROM lake.shop.t ORDER BY id", "[[1 c]]")
+}
+
+func TestSystemRejectedDirectories(t *testing.T) {
+	systems.RequireAll(t)
+	server := systems.Shared(t, "hdfs")
+	for _, operation := range []string{"/coded/plain?op=MKDIRS", "/coded?op=SETECPOLICY&ecpolicy=RS-6-3-1024k", "/coded/plain?op=SETECPOLICY&ecpolicy=replication"} {
+		if out, err := exec.Command("curl", "-fsS", "-X", "PUT", server.Get("HDFS_WEB_URL")+operation).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", operation, err, out)
+		}
+	}
+	n := process.Start(t, "--partitions", "2")
+	n.SQL("CREATE STREAM events (id BIGINT)")
+	n.SQL("CREATE CONNECTION hadoop WITH (type = 'hdfs', url = '%s')", server.Get("HDFS_URL"))
+	for path, problem := range map[string]string{"/coded/new": "erasure coding", "hdfs://127.0.0.1:1/out": "not on the connection's NameNode"} {
+		for _, create := range []string{"CREATE SINK s FROM events WITH (", "CREATE SINK s FROM events WITH (format = 'iceberg', ", "CREATE STREAM s (id BIGINT) WITH ("} {
+			if _, err := n.Try(create + "connection = hadoop, path = '" + path + "')"); err == nil || !strings.Contains(err.Error(), problem) {
+				t.Errorf("%s%s: %v", create, path, err)
+			}
+		}
+	}
+	n.SQL("CREATE SINK s FROM events WITH (connection = hadoop, path = '/coded/plain/new')")
+	backups, err := OpenArchive(server.Get("HDFS_URL") + "/coded/backups")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer backups.(*archive).Close()
+	if err := backups.Put(t.Context(), "file", []byte("x")); err == nil || !strings.Contains(err.Error(), "erasure coding") {
+		t.Errorf("writing to an archive: %v", err)
+	}
 }
 
 // TestTimedConn: a server that takes a connection and says nothing isn't waited for any longer than a time.

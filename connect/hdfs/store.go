@@ -16,10 +16,22 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/objstore"
 )
 
 // store has its root at /. The library takes no context: each of its calls ends by its own timeouts.
-type store struct{ client *hdfs.Client }
+type store struct {
+	client   *hdfs.Client
+	location location
+}
+
+// Vet implements files.Vetter.
+func (s *store) Vet(ctx context.Context, folder string) error {
+	if err := s.location.check(ctx); err != nil {
+		return err
+	}
+	return s.checkReplicated("/" + folder)
+}
 
 // aside is what a file is called until it is whole. Readers pass over such names.
 func aside(name string) string { return path.Join(path.Dir(name), "."+path.Base(name)+".writing") }
@@ -39,6 +51,9 @@ func (s *store) Put(ctx context.Context, name string, content io.ReadSeeker, _ i
 func (s *store) create(ctx context.Context, name string, content io.Reader) error {
 	if err := s.client.MkdirAll(path.Dir(name), 0o755); err != nil {
 		return explain(err, path.Dir(name))
+	}
+	if err := s.checkReplicated(path.Dir(name)); err != nil {
+		return err
 	}
 	w, err := s.client.Create(name)
 	if err != nil {
@@ -64,7 +79,7 @@ func closeWritten(ctx context.Context, w *hdfs.FileWriter) error {
 // replicationPause is the time between two attempts to close a file.
 const replicationPause = 10 * time.Millisecond
 
-// untilDone reads until a context ends.
+// untilDone reads until a context ends, and reports progress.
 type untilDone struct {
 	ctx context.Context
 	io.Reader
@@ -74,6 +89,7 @@ func (r *untilDone) Read(p []byte) (int, error) {
 	if err := r.ctx.Err(); err != nil {
 		return 0, err
 	}
+	connect.Advanced(r.ctx)
 	return r.Reader.Read(p)
 }
 
@@ -97,6 +113,7 @@ func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) er
 		}
 		return explain(err, "/"+folder)
 	}
+	connect.Advanced(ctx)
 	// By the whole name, in which a folder has a slash after it.
 	key := func(f os.FileInfo) string {
 		if f.IsDir() {
@@ -126,7 +143,7 @@ func entryOf(name string, f os.FileInfo) files.Entry {
 	return files.Entry{Name: name, Size: f.Size(), Modified: f.ModTime(), Version: fmt.Sprint(f.Size(), " ", f.ModTime().UnixMilli())}
 }
 
-func (s *store) Stat(_ context.Context, name string) (files.Entry, error) {
+func (s *store) Stat(ctx context.Context, name string) (files.Entry, error) {
 	f, err := s.client.Stat("/" + name)
 	if errors.Is(err, os.ErrNotExist) || err == nil && f.IsDir() {
 		return files.Entry{}, files.ErrMissing
@@ -134,16 +151,45 @@ func (s *store) Stat(_ context.Context, name string) (files.Entry, error) {
 	if err != nil {
 		return files.Entry{}, explain(err, "/"+name)
 	}
+	connect.Advanced(ctx)
 	return entryOf(name, f), nil
 }
 
-func (s *store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+func (s *store) openFile(name string) (*hdfs.FileReader, error) {
 	f, err := s.client.Open("/" + name)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, files.ErrMissing
 	}
 	if err != nil {
 		return nil, explain(err, "/"+name)
+	}
+	if cell := cellSize(f.Stat()); cell > 0 && f.Stat().Size() > cell {
+		f.Close() // nothing was read
+		return nil, erasureCoded("/" + name)
+	}
+	return f, nil
+}
+
+func (s *store) ReadAt(ctx context.Context, name string, dst []byte, position int64) error {
+	f, err := s.openFile(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if f.Stat().Size() < position+int64(len(dst)) {
+		return fmt.Errorf("/%s: %w", name, objstore.ErrShort)
+	}
+	if _, err := f.Seek(position, io.SeekStart); err != nil {
+		return explain(err, "/"+name)
+	}
+	_, err = io.ReadFull(&untilDone{ctx, f}, dst)
+	return explain(err, "/"+name)
+}
+
+func (s *store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	f, err := s.openFile(name)
+	if err != nil {
+		return nil, err
 	}
 	return &reader{ctx, "/" + name, f}, nil
 }
@@ -158,6 +204,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	if err := r.ctx.Err(); err != nil {
 		return 0, err
 	}
+	connect.Advanced(r.ctx)
 	n, err := r.FileReader.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
 		err = explain(err, r.name)
@@ -165,14 +212,15 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (s *store) Delete(_ context.Context, name string) error {
+func (s *store) Delete(ctx context.Context, name string) error {
 	if err := s.client.Remove("/" + name); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return explain(err, "/"+name)
 	}
+	connect.Advanced(ctx)
 	return nil
 }
 
-func (s *store) URL(name string) string { return "hdfs:///" + name }
+func (s *store) URL(name string) string { return "hdfs://" + s.location.cluster() + "/" + name }
 
 func (s *store) Close() error { return s.client.Close() }
 

@@ -181,6 +181,7 @@ func (o *oracle) check() error {
 		{from: latest, want: state},
 		{from: "iceberg_scan('" + o.url("ticeberg") + "')", want: state},
 		{from: "scanned", table: o.url("iceberg"), want: events},
+		{from: "scanned", table: o.url("ticeberg"), want: state},
 	} {
 		got, err := o.reader.Read(s3test.Request{Query: selectTexts(c.from), Table: c.table})
 		if err == nil {

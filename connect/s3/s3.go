@@ -65,11 +65,16 @@ func newClient(o connect.Options) (*minio.Client, *http.Transport, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if roots, err := files.TrustedRoots(o); err != nil {
+		return nil, nil, err
+	} else if roots != nil && transport.TLSClientConfig != nil {
+		transport.TLSClientConfig.RootCAs = roots
+	}
 	dialer := silence.Dialer(connect.Silence)
 	dialer.Timeout = 10 * time.Second
 	transport.DialContext = dialer.DialContext
 	c, err := minio.New(u.Host, &minio.Options{
-		Transport:    transport,
+		Transport:    progressTransport{transport},
 		Creds:        creds,
 		Secure:       u.Scheme == "https",
 		Region:       region,

@@ -25,14 +25,15 @@ type store struct {
 	bucket    string
 }
 
+// Put sends Content-MD5, which a bucket with Object Lock requires.
 func (s *store) Put(ctx context.Context, name string, content io.ReadSeeker, size int64) error {
-	_, err := s.client.PutObject(ctx, s.bucket, name, content, size, minio.PutObjectOptions{})
+	_, err := s.client.PutObject(ctx, s.bucket, name, content, size, minio.PutObjectOptions{SendContentMd5: true})
 	return s.explain(err, name)
 }
 
 // Create leaves the decision to the server (If-None-Match).
 func (s *store) Create(ctx context.Context, name string, content []byte) error {
-	var o minio.PutObjectOptions
+	o := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
 	o.SetMatchETagExcept("*")
 	_, err := s.client.PutObject(ctx, s.bucket, name, bytes.NewReader(content), int64(len(content)), o)
 	if r := minio.ToErrorResponse(err); r.Code == minio.PreconditionFailed || r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict {
@@ -76,6 +77,20 @@ func (s *store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		return nil, s.explainRead(ctx, err, name)
 	}
 	return &reader{s, name, body}, nil
+}
+
+func (s *store) ReadAt(ctx context.Context, name string, dst []byte, position int64) error {
+	var o minio.GetObjectOptions
+	if err := o.SetRange(position, position+int64(len(dst))-1); err != nil {
+		return err
+	}
+	body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, name, o)
+	if err != nil {
+		return s.explainRead(ctx, err, name)
+	}
+	defer body.Close()
+	_, err = io.ReadFull(body, dst)
+	return s.explain(err, name)
 }
 
 // explainRead is explain for a request for one object.
@@ -146,7 +161,7 @@ func explain(err error, format string, args ...any) error {
 	case rejectsKeys(err):
 		return &connect.OptionError{Option: "access_key", Message: "the server rejected the access keys: " + r.Message}
 	case r.Code == "InvalidObjectState":
-		return fault.Wrap(fault.Invalid, err, "%s is archived; restore it, or move it out of the directory", what)
+		return fault.Wrap(fault.Invalid, err, "%s is archived; restore it from its storage class, or move it out of the directory", what)
 	case r.Code == "RequestTimeTooSkewed":
 		return fault.Wrap(fault.Invalid, err, "%s: synchronize this machine's clock", what)
 	case r.Code == minio.AccessDenied || r.StatusCode == http.StatusForbidden:

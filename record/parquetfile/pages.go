@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"math/bits"
+	"slices"
 
 	"github.com/andybalholm/brotli"
 	"github.com/klauspost/compress/gzip"
@@ -27,8 +28,9 @@ const (
 	valueBytes = 64
 )
 
-// checkGroup verifies that a row group decodes within the memory limit, and returns the number of rows to read at once.
-func (r *Reader) checkGroup(index int) (batch int, err error) {
+// checkGroup verifies that a row group decodes within the memory limit, and returns the number of rows to read at once. If only is not nil, it
+// checks just the leaves with those numbers.
+func (r *Reader) checkGroup(index int, only []int) (batch int, err error) {
 	group := &r.file.Metadata().RowGroups[index]
 	leaves := leavesOf(r.file.Root(), nil)
 	if len(group.Columns) != len(leaves) {
@@ -37,6 +39,9 @@ func (r *Reader) checkGroup(index int) (batch int, err error) {
 	c := pageChecker{memory: r.limits.Memory}
 	var held, batched int64 // the memory for reading one row at a time, and for a whole batch
 	for i, leaf := range leaves {
+		if only != nil && !slices.Contains(only, i) {
+			continue
+		}
 		cost, err := c.chunk(r.data, &group.Columns[i].MetaData, leaf)
 		if err == nil && cost.rows != group.NumRows {
 			err = fmt.Errorf("its pages have %d rows, but the row group declares %d", cost.rows, group.NumRows)

@@ -155,7 +155,7 @@ func (r *Reader) fill() error {
 }
 
 func (r *Reader) openGroup() error {
-	rows, err := r.checkGroup(r.group)
+	rows, err := r.checkGroup(r.group, nil)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/test/systems"
@@ -24,21 +25,29 @@ type Request struct {
 	// Table is read by PyIceberg first, and is available to the query as "scanned". It is a location, or a name in Catalog.
 	Table   string `json:"table"`
 	Catalog string `json:"catalog"`
+	Filter  string `json:"filter"` // of PyIceberg's scan
 }
 
 // NewReader starts a reader that stops when the test ends.
 func (b *Bucket) NewReader() *Reader {
 	b.t.Helper()
-	return startScript(b.t, systems.Install(b.t, "lakereaders")["LAKE_PYTHON"], "lakereaders/read.py", b.Addr, b.AccessKey, b.SecretKey)
+	return startScript(b.t, []string{systems.Install(b.t, "lakereaders")["LAKE_PYTHON"]}, "lakereaders/read.py", b.Addr, b.AccessKey, b.SecretKey)
 }
 
-func startScript(t testing.TB, python, script string, args ...string) *Reader {
+// NewJavaReader starts a reader that uses Iceberg's Java library. Its requests have a Table, and a list of columns as their Query.
+func (b *Bucket) NewJavaReader() *Reader {
+	b.t.Helper()
+	java := []string{"java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", systems.Install(b.t, "icebergjava")["ICEBERG_CLASSPATH"]}
+	return startScript(b.t, java, "icebergjava/Read.java", b.URL, b.AccessKey, b.SecretKey)
+}
+
+func startScript(t testing.TB, interpreter []string, script string, args ...string) *Reader {
 	t.Helper()
 	root, err := systems.Root()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(python, append([]string{filepath.Join(root, "test", "systems", script)}, args...)...)
+	cmd := exec.Command(interpreter[0], slices.Concat(interpreter[1:], []string{filepath.Join(root, "test", "systems", script)}, args)...)
 	cmd.Dir, cmd.Env, cmd.Stderr = t.TempDir(), append(os.Environ(), Isolation()...), os.Stderr
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()

@@ -93,6 +93,13 @@ func checkStore(t *testing.T, open files.Opener, o connect.Options) {
 	if err := store.List(ctx, folder+"/one", func(e files.Entry) error { return fmt.Errorf("found %s", e.Name) }); err != nil {
 		t.Errorf("listing a file as a directory: %v", err)
 	}
+	part := make([]byte, 2)
+	if err := store.ReadAt(ctx, folder+"/one", part, 1); err != nil || string(part) != "ew" {
+		t.Errorf("a ranged read returns %q, %v", part, err)
+	}
+	if err := store.ReadAt(ctx, folder+"/none", part, 0); !errors.Is(err, files.ErrMissing) {
+		t.Errorf("a ranged read of a missing file: %v", err)
+	}
 	var found []string
 	err = store.List(ctx, folder, func(e files.Entry) error {
 		if single, err := store.Stat(ctx, e.Name); err != nil || single.Version != e.Version {

@@ -27,7 +27,7 @@ def with_pyiceberg(request):
         table = RestCatalog("test", uri=request["catalog"], **properties).load_table(request["table"])
     else:
         table = StaticTable.from_metadata(request["table"], properties)
-    return table.scan().to_arrow()
+    return table.scan(row_filter=request["filter"] or "true").to_arrow()
 
 
 for line in sys.stdin:
