@@ -25,6 +25,8 @@ const (
 	refreshAhead = 5 * time.Minute
 	// retryEvery is the longest pause after a failed refresh, while the old credentials remain valid.
 	retryEvery = 10 * time.Second
+	// extension is the pause between refreshes of expired instance credentials. AWS keeps accepting those during an outage of its credential service.
+	extension = 5 * time.Minute
 	// requestTimeout bounds one request for credentials.
 	requestTimeout = 10 * time.Second
 )
@@ -46,6 +48,7 @@ type chain struct {
 	machineRole bool
 	now         func() time.Time
 	current     credentials.Value
+	ofInstance  bool // current is from the instance metadata service
 	refreshAt   time.Time
 }
 
@@ -59,44 +62,57 @@ func (c *chain) RetrieveWithCredContext(given *credentials.CredContext) (credent
 	if given != nil {
 		cc.Context = given.Context
 	}
-	v, err := c.resolve(cc)
-	now := c.now()
-	if left := c.current.Expiration.Sub(now); err != nil && left > 0 {
-		c.refreshAt = now.Add(min(retryEvery, left/2))
-		return c.current, nil
+	v, configured, err := c.configured(cc)
+	instance := !configured && err == nil
+	if instance {
+		if v, err = fromInstance(cc); err != nil {
+			err = fmt.Errorf("no keys in the environment, web identity, profile or container endpoint is configured, and %w", err)
+		}
 	}
-	if err != nil {
+	if err == nil {
+		c.current, c.ofInstance = v, instance
+	}
+	now := c.now()
+	switch left := c.current.Expiration.Sub(now); {
+	case err == nil && v.Expiration.IsZero():
+		c.refreshAt = now.Add(rereadEvery)
+	case err == nil && left > 0:
+		c.refreshAt = v.Expiration.Add(-min(refreshAhead, left/2))
+	case left > 0:
+		c.refreshAt = now.Add(min(retryEvery, left/2))
+	case instance && c.ofInstance:
+		c.refreshAt = now.Add(extension)
+	case err == nil: // this machine's clock may be ahead, so the server decides
+		c.refreshAt = now.Add(retryEvery)
+	default:
 		return credentials.Value{}, fmt.Errorf("%w: %w", ErrNoCredentials, err)
 	}
-	c.current, c.refreshAt = v, now.Add(rereadEvery)
-	if !v.Expiration.IsZero() {
-		c.refreshAt = v.Expiration.Add(-min(refreshAhead, v.Expiration.Sub(now)/2))
-	}
-	return v, nil
+	return c.current, nil
 }
 
-func (c *chain) resolve(cc *credentials.CredContext) (credentials.Value, error) {
+// configured returns the credentials of the first source that is configured. ok is false if only the instance's role remains.
+func (c *chain) configured(cc *credentials.CredContext) (v credentials.Value, ok bool, err error) {
 	if v, ok := fromEnvironment(); ok {
-		return v, nil
+		return v, true, nil
 	}
-	named := os.Getenv("AWS_PROFILE") != ""
-	if file := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"); file != "" && c.machineRole && !named {
-		return fromWebIdentity(cc, file, os.Getenv("AWS_ROLE_ARN"), os.Getenv("AWS_ROLE_SESSION_NAME"))
-	}
-	if v, ok, err := fromProfile(cc, profileName(), 0); ok || err != nil {
-		return v, err
+	// A named profile precedes the web identity, but only if it configures credentials.
+	tokenFile := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")
+	if tokenFile == "" || !c.machineRole || os.Getenv("AWS_PROFILE") != "" {
+		if v, ok, err = fromProfile(cc, profileName(), 0); ok || err != nil {
+			return v, true, err
+		}
 	}
 	switch {
 	case !c.machineRole:
-		return credentials.Value{SignerType: credentials.SignatureAnonymous}, nil
+		v = credentials.Value{SignerType: credentials.SignatureAnonymous}
+	case tokenFile != "":
+		v, err = fromWebIdentity(cc, tokenFile, os.Getenv("AWS_ROLE_ARN"), os.Getenv("AWS_ROLE_SESSION_NAME"))
 	case containerURL() != "":
-		return fromContainer(cc)
+		v, err = fromContainer(cc)
+	default:
+		return v, false, nil
 	}
-	v, err := fromInstance(cc)
-	if err != nil {
-		err = fmt.Errorf("no keys in the environment, web identity, profile or container endpoint is configured, and %w", err)
-	}
-	return v, err
+	return v, true, err
 }
 
 func fromEnvironment() (credentials.Value, bool) {

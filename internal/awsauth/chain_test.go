@@ -1,6 +1,8 @@
 package awsauth
 
 import (
+	"crypto/sha1"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -36,6 +38,8 @@ func newMock(t *testing.T) *mock {
 	t.Setenv("HOME", m.dir)
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", m.url+"/")
 	t.Setenv("AWS_ENDPOINT_URL_STS", m.url)
+	t.Setenv("AWS_ENDPOINT_URL_SSO", m.url)
+	t.Setenv("AWS_ENDPOINT_URL_SSO_OIDC", m.url)
 	return m
 }
 
@@ -49,6 +53,7 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			`<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>%s</Expiration></Credentials></%[1]sResult></%[1]sResponse>`,
 			action, source, m.served.Add(1), expires)
 	}
+	var grant map[string]string
 	hasToken := r.Header.Get("X-aws-ec2-metadata-token") == "session"
 	switch action := r.FormValue("Action"); {
 	case m.down.Load():
@@ -67,6 +72,10 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, signer, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
 		signer, _, _ = strings.Cut(signer, "/")
 		asXML(action, "role-of-"+signer)
+	case r.URL.Path == "/token" && json.NewDecoder(r.Body).Decode(&grant) == nil && grant["refreshToken"] == "first" && grant["clientSecret"] == "s":
+		fmt.Fprint(w, `{"accessToken":"renewed","expiresIn":3600,"refreshToken":"second"}`)
+	case r.URL.Path == "/federation/credentials" && r.Header.Get("x-amz-sso_bearer_token") == "renewed" && r.FormValue("role_name") == "reader":
+		fmt.Fprintf(w, `{"roleCredentials":{"accessKeyId":"sso","secretAccessKey":"s","sessionToken":"t","expiration":%d}}`, time.Now().Add(time.Hour).UnixMilli())
 	default:
 		w.WriteHeader(http.StatusForbidden)
 	}
@@ -87,6 +96,8 @@ source_profile = static
 [profile instance-role]
 role_arn = arn:role
 credential_source = Ec2InstanceMetadata
+[profile region]
+region = eu-west-1
 [profile cycle]
 role_arn = arn:role
 source_profile = cycle
@@ -100,6 +111,8 @@ credential_process = cat DIR/process
 		{env: container + web, key: "web-1"},
 		{env: container + web + "AWS_ACCESS_KEY_ID=env AWS_SECRET_ACCESS_KEY=s", key: "env"},
 		{env: container + "AWS_PROFILE=static", key: "static"},
+		{env: web + "AWS_PROFILE=static", key: "static"},
+		{env: web + "AWS_PROFILE=region", key: "web-1"},
 		{env: "AWS_PROFILE=role", key: "role-of-static-1"},
 		{env: "AWS_PROFILE=instance-role", key: "role-of-instance-1-2"},
 		{env: "AWS_PROFILE=process", key: "process"},
@@ -145,10 +158,14 @@ func TestRefresh(t *testing.T) {
 		minutes time.Duration
 		down    bool
 		key     string
-	}{{0, false, "instance-1"}, {30, false, "instance-1"}, {56, true, "instance-1"}, {57, false, "instance-2"}, {200, true, ""}} {
+	}{
+		{0, false, "instance-1"}, {30, false, "instance-1"}, {56, true, "instance-1"}, {57, false, "instance-2"},
+		// From here on, all of the mock's credentials have expired.
+		{200, true, "instance-2"}, {201, false, "instance-2"}, {206, false, "instance-3"}, {207, false, "instance-3"},
+	} {
 		elapsed = step.minutes * time.Minute
 		m.down.Store(step.down)
-		if v, err := creds.GetWithContext(nil); v.AccessKeyID != step.key || (err != nil) != (step.key == "") {
+		if v, err := creds.GetWithContext(nil); v.AccessKeyID != step.key || err != nil {
 			t.Errorf("after %v: got key %q and error %v", elapsed, v.AccessKeyID, err)
 		}
 	}
@@ -159,5 +176,25 @@ func TestContainerURL(t *testing.T) {
 		if err := checkContainerURL(address); (err == nil) != allowed {
 			t.Errorf("%s: %v", address, err)
 		}
+	}
+}
+
+func TestSSORenewal(t *testing.T) {
+	dir := filepath.Join(newMock(t).dir, ".aws")
+	cached := filepath.Join(dir, "sso", "cache", fmt.Sprintf("%x.json", sha1.Sum([]byte("team"))))
+	login := func(refreshToken string) (credentials.Value, error) {
+		const config = "[default]\nsso_session = team\nsso_account_id = 1\nsso_role_name = reader\n[sso-session team]\nsso_region = eu-west-1\n"
+		token := `{"accessToken":"old","expiresAt":"2020-01-01T00:00:00Z","clientId":"c","clientSecret":"s","startUrl":"kept","refreshToken":"` + refreshToken + `"}`
+		if err := errors.Join(os.MkdirAll(filepath.Dir(cached), 0o700), os.WriteFile(cached, []byte(token), 0o600), os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		return Chain(true).GetWithContext(nil)
+	}
+	if _, err := login("revoked"); err == nil || !strings.Contains(err.Error(), "aws sso login") {
+		t.Errorf("with a revoked token: %v", err)
+	}
+	v, err := login("first")
+	if stored, _ := os.ReadFile(cached); err != nil || v.AccessKeyID != "sso" || !strings.Contains(string(stored), `"refreshToken":"second","startUrl":"kept"`) {
+		t.Errorf("got key %q and error %v; the cache has %s", v.AccessKeyID, err, stored)
 	}
 }

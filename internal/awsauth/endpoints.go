@@ -83,12 +83,17 @@ func parseJSON(source string, text []byte, err error) (credentials.Value, error)
 	return v, nil
 }
 
-func stsEndpoint() string {
-	region, domain := Region(), "amazonaws.com"
+// regional returns the address of an AWS service.
+func regional(service, region string) string {
+	domain := "amazonaws.com"
 	if strings.HasPrefix(region, "cn-") {
 		domain += ".cn"
 	}
-	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL"), "https://sts."+region+"."+domain)
+	return "https://" + service + "." + region + "." + domain
+}
+
+func stsEndpoint() string {
+	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL"), regional("sts", Region()))
 }
 
 const defaultSessionName = "millrace"

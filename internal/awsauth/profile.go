@@ -28,15 +28,18 @@ func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
 
 // loadProfile merges a profile's settings from the config file and the credentials file. It returns nil if neither file has the profile.
 func loadProfile(name string) (map[string]string, error) {
-	var settings map[string]string
 	configSections := []string{"profile " + name}
 	if name == "default" {
 		configSections = append(configSections, name)
 	}
+	return loadSections(configSections, []string{name})
+}
+
+func loadSections(configSections, credentialSections []string) (settings map[string]string, _ error) {
 	for _, file := range []struct {
 		variable, base string
 		sections       []string
-	}{{"AWS_CONFIG_FILE", "config", configSections}, {"AWS_SHARED_CREDENTIALS_FILE", "credentials", []string{name}}} {
+	}{{"AWS_CONFIG_FILE", "config", configSections}, {"AWS_SHARED_CREDENTIALS_FILE", "credentials", credentialSections}} {
 		path := os.Getenv(file.variable)
 		if home, err := os.UserHomeDir(); path == "" && err == nil {
 			path = filepath.Join(home, ".aws", file.base)
@@ -83,8 +86,8 @@ func fromProfile(cc *credentials.CredContext, name string, depth int) (v credent
 		v = keys(p["aws_access_key_id"], p["aws_secret_access_key"], p["aws_session_token"])
 	case p["aws_access_key_id"] != "" || p["aws_secret_access_key"] != "":
 		err = errors.New("aws_access_key_id and aws_secret_access_key must both be set")
-	case p["sso_session"] != "" || p["sso_start_url"] != "":
-		v, err = (&credentials.FileAWSCredentials{Profile: name}).RetrieveWithCredContext(cc)
+	case p["sso_session"] != "" || p["sso_start_url"] != "" || p["sso_account_id"] != "" && p["credential_process"] == "":
+		v, err = fromSSO(cc, p)
 	case p["credential_process"] != "":
 		ctx, cancel := context.WithTimeout(cmp.Or(cc.Context, context.Background()), processTimeout)
 		defer cancel()
@@ -92,6 +95,8 @@ func fromProfile(cc *credentials.CredContext, name string, depth int) (v credent
 		cmd.WaitDelay = time.Second
 		out, failed := cmd.Output()
 		v, err = parseJSON("credential_process", out, failed)
+	case p["web_identity_token_file"] != "":
+		err = errors.New("web_identity_token_file requires role_arn")
 	default:
 		return v, false, nil
 	}

@@ -129,7 +129,9 @@ func (n *Node) Launch() {
 		args = append(args, "--kafka", n.Kafka)
 	}
 	cmd := exec.Command(n.Program, append(args, n.Args...)...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), n.Env...), log
+	// No test may reach the metadata service of a machine in AWS.
+	isolated := append(os.Environ(), "AWS_EC2_METADATA_DISABLED=true", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=", "AWS_CONTAINER_CREDENTIALS_FULL_URI=")
+	cmd.Env, cmd.Stderr = append(isolated, n.Env...), log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
