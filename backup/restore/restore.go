@@ -58,7 +58,7 @@ type Result struct {
 	Archive    string    `json:"archive,omitempty"` // the URL of the cluster's archive, if it has one
 	Paused     []string  `json:"paused"`            // sources and sinks
 	Silenced   []string  `json:"silenced"`          // alerts
-	Receivers  []string  `json:"receivers"`         // all of them: a backup has no credentials, and does not record which receivers had any
+	Receivers  []string  `json:"receivers"`         // all of them: a backup has no credentials, and older ones do not record which receivers had any
 	Seconds    float64   `json:"seconds"`
 	// Suspended lists the streams whose retention is suspended.
 	Suspended []Suspended `json:"retention_suspended"`

@@ -20,6 +20,9 @@ const testTimeout = 10 * time.Second
 // TestReceiver sends a test notification from this node to every URL of a receiver. The error names the URLs that did not accept it, without
 // their secrets. It is not retryable, because a retry would notify the other URLs again.
 func (t *Service) TestReceiver(ctx context.Context, r *internalv1.ReceiverDef) error {
+	if syntax.LacksSecret(r.Type, r.Urls, r.Options) {
+		return fault.SQL(fault.Conflict, "58000", "receiver %q was restored without its secret; set it with CREATE OR REPLACE RECEIVER", r.Name)
+	}
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	endpoints := notify.Receiver{Name: r.Name, Type: r.Type, URLs: r.Urls, Options: r.Options}.Endpoints()

@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
 	"github.com/millrace/millrace/service/trace"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // Statements runs SQL as the node itself, which may change internal tables.
@@ -250,7 +251,7 @@ func (t *Service) follow(a *alertTask, def alertDefinition) {
 func (t *Service) runLanes(a *alertTask, c *catalogcache.Snapshot, selected func(*internalv1.ReceiverDef) bool) {
 	wanted := map[string]bool{}
 	for _, r := range c.State.Receivers {
-		if !selected(r) {
+		if !selected(r) || syntax.LacksSecret(r.Type, r.Urls, r.Options) {
 			continue
 		}
 		receiver := notify.Receiver{Name: r.Name, Type: r.Type, URLs: r.Urls, Options: r.Options}

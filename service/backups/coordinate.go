@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
-	"maps"
 	"slices"
 	"time"
 
@@ -294,7 +293,11 @@ func withoutSecrets(st *internalv1.ClusterState) *internalv1.ClusterState {
 		for i, u := range r.Urls {
 			r.Urls[i] = syntax.ShownURL(r.Type, u)
 		}
-		maps.DeleteFunc(r.Options, func(name, _ string) bool { return syntax.IsSecretOption(name) })
+		for name, value := range r.Options {
+			if syntax.IsSecretOption(name) && value != "" {
+				r.Options[name] = syntax.Masked // tells a restored cluster that the secret is missing
+			}
+		}
 	}
 	return st
 }

@@ -33,6 +33,11 @@ func accessProblems(f Facts) []Problem {
 			Text:   fmt.Sprintf("the owner of %s %s lacks a privilege that it requires: %s", u.Kind, u.Name, u.Refusal),
 			Advice: "grant the privilege, give the object another owner, or drop it; a source or sink stays paused until ALTER ... RESUME"})
 	}
+	for _, name := range f.Secretless {
+		out = append(out, Problem{Name: ReceiverFailed, Object: name, Severity: Critical,
+			Text:   fmt.Sprintf("receiver %s gets no notifications, because it was restored from a backup without its secret", name),
+			Advice: "set the secret with CREATE OR REPLACE RECEIVER; alerts that still fire are then delivered"})
+	}
 	return append(out, deliveries(f.Deliveries)...)
 }
 

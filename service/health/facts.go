@@ -23,6 +23,7 @@ type Facts struct {
 
 	Unauthorized []Unauthorized
 	Deliveries   []Delivery // that have failed
+	Secretless   []string   // receivers that were restored without their secrets
 
 }
 

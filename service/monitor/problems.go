@@ -92,6 +92,11 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 			f.Deliveries = append(f.Deliveries, health.Delivery{Receiver: d.Receiver, Alert: d.Alert, Error: d.Error})
 		}
 	}
+	for _, r := range c.State.Receivers {
+		if syntax.LacksSecret(r.Type, r.Urls, r.Options) {
+			f.Secretless = append(f.Secretless, r.Name)
+		}
+	}
 	f.Partitions, f.MaxPartitions = partitionFacts(c, overview), catalog.MaxPartitions
 	f.Streams = mon.streamFacts(c, answers)
 	f.Archives, f.Damage = archiveFacts(c, answers)

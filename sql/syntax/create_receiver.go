@@ -51,8 +51,8 @@ var receiverOptions = []string{"type", "url", "user", "password", "token", "secr
 // secretOptions are never shown.
 var secretOptions = []string{"password", "token", "secret", "routing_key"}
 
-// hidden stands where a secret was.
-const hidden = "***"
+// Masked replaces a secret in SHOW and in backups.
+const Masked = "***"
 
 // maxReceiverValue bounds each option's value, in bytes.
 const maxReceiverValue = 2048
@@ -102,8 +102,8 @@ func (s *CreateReceiver) setOptions(options []Option) error {
 		switch {
 		case len(o.Value) > maxReceiverValue:
 			return s.Src.Fail(o.ValueAt, StateTooLong, "", "%s of %d bytes is over the limit of %d bytes", o.Name, len(o.Value), maxReceiverValue)
-		case strings.Contains(o.Value, hidden):
-			return s.Src.Fail(o.ValueAt, StateParameter, "write the actual secret", "%s contains %s, the placeholder that SHOW CREATE prints instead of a secret", o.Name, hidden)
+		case strings.Contains(o.Value, Masked):
+			return s.Src.Fail(o.ValueAt, StateParameter, "write the actual secret", "%s contains %s, the placeholder that SHOW CREATE prints instead of a secret", o.Name, Masked)
 		case strings.ContainsFunc(o.Value, func(r rune) bool { return r < ' ' || r == 0x7f }):
 			return s.Src.Fail(o.ValueAt, StateParameter, "", "%s contains a control character", o.Name)
 		case o.Name == "type":
@@ -182,7 +182,7 @@ func ReceiverDefinition(name, typ string, urls []string, options map[string]stri
 	for _, k := range slices.Sorted(maps.Keys(options)) {
 		v := options[k]
 		if slices.Contains(secretOptions, k) {
-			v = hidden
+			v = Masked
 		}
 		items = append(items, k+" = "+LiteralText(v))
 	}
@@ -196,14 +196,21 @@ func IsSecretOption(name string) bool { return slices.Contains(secretOptions, na
 func ShownURL(typ, text string) string {
 	u, err := url.Parse(text)
 	if err != nil {
-		return hidden
+		return Masked
 	}
 	base := u.Scheme + "://" + u.Host
 	switch {
 	case typ == ReceiverSlack:
-		return base + "/" + hidden
+		return base + "/" + Masked
 	case u.RawQuery != "":
-		return base + u.EscapedPath() + "?" + hidden
+		return base + u.EscapedPath() + "?" + Masked
 	}
 	return text
+}
+
+// LacksSecret reports whether a receiver was restored from a backup and needs a secret. Earlier releases omitted secret options instead of masking them.
+func LacksSecret(typ string, urls []string, options map[string]string) bool {
+	return typ == ReceiverPagerDuty && options["routing_key"] == "" ||
+		slices.ContainsFunc(urls, func(u string) bool { return strings.HasSuffix(u, Masked) }) ||
+		slices.ContainsFunc(secretOptions, func(name string) bool { return options[name] == Masked })
 }
