@@ -75,8 +75,16 @@ func WriteManifest(ctx context.Context, s Store, m *internalv1.BackupManifest) e
 		if err != nil {
 			return err
 		}
-		if err := s.Create(ctx, manifestName(m.Id), content); !errors.Is(err, objstore.ErrExists) {
+		if err = s.Create(ctx, manifestName(m.Id), content); err == nil {
+			return nil
+		}
+		switch stored, readErr := objstore.ReadAll(ctx, s, manifestName(m.Id), maxManifest); {
+		case bytes.Equal(stored, content): // only the response was lost
+			return nil
+		case !errors.Is(err, objstore.ErrExists):
 			return err
+		case readErr != nil && !errors.Is(readErr, objstore.ErrMissing):
+			return readErr
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"path"
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -75,20 +76,17 @@ func (s *SegmentSet) Has(name string) bool {
 
 // NamedSegments returns the segments of a cluster that any backup or pin names. It fails if it cannot read one of them.
 func NamedSegments(ctx context.Context, s Store, cluster string) (*SegmentSet, error) {
-	return namedSegments(ctx, s, segmentsFolder+"/"+cluster+"/", nil)
-}
-
-// namedSegments is NamedSegments for the names with a prefix. It ignores the backups in removed.
-func namedSegments(ctx context.Context, s Store, prefix string, removed map[string]bool) (*SegmentSet, error) {
+	prefix := segmentsFolder + "/" + cluster + "/"
 	set := &SegmentSet{maphash.MakeSeed(), map[uint64]struct{}{}}
 	add := func(name string) {
 		if strings.HasPrefix(name, prefix) {
 			set.add(name)
 		}
 	}
+	addPinned := func(_, name string) error { add(name); return nil }
 	// A restore writes a pin before its backup can be pruned, and a restored cluster writes a manifest before it shrinks its pin. Reading the pins before
 	// and after the manifests sees a segment in both cases.
-	if err := eachPinned(ctx, s, add); err != nil {
+	if err := eachPinned(ctx, s, addPinned); err != nil {
 		return nil, err
 	}
 	err := each(ctx, s, func(id string, m *internalv1.BackupManifest, err error) error {
@@ -97,15 +95,13 @@ func namedSegments(ctx context.Context, s Store, prefix string, removed map[stri
 		}
 		for _, p := range m.Partitions {
 			for _, f := range p.Segments {
-				if !removed[id] {
-					add(f.Name)
-				}
+				add(f.Name)
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		err = eachPinned(ctx, s, add)
+		err = eachPinned(ctx, s, addPinned)
 	}
 	if err != nil {
 		return nil, err
@@ -113,14 +109,16 @@ func namedSegments(ctx context.Context, s Store, prefix string, removed map[stri
 	return set, nil
 }
 
-func eachPinned(ctx context.Context, s Store, fn func(segment string)) error {
+func eachPinned(ctx context.Context, s Store, fn func(cluster, segment string) error) error {
 	return s.List(ctx, pinsFolder, func(e objstore.Entry) error {
 		if objstore.IsTemporary(e.Name) {
 			return nil
 		}
 		segments, err := readPin(ctx, s, e.Name)
 		for _, name := range segments {
-			fn(name)
+			if err := fn(path.Base(path.Dir(e.Name)), name); err != nil {
+				return err
+			}
 		}
 		return err
 	})

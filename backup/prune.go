@@ -1,8 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -47,62 +50,130 @@ func Prune(ctx context.Context, s Store, before time.Time, dry bool) (*Pruned, e
 	}
 	out := &Pruned{Removed: []string{}, Kept: []string{}}
 	released := map[string]bool{} // files of removed backups
+	var undeleted error
 	for _, m := range all {
 		if newest[m.ClusterId] == m.Id || intact[m.ClusterId] == m.Id || time.UnixMicro(m.FinishedUs).After(before) {
 			out.Kept = append(out.Kept, m.Id)
 			continue
 		}
-		addFiles(released, m)
-		if out.Removed = append(out.Removed, m.Id); !dry {
+		if !dry {
 			if err := s.Delete(ctx, manifestName(m.Id)); err != nil {
-				return nil, err
+				undeleted = cmp.Or(undeleted, err)
+				continue
 			}
 		}
+		addFiles(released, m)
+		out.Removed = append(out.Removed, m.Id)
 	}
-	unused, err := unusedFiles(ctx, s, out.Removed, released)
+	old, err := oldFiles(ctx, s, released)
 	if err != nil {
 		return nil, err
 	}
-	copies, err := unusedCopies(ctx, s, out.Removed, released)
+	copies, err := oldCopies(ctx, s, released)
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range append(unused, copies...) {
-		if out.Files, out.Bytes = out.Files+1, out.Bytes+e.Size; dry {
-			continue
-		}
-		if err = s.Delete(ctx, e.Name); err == nil && files.damaged[e.Name] {
-			err = RecordDamage(ctx, s, e.Name, false)
-		}
-		if err != nil {
-			return nil, err
-		}
+	deleted, err := (&sweep{store: s, removed: out.Removed, dry: dry, limit: math.MaxInt}).run(ctx, append(old, copies...))
+	if err = cmp.Or(undeleted, err); err != nil {
+		return nil, err
+	}
+	for _, e := range deleted {
+		out.Files, out.Bytes = out.Files+1, out.Bytes+e.Size
 	}
 	return out, nil
 }
 
-// unusedFiles returns the files that are released or left over, and that only removed backups need.
-func unusedFiles(ctx context.Context, s Store, removed []string, released map[string]bool) ([]objstore.Entry, error) {
-	var unused []objstore.Entry
+// oldFiles returns the files that are released, or old enough to be leftovers.
+func oldFiles(ctx context.Context, s Store, released map[string]bool) (old []objstore.Entry, err error) {
 	leftover := time.Now().Add(-leftoverAge)
-	err := s.List(ctx, filesFolder, func(e objstore.Entry) error {
+	err = s.List(ctx, filesFolder, func(e objstore.Entry) error {
 		if _, ours := parseName(e.Name); (ours || objstore.IsTemporary(e.Name)) && (released[e.Name] || e.Modified.Before(leftover)) {
-			unused = append(unused, e)
+			old = append(old, e)
 		}
 		return nil
 	})
-	if err != nil {
+	return old, err
+}
+
+// sweep deletes the files of a list that no backup or pin names.
+type sweep struct {
+	store   Store
+	removed []string // backups that do not count
+	dry     bool
+	limit   int // of the deleted files
+
+	unneeded map[string]bool
+	read     map[string]bool // backups
+	segments bool            // the list has some
+}
+
+// run returns the files that it has deleted. A file that cannot be deleted does not keep the others.
+func (w *sweep) run(ctx context.Context, files []objstore.Entry) ([]objstore.Entry, error) {
+	if len(files) == 0 {
+		return nil, nil
+	}
+	w.unneeded, w.read = map[string]bool{}, map[string]bool{}
+	for _, e := range files {
+		w.unneeded[e.Name], w.segments = true, w.segments || isSegment(e.Name)
+	}
+	if err := w.refresh(ctx); err != nil {
 		return nil, err
 	}
-	// The manifests are read last, because a backup that has ended in the meantime may reuse released files.
-	needed := map[string]bool{}
-	err = each(ctx, s, func(id string, m *internalv1.BackupManifest, err error) error {
-		if err == nil && !slices.Contains(removed, id) {
-			addFiles(needed, m)
+	needed := func(e objstore.Entry) bool { return w.needs(e.Name) }
+	files = slices.DeleteFunc(files, needed)
+	if files = files[:min(len(files), w.limit)]; w.dry {
+		return files, nil
+	}
+	byCluster := map[string][]string{}
+	for _, e := range files {
+		cluster := strings.Split(e.Name, "/")[1]
+		byCluster[cluster] = append(byCluster[cluster], e.Name)
+	}
+	var first error
+	for cluster, names := range byCluster {
+		for len(names) > 0 {
+			done, err := deleteUnneeded(ctx, w.store, cluster, names, w)
+			if done == 0 {
+				return nil, err
+			}
+			names, first = names[done:], cmp.Or(first, err)
 		}
+	}
+	return slices.DeleteFunc(files, needed), first
+}
+
+func (w *sweep) needs(name string) bool { return !w.unneeded[name] }
+
+// refresh reads the pins before and after the manifests, for the same reason as NamedSegments.
+func (w *sweep) refresh(ctx context.Context) error {
+	if err := w.readPins(ctx); err != nil {
 		return err
+	}
+	ids, err := IDs(ctx, w.store)
+	if err != nil {
+		return err
+	}
+	ids = slices.DeleteFunc(ids, func(id string) bool { return w.read[id] || slices.Contains(w.removed, id) })
+	err = eachOf(ctx, w.store, ids, func(id string, m *internalv1.BackupManifest, err error) error {
+		if err != nil {
+			return fault.Wrap(fault.KindOf(err), err, "the files that %s needs are unknown", w.store.URL(manifestName(id)))
+		}
+		for _, p := range m.Partitions {
+			for _, f := range FilesOf(p) {
+				delete(w.unneeded, f.Name)
+			}
+		}
+		w.read[id] = id != ids[len(ids)-1] // a backup that withdraws the newest manifest may use its ID again
+		return nil
 	})
-	return slices.DeleteFunc(unused, func(e objstore.Entry) bool { return needed[e.Name] }), err
+	return cmp.Or(err, w.readPins(ctx))
+}
+
+func (w *sweep) readPins(ctx context.Context) error {
+	if !w.segments {
+		return nil
+	}
+	return eachPinned(ctx, w.store, func(_, segment string) error { delete(w.unneeded, segment); return nil })
 }
 
 func addFiles(names map[string]bool, m *internalv1.BackupManifest) {

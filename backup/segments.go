@@ -46,6 +46,10 @@ func ClaimSegments(ctx context.Context, s Store, cluster string) error {
 	return s.Put(ctx, markerName(cluster, ownerMarker), []byte("This directory holds records of a Millrace cluster. It may be their only copy.\n"))
 }
 
+func markCopies(ctx context.Context, s Store, cluster string) error {
+	return s.Put(ctx, markerName(cluster, copiesMarker), []byte("millrace backup prune deletes the segments here that no backup needs.\n"))
+}
+
 // PutSegment stores a copy of a segment.
 func PutSegment(ctx context.Context, s Store, name string, content []byte) error {
 	cluster, _ := segmentCluster(name)
@@ -59,7 +63,7 @@ func PutSegment(ctx context.Context, s Store, name string, content []byte) error
 		}
 	}
 	if !marked {
-		if err := s.Put(ctx, markerName(cluster, copiesMarker), []byte("millrace backup prune deletes the segments here that no backup needs.\n")); err != nil {
+		if err := markCopies(ctx, s, cluster); err != nil {
 			return err
 		}
 	}
@@ -157,33 +161,22 @@ func (v *inventory) hasSegment(ctx context.Context, f *internalv1.BackupFile) (b
 	return true, v.wrote(ctx, f.Name, f.Size) // the cluster may have repaired it
 }
 
-// unusedCopies is unusedFiles for the segments that backups have copied. It never returns a segment of a cluster's own archive.
-func unusedCopies(ctx context.Context, s Store, removed []string, released map[string]bool) ([]objstore.Entry, error) {
-	var unused []objstore.Entry
+// oldCopies is oldFiles for the segments that backups have copied. It never returns a segment of a cluster's own archive.
+func oldCopies(ctx context.Context, s Store, released map[string]bool) ([]objstore.Entry, error) {
+	var old []objstore.Entry
 	markers, leftover := map[string]bool{}, time.Now().Add(-leftoverAge)
 	err := s.List(ctx, segmentsFolder, func(e objstore.Entry) error {
 		switch {
 		case strings.Count(e.Name, "/") == 2:
 			markers[e.Name] = true
 		case (isSegment(e.Name) || objstore.IsTemporary(e.Name)) && (released[e.Name] || e.Modified.Before(leftover)):
-			unused = append(unused, e)
+			old = append(old, e)
 		}
 		return nil
 	})
-	unused = slices.DeleteFunc(unused, func(e objstore.Entry) bool {
+	old = slices.DeleteFunc(old, func(e objstore.Entry) bool {
 		cluster := strings.Split(e.Name, "/")[1]
 		return !markers[markerName(cluster, copiesMarker)] || markers[markerName(cluster, ownerMarker)]
 	})
-	if err != nil || len(unused) == 0 {
-		return nil, err
-	}
-	ignored := map[string]bool{}
-	for _, id := range removed {
-		ignored[id] = true
-	}
-	named, err := namedSegments(ctx, s, segmentsFolder, ignored)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(unused, func(e objstore.Entry) bool { return named.Has(e.Name) }), nil
+	return old, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/version"
+	"github.com/millrace/millrace/objstore"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -44,6 +45,8 @@ type Dialer func(ctx context.Context, fn func(context.Context, millracev1.Backup
 const (
 	// transfers is how many partitions are read at once. Each has a file in memory.
 	transfers = 3
+	// checkers is how many files are checked for their existence at once.
+	checkers = 16
 	// maxAttempts bounds how often a backup begins anew, after a node has restarted or a partition has moved.
 	maxAttempts  = 20
 	attemptPause = 500 * time.Millisecond
@@ -90,8 +93,13 @@ func take(ctx context.Context, files *inventory, dial Dialer, series *series, pr
 		if !again(err) || ctx.Err() != nil || attempt >= maxAttempts || time.Since(moved) > maxSilentTime {
 			return nil, err
 		}
+		pause := attemptPause
+		if errors.Is(err, errBeingDeleted) { // the attempts must outlast the announcement of a command that was killed
+			pause *= time.Duration(2*attempt - 1)
+			moved = time.Now()
+		}
 		select {
-		case <-time.After(attemptPause):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return nil, err
 		}
@@ -233,7 +241,7 @@ func (t *taking) publish(ctx context.Context, m *internalv1.BackupManifest) erro
 		return err
 	}
 	err := t.checkFiles(ctx, m)
-	if errors.Is(err, errFilesChanged) {
+	if err != nil { // an unchecked backup must not be listed beside that of the next attempt
 		return cmp.Or(t.store.Delete(ctx, manifestName(m.Id)), err)
 	}
 	return err
@@ -244,8 +252,8 @@ func (t *taking) checkFiles(ctx context.Context, m *internalv1.BackupManifest) e
 	if err := checkAnnounced(ctx, t.store, m); err != nil {
 		return err
 	}
-	if t.series.skipsListing() { // the files are new, or the previous manifest has protected them
-		return checkExists(ctx, t.store, t.series.previous.Id)
+	if t.series.skipsListing() {
+		return t.checkNewFiles(ctx, m)
 	}
 	found, err := takeSurvey(ctx, t.store)
 	if err != nil {
@@ -255,6 +263,28 @@ func (t *taking) checkFiles(ctx context.Context, m *internalv1.BackupManifest) e
 		return fault.Wrap(fault.Conflict, errFilesChanged, "%s", problem)
 	}
 	return nil
+}
+
+// checkNewFiles checks the files that the previous manifest has not protected. A new file may have the content, and so the name, of a pruned one.
+func (t *taking) checkNewFiles(ctx context.Context, m *internalv1.BackupManifest) error {
+	protected, needed := map[string]bool{}, map[string]bool{}
+	addFiles(protected, t.series.previous)
+	addFiles(needed, m)
+	var g errgroup.Group
+	g.SetLimit(checkers)
+	for name := range needed {
+		if protected[name] {
+			continue
+		}
+		g.Go(func() error {
+			err := t.store.ReadAt(ctx, name, make([]byte, 1), 0)
+			if errors.Is(err, objstore.ErrMissing) {
+				return fault.Wrap(fault.Conflict, errFilesChanged, "%s is missing", t.store.URL(name))
+			}
+			return err
+		})
+	}
+	return cmp.Or(g.Wait(), checkExists(ctx, t.store, t.series.previous.Id))
 }
 
 func (t *taking) sum(m *internalv1.BackupManifest) *Result {

@@ -2,14 +2,9 @@ package backup
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/objstore"
@@ -19,17 +14,8 @@ import (
 const (
 	// keepLatest is how many of the latest continuous backups are always kept.
 	keepLatest = 30
-	// maxThinned and maxDeleted bound the backups and the files that one round removes, so that a backlog does not delay the next backup.
+	// maxThinned bounds the backups that one round removes, so that a backlog does not delay the next backup.
 	maxThinned = 16
-	maxDeleted = 4096
-	// deleters is how many files are deleted at once.
-	deleters = 8
-
-	// deletingFolder has a list of the files that a continuous backup is about to delete, in deleting/CLUSTER/. A list is obeyed for
-	// announcementAge, and the deletions end after deleteTimeout. The difference allows for clock skew.
-	deletingFolder  = "deleting"
-	announcementAge = 2 * time.Minute
-	deleteTimeout   = 30 * time.Second
 )
 
 // retainedBackup is what decides whether a continuous backup is kept.
@@ -201,81 +187,25 @@ func (t *thinner) findLeftovers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	copies, err := unusedCopies(ctx, t.store, nil, nil)
-	for _, e := range copies[:min(len(copies), maxDeleted)] {
-		err = errors.Join(err, t.store.Delete(ctx, e.Name))
+	copies, err := oldCopies(ctx, t.store, nil)
+	if err == nil {
+		_, err = (&sweep{store: t.store, limit: maxDeleted}).run(ctx, copies)
 	}
 	return err
 }
 
-// collect deletes the garbage. Another backup of the cluster may be about to reuse it. So collect announces the files and then looks for new
-// manifests, while a backup writes its manifest and then looks for announcements. At least one of the two sees the other.
+func (t *thinner) needs(name string) bool { return t.refs[name] > 0 }
+
+// collect deletes a part of the garbage.
 func (t *thinner) collect(ctx context.Context) error {
-	maps.DeleteFunc(t.garbage, func(name string, _ bool) bool { return t.refs[name] > 0 })
+	maps.DeleteFunc(t.garbage, func(name string, _ bool) bool { return t.needs(name) })
 	if len(t.garbage) == 0 {
 		return nil
 	}
 	names := slices.Sorted(maps.Keys(t.garbage))
-	names = names[:min(len(names), maxDeleted)]
-	deleting, cancel := context.WithTimeout(ctx, deleteTimeout)
-	defer cancel()
-	announcement := deletingFolder + "/" + t.cluster + "/" + rand.Text()
-	err := t.store.Put(deleting, announcement, []byte(strings.Join(names, "\n")))
-	if err == nil {
-		err = t.refresh(deleting)
+	done, err := deleteUnneeded(ctx, t.store, t.cluster, names, t)
+	for _, name := range names[:done] {
+		delete(t.garbage, name) // findLeftovers finds a file that could not be deleted
 	}
-	if err == nil {
-		err = t.delete(deleting, names)
-	}
-	// An interrupted command should not leave the announcement behind.
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-	defer cancel()
-	return errors.Join(err, t.store.Delete(last, announcement))
-}
-
-func (t *thinner) delete(ctx context.Context, names []string) error {
-	damaged, err := KnownDamage(ctx, t.store)
-	if err != nil {
-		return err
-	}
-	var g errgroup.Group
-	g.SetLimit(deleters)
-	for _, name := range names {
-		if ctx.Err() != nil {
-			break
-		}
-		delete(t.garbage, name) // findLeftovers finds a file that cannot be deleted now
-		if t.refs[name] > 0 {
-			continue
-		}
-		g.Go(func() error {
-			err := t.store.Delete(ctx, name)
-			if err == nil && damaged[name] {
-				err = RecordDamage(ctx, t.store, name, false)
-			}
-			return err
-		})
-	}
-	return g.Wait()
-}
-
-// checkAnnounced returns errFilesChanged if a continuous backup is about to delete a file that m needs.
-func checkAnnounced(ctx context.Context, s Store, m *internalv1.BackupManifest) error {
-	return s.List(ctx, deletingFolder+"/"+m.ClusterId, func(e objstore.Entry) error {
-		if objstore.IsTemporary(e.Name) || time.Since(e.Modified) > announcementAge {
-			return nil
-		}
-		list, err := objstore.ReadAll(ctx, s, e.Name, maxManifest)
-		if errors.Is(err, objstore.ErrMissing) {
-			return nil
-		}
-		needed := map[string]bool{}
-		addFiles(needed, m)
-		for _, name := range strings.Fields(string(list)) {
-			if needed[name] {
-				return fault.Wrap(fault.Conflict, errFilesChanged, "%s is being deleted", s.URL(name))
-			}
-		}
-		return err
-	})
+	return err
 }

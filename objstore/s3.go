@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net/http"
@@ -84,10 +85,15 @@ func openBucket(text string) (Store, error) {
 	if err != nil || server.Host == "" || server.Scheme != "http" && server.Scheme != "https" || strings.Trim(server.Path, "/") != "" || server.User != nil {
 		return nil, fault.New(fault.Invalid, "the S3 endpoint must have the form http://host:port or https://host")
 	}
+	transport, err := newTransport(server.Scheme == "https")
+	if err != nil {
+		return nil, err
+	}
 	client, err := minio.New(server.Host, &minio.Options{
-		Creds:  awsauth.Chain(query.Has("credentials")),
-		Secure: server.Scheme == "https",
-		Region: cmp.Or(query.Get("region"), awsauth.Region()),
+		Transport: transport,
+		Creds:     awsauth.Chain(query.Has("credentials")),
+		Secure:    server.Scheme == "https",
+		Region:    cmp.Or(query.Get("region"), awsauth.Region()),
 	})
 	if err != nil {
 		return nil, fault.Wrap(fault.Invalid, err, "%s", cutKeys(text))
@@ -97,6 +103,24 @@ func openBucket(text string) (Store, error) {
 		prefix += "/"
 	}
 	return &bucket{client, u.Host, prefix}, nil
+}
+
+// newTransport trusts the certificates in $AWS_CA_BUNDLE in addition to the system's.
+func newTransport(secure bool) (*http.Transport, error) {
+	transport, err := minio.DefaultTransport(secure)
+	file := os.Getenv("AWS_CA_BUNDLE")
+	if err != nil || !secure || file == "" {
+		return transport, err
+	}
+	roots, err := x509.SystemCertPool()
+	if err != nil { // a minimal container has none
+		roots = x509.NewCertPool()
+	}
+	if bundle, err := os.ReadFile(file); err != nil || !roots.AppendCertsFromPEM(bundle) {
+		return nil, fault.New(fault.Invalid, "$AWS_CA_BUNDLE names %s, which is not a readable file of PEM certificates", file)
+	}
+	transport.TLSClientConfig.RootCAs = roots
+	return transport, nil
 }
 
 // URL implements Store.
@@ -111,6 +135,7 @@ func (b *bucket) Put(ctx context.Context, name string, content []byte) error {
 
 func (b *bucket) put(ctx context.Context, name string, content []byte, o minio.PutObjectOptions) error {
 	o.ContentType, o.DisableMultipart = "application/octet-stream", true
+	o.SendContentMd5 = true // a bucket with Object Lock requires a checksum
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), o)
 	return b.explain(err, name)
 }
@@ -206,6 +231,8 @@ func (b *bucket) explain(err error, name string) error {
 		return fault.Wrap(fault.Invalid, err, "%s", what)
 	case r.Code == "InvalidAccessKeyId" || r.Code == "SignatureDoesNotMatch":
 		return fault.Wrap(fault.Invalid, err, "%s: the server rejected the access keys; check $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY", what)
+	case r.Code == "InvalidObjectState":
+		return fault.Wrap(fault.Invalid, ErrCold, "%s", what)
 	case r.Code == minio.NoSuchBucket:
 		return fault.Wrap(fault.Invalid, err, "%s: there is no bucket %q at %s", what, b.name, b.client.EndpointURL())
 	case r.Code == "RequestTimeTooSkewed":

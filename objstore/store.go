@@ -15,7 +15,8 @@ import (
 type Store interface {
 	// Put writes a file atomically and durably, and replaces a file of the same name.
 	Put(ctx context.Context, name string, content []byte) error
-	// Create is Put, but returns ErrExists if the file exists. Of concurrent calls at most one succeeds.
+	// Create is Put, but returns ErrExists if the file exists. Of concurrent calls at most one succeeds. After any error, including ErrExists,
+	// this call may have written the file and lost the response.
 	Create(ctx context.Context, name string, content []byte) error
 	// Open reads a file, or returns ErrMissing.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
@@ -41,6 +42,7 @@ var (
 	ErrExists  = errors.New("the file already exists")
 	ErrMissing = errors.New("the file does not exist")
 	ErrShort   = errors.New("the file is truncated")
+	ErrCold    = errors.New("the object is in a cold storage class, such as Glacier, and must be restored from it before it can be read")
 )
 
 // ReadAll returns the content of a file of at most limit bytes.

@@ -106,7 +106,7 @@ func (a *archiver) finish(ctx context.Context, s *archiveState, err error) {
 		a.h.counts.archiveErrors.Add(1)
 		s.err, s.failures = err, s.failures+1
 		s.retryAt = now + time.Duration(min(s.failures, maxArchivePause))*interval
-		if fault.KindOf(err) != fault.Corrupted { // damage concerns only one log
+		if fault.KindOf(err) != fault.Corrupted && !isCold(err) { // damage concerns only one log
 			a.failures++
 			a.retryAt = now + time.Duration(min(a.failures, maxArchivePause))*interval/4
 		}
@@ -286,7 +286,11 @@ func (a *archiver) liveLowWater(l *tieredLog) ids.Offset {
 func (h *Host) TieringStatus() *internalv1.TieringStatus {
 	out := &internalv1.TieringStatus{}
 	for _, d := range h.damage.all() {
-		out.Damage = append(out.Damage, &internalv1.SegmentDamage{
+		list := &out.Damage
+		if isCold(d.err) {
+			list = &out.Cold
+		}
+		*list = append(*list, &internalv1.SegmentDamage{
 			Stream: uint64(d.stream), Partition: uint32(d.p), First: uint64(d.first), End: uint64(d.end), Error: d.err.Error(),
 		})
 	}

@@ -163,7 +163,7 @@ func (c *blockCache) complete(b *cachedBlock) (wakers []func()) {
 }
 
 func (c *blockCache) noteOutcome(err error, now time.Time) {
-	if fault.ReasonOf(err) != ReasonArchiveUnavailable {
+	if fault.ReasonOf(err) != ReasonArchiveUnavailable || isCold(err) {
 		c.failure = nil
 		return
 	}
@@ -236,7 +236,7 @@ func (h *Host) fetchBlock(ctx context.Context, g *segment, i int) (b *block, err
 		return b, nil
 	}
 	h.counts.archiveErrors.Add(1)
-	if !isDamage(err) {
+	if !isDamage(err) && !isCold(err) {
 		return nil, archiveUnavailable(err)
 	}
 	return nil, h.damage.report(damageOf(g, i, store, err))

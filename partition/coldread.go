@@ -105,6 +105,9 @@ func (h *Host) block(ctx context.Context, g *segment, i int, wake func()) (b *bl
 }
 
 func archiveUnavailable(err error) error {
+	if isCold(err) {
+		return fault.Wrap(fault.Unavailable, err, "archived records cannot be read").WithReason(ReasonArchiveUnavailable)
+	}
 	return fault.Wrap(fault.Unavailable, err, "archived records cannot be read now; retry, and see millrace cluster archive").WithReason(ReasonArchiveUnavailable)
 }
 

@@ -23,7 +23,7 @@ const (
 	wholeSegment  = -1 // as the index of a damaged block
 )
 
-// damage is a range of offsets whose copy in the archive is missing or corrupt.
+// damage is a range of offsets whose copy in the archive is missing, corrupt or in cold storage.
 type damage struct {
 	block      blockID // without a name if no segment holds the offsets
 	p          ids.PartitionID
@@ -35,11 +35,15 @@ type damage struct {
 // damageOf describes the damage to the i-th block of a segment, or to the wholeSegment.
 func damageOf(g *segment, i int, store SegmentStore, err error) damage {
 	d := damage{blockID{g.Name, wholeSegment}, g.newest().partition, g.newest().stream, g.base, g.end, fault.Wrap(fault.Corrupted, err, "%s", store.URL(g.Name))}
-	if i != wholeSegment && !errors.Is(err, objstore.ErrMissing) {
+	if isCold(err) {
+		d.err = err
+	} else if i != wholeSegment && !errors.Is(err, objstore.ErrMissing) {
 		d.block.index, d.first, d.end = i, max(g.base, ids.Offset(g.Blocks[i].Base)), g.last[i].end()
 	}
 	return d
 }
+
+func isCold(err error) bool { return errors.Is(err, objstore.ErrCold) }
 
 type damageKey struct {
 	p      ids.PartitionID
@@ -64,6 +68,9 @@ func (l *damageList) report(d damage) error {
 	}
 	if len(l.entries) < maxDamage {
 		l.entries[d.key()] = d
+	}
+	if isCold(d.err) {
+		return archiveUnavailable(d.err)
 	}
 	return fault.Wrap(fault.Corrupted, d.err, "partition %d: offsets %d to %d are damaged in the archive; see SHOW PROBLEMS", d.p, d.first, d.end-1).
 		WithReason(ReasonArchiveDamaged)
@@ -141,7 +148,7 @@ func (h *Host) verifySegment(ctx context.Context, g *segment) error {
 	switch {
 	case err == nil:
 		h.damage.clear(blockID{g.Name, wholeSegment})
-	case isDamage(err):
+	case isDamage(err), isCold(err):
 		return h.damage.report(damageOf(g, wholeSegment, h.cfg.Tiering.Store, err))
 	}
 	return err

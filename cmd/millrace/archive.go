@@ -42,7 +42,8 @@ Every stream is then uploaded, unless it has the option archive = false. Uploade
 local disks after the stream's local_retention, which defaults to 1 day. They stay readable until
 its retention ends. An archive cannot be removed, and it can be changed only to a copy of itself.
 
-Without a URL, the command shows the archive and how much each node has yet to upload.`,
+Without a URL, the command shows the archive, how much each node has yet to upload, and how much
+the pins of restored clusters keep.`,
 		Example: `  millrace cluster archive s3://bucket/prod
   millrace cluster archive /mnt/archive
   millrace cluster archive --json | jq .backlog_bytes`,
@@ -83,6 +84,14 @@ type archiveStatus struct {
 	ArchivedBytes uint64        `json:"archived_bytes"`
 	BacklogBytes  uint64        `json:"backlog_bytes"`
 	Nodes         []nodeArchive `json:"nodes"`
+	Pins          []archivePin  `json:"pins"`
+	PinsError     *string       `json:"pins_error"`
+}
+
+type archivePin struct {
+	Cluster  string `json:"cluster"`
+	Segments uint64 `json:"segments"`
+	Bytes    uint64 `json:"bytes"`
 }
 
 type nodeArchive struct {
@@ -97,6 +106,10 @@ func newArchiveStatus(r *millracev1.ArchiveResponse) archiveStatus {
 	for _, n := range r.Nodes {
 		s.Nodes = append(s.Nodes, nodeArchive{n.Node, n.ArchivedBytes, n.BacklogBytes, orNull(n.Error)})
 	}
+	s.Pins, s.PinsError = []archivePin{}, orNull(r.PinsError)
+	for _, p := range r.Pins {
+		s.Pins = append(s.Pins, archivePin{p.Cluster, p.Segments, p.Bytes})
+	}
 	return s
 }
 
@@ -110,6 +123,16 @@ func writeArchive(w io.Writer, r *millracev1.ArchiveResponse) error {
 	fmt.Fprintln(t, "NODE\tARCHIVED\tBACKLOG\tERROR")
 	for _, n := range r.Nodes {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", n.Node, humanBytes(n.ArchivedBytes), humanBytes(n.BacklogBytes), orDash(oneLine(n.Error)))
+	}
+	if len(r.Pins) > 0 {
+		fmt.Fprintln(t, "\nPINNED BY CLUSTER\tSEGMENTS\tSIZE")
+		for _, p := range r.Pins {
+			fmt.Fprintf(t, "%s\t%d\t%s\n", p.Cluster, p.Segments, humanBytes(p.Bytes))
+		}
+		fmt.Fprintln(t, "\n"+retireAdvice)
+	}
+	if r.PinsError != "" {
+		fmt.Fprintln(t, "\nthe pins cannot be listed:", oneLine(r.PinsError))
 	}
 	return t.Flush()
 }

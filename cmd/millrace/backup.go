@@ -101,7 +101,7 @@ while it is behind, or if --max-lag is exceeded. See millrace restore --follow f
 		}
 		return nil
 	}
-	c.AddCommand(a.backupListCommand(), a.backupVerifyCommand(), a.backupPruneCommand())
+	c.AddCommand(a.backupListCommand(), a.backupVerifyCommand(), a.backupPruneCommand(), a.backupRetireCommand())
 	return c
 }
 
@@ -159,7 +159,8 @@ func (a *app) backupPruneCommand() *cobra.Command {
 		Short: "Remove old backups from an archive",
 		Long: `Remove the backups that are older than --keep, and the files that no remaining backup needs. For
 each cluster, the newest backup and the newest backup without known damage are always kept. The
-files of an interrupted backup are removed after a day.`,
+files of an interrupted backup are removed after a day. Segments that a restored cluster has
+pinned stay until millrace backup retire releases them.`,
 		Example: `  millrace backup prune s3://bucket/prod --keep 30d
   millrace backup prune /backup/prod --keep 12h --dry-run`,
 		Args: cobra.ExactArgs(1),
@@ -191,6 +192,13 @@ files of an interrupted backup are removed after a day.`,
 			verb = "would remove"
 		}
 		fmt.Fprintf(a.stdout, "%s %d backups and %d files, %s; %d backups are left\n", verb, len(res.Removed), res.Files, humanBytes(uint64(res.Bytes)), len(res.Kept))
+		pins, err := backup.Pins(c.Context(), from)
+		if err != nil { // the prune itself has succeeded
+			fmt.Fprintf(a.stderr, "the pins cannot be listed: %v\n", err)
+		}
+		for _, p := range pins {
+			fmt.Fprintf(a.stdout, "restored cluster %s pins %d segments, %s; %s\n", p.Cluster, p.Segments, humanBytes(uint64(p.Bytes)), retireAdvice)
+		}
 		return nil
 	}
 	return c

@@ -152,6 +152,7 @@ func writeRestored(w io.Writer, r *restore.Result, plan restore.Plan) error {
 		r.Node, r.Of, r.Cluster, r.Partitions, humanBytes(uint64(r.Bytes)), tenths(r.Seconds))
 	if r.Archive != "" {
 		fmt.Fprintf(w, "the cluster's archive is %s; it holds older records, so every node must be able to reach it\n", r.Archive)
+		fmt.Fprintln(w, retireAdvice)
 	}
 	if len(r.Paused) > 0 {
 		fmt.Fprintf(w, "paused sources and sinks: %s; ALTER STREAM | TABLE | SINK name RESUME resumes one\n", strings.Join(r.Paused, ", "))

@@ -485,6 +485,8 @@ type TieringStatus struct {
 	StalledUs     uint64                 `protobuf:"varint,3,opt,name=stalled_us,json=stalledUs,proto3" json:"stalled_us,omitempty"`          // how long the oldest due upload or eviction has made no progress
 	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`                                    // of its last attempt
 	Damage        []*SegmentDamage       `protobuf:"bytes,5,rep,name=damage,proto3" json:"damage,omitempty"`
+	Cold          []*SegmentDamage       `protobuf:"bytes,6,rep,name=cold,proto3" json:"cold,omitempty"`                                        // intact, but in a storage class that cannot be read
+	DeletionError string                 `protobuf:"bytes,7,opt,name=deletion_error,json=deletionError,proto3" json:"deletion_error,omitempty"` // why unneeded segments remain
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -552,6 +554,20 @@ func (x *TieringStatus) GetDamage() []*SegmentDamage {
 		return x.Damage
 	}
 	return nil
+}
+
+func (x *TieringStatus) GetCold() []*SegmentDamage {
+	if x != nil {
+		return x.Cold
+	}
+	return nil
+}
+
+func (x *TieringStatus) GetDeletionError() string {
+	if x != nil {
+		return x.DeletionError
+	}
+	return ""
 }
 
 // SegmentDamage is a range of offsets whose segment is missing or corrupt.
@@ -668,14 +684,16 @@ const file_millrace_internal_v1_segment_proto_rawDesc = "" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\"\x16\n" +
 	"\x14ProbeArchiveResponse\"\x16\n" +
-	"\x14TieringStatusRequest\"\xcd\x01\n" +
+	"\x14TieringStatusRequest\"\xad\x02\n" +
 	"\rTieringStatus\x12%\n" +
 	"\x0earchived_bytes\x18\x01 \x01(\x04R\rarchivedBytes\x12#\n" +
 	"\rbacklog_bytes\x18\x02 \x01(\x04R\fbacklogBytes\x12\x1d\n" +
 	"\n" +
 	"stalled_us\x18\x03 \x01(\x04R\tstalledUs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12;\n" +
-	"\x06damage\x18\x05 \x03(\v2#.millrace.internal.v1.SegmentDamageR\x06damage\"\x83\x01\n" +
+	"\x06damage\x18\x05 \x03(\v2#.millrace.internal.v1.SegmentDamageR\x06damage\x127\n" +
+	"\x04cold\x18\x06 \x03(\v2#.millrace.internal.v1.SegmentDamageR\x04cold\x12%\n" +
+	"\x0edeletion_error\x18\a \x01(\tR\rdeletionError\"\x83\x01\n" +
 	"\rSegmentDamage\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -715,15 +733,16 @@ var file_millrace_internal_v1_segment_proto_depIdxs = []int32{
 	3, // 1: millrace.internal.v1.Segment.transactions:type_name -> millrace.internal.v1.SegmentTransaction
 	1, // 2: millrace.internal.v1.Segment.summaries:type_name -> millrace.internal.v1.SegmentSummary
 	8, // 3: millrace.internal.v1.TieringStatus.damage:type_name -> millrace.internal.v1.SegmentDamage
-	4, // 4: millrace.internal.v1.Tiering.Probe:input_type -> millrace.internal.v1.ProbeArchiveRequest
-	6, // 5: millrace.internal.v1.Tiering.Status:input_type -> millrace.internal.v1.TieringStatusRequest
-	5, // 6: millrace.internal.v1.Tiering.Probe:output_type -> millrace.internal.v1.ProbeArchiveResponse
-	7, // 7: millrace.internal.v1.Tiering.Status:output_type -> millrace.internal.v1.TieringStatus
-	6, // [6:8] is the sub-list for method output_type
-	4, // [4:6] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	8, // 4: millrace.internal.v1.TieringStatus.cold:type_name -> millrace.internal.v1.SegmentDamage
+	4, // 5: millrace.internal.v1.Tiering.Probe:input_type -> millrace.internal.v1.ProbeArchiveRequest
+	6, // 6: millrace.internal.v1.Tiering.Status:input_type -> millrace.internal.v1.TieringStatusRequest
+	5, // 7: millrace.internal.v1.Tiering.Probe:output_type -> millrace.internal.v1.ProbeArchiveResponse
+	7, // 8: millrace.internal.v1.Tiering.Status:output_type -> millrace.internal.v1.TieringStatus
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_segment_proto_init() }

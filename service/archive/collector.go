@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/objstore"
@@ -28,6 +31,9 @@ const (
 	maxRest     = time.Hour
 	passTimeout = time.Hour
 	trimTimeout = 10 * time.Second
+	// A pass gives up on a partition after this many failed deletions, or after fewer that look like an outage.
+	maxRefusals = 1000
+	maxOutages  = 4
 )
 
 // Logs is what the collector asks the partitions; see partition.Host.
@@ -64,8 +70,15 @@ func (s *Service) Run(ctx context.Context) error {
 			s.Log.Warn("cannot delete unneeded segments from the archive; the attempt is repeated", "error", err)
 		}
 		failed = err != nil
+		s.undeleted.Store(c.problem)
 	}
 	return nil
+}
+
+// DeletionError returns why the collector's last pass left unneeded segments in the archive, or "".
+func (s *Service) DeletionError() string {
+	text, _ := s.undeleted.Load().(string)
+	return text
 }
 
 // logStarts returns a text that changes whenever a partition whose primary is here gets a new epoch, or removes records that may be archived.
@@ -92,6 +105,7 @@ type collector struct {
 	grace    time.Duration
 	unneeded map[string]time.Time // since when, as of the last pass
 	listing  time.Duration        // the work of the last pass, estimated from the number of files
+	problem  string               // of the last pass, if it needs an operator
 }
 
 // listCost is the estimated time to list and classify one file.
@@ -106,6 +120,9 @@ type pass struct {
 	backup  time.Time // when the oldest running backup began; zero: none runs
 	next    map[string]time.Time
 	foreign *backup.SegmentSet // what backups and restored clusters name; read when it is first needed
+
+	undeleted int
+	refusal   error // of one of those deletions
 }
 
 func (c *collector) pass(ctx context.Context, store objstore.Store, cluster string, partitions []ids.PartitionID, now time.Time) error {
@@ -117,8 +134,13 @@ func (c *collector) pass(ctx context.Context, store objstore.Store, cluster stri
 	for _, p := range partitions {
 		first = cmp.Or(first, r.deleteUnneeded(ctx, p), r.shrinkPin(ctx, p))
 	}
-	c.unneeded = r.next
-	return first
+	c.unneeded, c.problem = r.next, ""
+	if r.refusal != nil {
+		c.problem = fmt.Sprintf("deleting %d unneeded segment(s) failed: %v", r.undeleted, r.refusal)
+	} else if first != nil && slices.Contains([]fault.Kind{fault.Invalid, fault.Corrupted, fault.Unsupported}, fault.KindOf(first)) {
+		c.problem = fmt.Sprintf("unneeded segments cannot be deleted: %v", first)
+	}
+	return cmp.Or(r.refusal, first)
 }
 
 // use classifies a file. Deleting an unfinished write can only fail that upload.
@@ -172,9 +194,18 @@ func (r *pass) deleteUnneeded(ctx context.Context, p ids.PartitionID) error {
 	if err := r.confirm(ctx, p); err != nil {
 		return err
 	}
+	// In a fixed order, the same undeletable files could end every pass.
+	rand.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
+	failures := 0
 	for _, name := range due {
 		if err := r.store.Delete(ctx, name); err != nil {
-			return err
+			if r.undeleted++; r.refusal == nil || err.Error() < r.refusal.Error() { // keeps the problem's text stable
+				r.refusal = err
+			}
+			if failures++; failures >= maxRefusals || failures >= maxOutages && fault.KindOf(err) != fault.Invalid {
+				return err
+			}
+			continue
 		}
 		delete(r.next, name)
 		if remaining[path.Dir(name)]--; remaining[path.Dir(name)] == 0 {

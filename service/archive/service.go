@@ -2,13 +2,16 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"log/slog"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -52,6 +55,7 @@ type Deps struct {
 type Service struct {
 	internalv1.UnimplementedTieringServer
 	Deps
+	undeleted atomic.Value // the string that DeletionError returns
 }
 
 // Register registers the service for other nodes.
@@ -192,6 +196,7 @@ func (s *Service) Status(context.Context, *internalv1.TieringStatusRequest) (*in
 	if c == nil {
 		return nil, catalogcache.NotReady()
 	}
+	out.DeletionError = s.DeletionError()
 	out.BacklogBytes = 0 // the uploader's figure is up to a second old, and a caller that waits for an empty backlog would stop too early
 	for _, p := range s.primaries(c.State) {
 		for _, x := range s.Logs.Streams(p) {
@@ -208,12 +213,15 @@ func (s *Service) Status(context.Context, *internalv1.TieringStatusRequest) (*in
 	return out, nil
 }
 
-// Describe returns the archive's URL and every node's status.
+// Describe returns the archive's URL, its pins and every node's status.
 func (s *Service) Describe(ctx context.Context) *millracev1.ArchiveResponse {
 	c := s.Applied.Snapshot()
 	out := &millracev1.ArchiveResponse{Url: c.State.Archive.GetUrl()}
 	if out.Url == "" {
 		return out
+	}
+	if err := s.describePins(ctx, out); err != nil {
+		out.PinsError = err.Error()
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -230,12 +238,27 @@ func (s *Service) Describe(ctx context.Context) *millracev1.ArchiveResponse {
 		n := &millracev1.NodeArchive{Node: m.Name, ArchivedBytes: all[i].GetArchivedBytes(), BacklogBytes: all[i].GetBacklogBytes(), Error: all[i].GetError()}
 		if errs[i] != nil {
 			n.Error = "the node did not respond: " + errs[i].Error()
-		} else if d := all[i].Damage; len(d) > 0 && n.Error == "" {
+		} else if d := slices.Concat(all[i].Damage, all[i].Cold); len(d) > 0 && n.Error == "" {
 			n.Error = d[0].Error
 		}
+		n.Error = cmp.Or(n.Error, all[i].GetDeletionError())
 		out.Nodes, out.ArchivedBytes, out.BacklogBytes = append(out.Nodes, n), out.ArchivedBytes+n.ArchivedBytes, out.BacklogBytes+n.BacklogBytes
 	}
 	return out
+}
+
+func (s *Service) describePins(ctx context.Context, out *millracev1.ArchiveResponse) error {
+	store, err := s.Location.current()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	pins, err := backup.Pins(ctx, store)
+	for _, p := range pins {
+		out.Pins = append(out.Pins, &millracev1.ArchivePin{Cluster: p.Cluster, Segments: uint64(p.Segments), Bytes: uint64(p.Bytes)})
+	}
+	return err
 }
 
 // askAll calls ask concurrently for every member that has not been removed, with a nil client for this node. The results are in the members' order.

@@ -19,8 +19,8 @@ func archiveFacts(c *catalogcache.Snapshot, reports []*internalv1.HealthResponse
 		if t == nil {
 			continue
 		}
-		archives = append(archives, health.Archive{Node: c.State.Members[i].Name, Stalled: time.Duration(t.StalledUs) * time.Microsecond, Error: t.Error})
-		for _, d := range t.Damage {
+		archives = append(archives, health.Archive{Node: c.State.Members[i].Name, Stalled: time.Duration(t.StalledUs) * time.Microsecond, Error: t.Error, Undeleted: t.DeletionError})
+		for j, d := range slices.Concat(t.Damage, t.Cold) {
 			log, whole := c.Streams[ids.StreamID(d.Stream)], c.Streams[ids.StreamID(c.Whole(d.Stream))]
 			if log == nil || whole == nil {
 				continue
@@ -29,7 +29,7 @@ func archiveFacts(c *catalogcache.Snapshot, reports []*internalv1.HealthResponse
 			if topic := log.Stream.Topic; topic != nil { // users know the topic's own partition numbers
 				p, _ = ring.TopicOf(topic).Partition(ids.PartitionID(p), int(topic.Lane))
 			}
-			damage = append(damage, health.Damage{Stream: whole.Stream.Name, Partition: p, First: d.First, Last: d.End - 1, Error: d.Error})
+			damage = append(damage, health.Damage{Stream: whole.Stream.Name, Partition: p, First: d.First, Last: d.End - 1, Error: d.Error, Cold: j >= len(t.Damage)})
 		}
 	}
 	slices.SortFunc(damage, func(a, b health.Damage) int {

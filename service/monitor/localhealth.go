@@ -19,6 +19,7 @@ func (mon *Monitor) LocalHealth(req *internalv1.HealthRequest) (*internalv1.Heal
 	out.Loads = mon.loads.window()
 	if c.State.Archive != nil {
 		out.Tiering = mon.Logs.TieringStatus()
+		out.Tiering.DeletionError = mon.Archive.DeletionError()
 	}
 	last, _ := mon.Coord.LastTick()
 	out.Views = mon.Views.Troubled(last - ids.Tick(min(req.BehindUs, uint64(last))))

@@ -50,6 +50,11 @@ type Backups interface {
 	LastBackup() float64
 }
 
+// Archive reports why this node cannot delete unneeded segments, or "".
+type Archive interface {
+	DeletionError() string
+}
+
 // Deps is what a Monitor observes.
 type Deps struct {
 	Self             ids.NodeID
@@ -78,6 +83,7 @@ type Deps struct {
 	Connectors  stats.Connectors
 	Alerts      Deliveries
 	Backups     Backups
+	Archive     Archive
 }
 
 // Monitor reports the state of a node and its cluster. It does not check privileges.

@@ -1,10 +1,12 @@
 // Package fakes3 is an in-memory S3 server for tests that count requests and inject faults. It has one bucket, implements only what package objstore uses,
-// and does not check signatures. Package s3test provides a real server.
+// and does not check signatures. Like a bucket with Object Lock, it requires the checksum of an upload. Package s3test provides a real server.
 package fakes3
 
 import (
 	"bufio"
 	"bytes"
+	"crypto/md5"
+	"encoding/base64"
 	"encoding/xml"
 	"io"
 	"maps"
@@ -27,6 +29,8 @@ type Faults struct {
 	Delay time.Duration // before each request is handled
 	Down  bool          // every request gets 503
 	Hangs bool          // requests wait until the faults change
+	// Forbidden maps "METHOD name" to the error code with which that request gets 403.
+	Forbidden map[string]string
 	// Read, if set, replaces the content that a GET returns; nil makes the object appear to be missing. It must not modify content.
 	Read func(name string, content []byte) []byte
 	// Stored, if set, is called between storing an object and responding.
@@ -55,7 +59,7 @@ func Start(host string) (*Server, error) {
 	}
 	s := &Server{addr: l.Addr().String(), objects: map[string][]byte{}}
 	s.Set(Faults{})
-	s.http = &http.Server{Handler: http.HandlerFunc(s.serve)}
+	s.http = &http.Server{Handler: s}
 	go func() { _ = s.http.Serve(l) }() // ends with Close
 	return s, nil
 }
@@ -116,7 +120,13 @@ func fail(w http.ResponseWriter, status int, code string) {
 	_, _ = io.WriteString(w, "<Error><Code>"+code+"</Code><Message>"+code+"</Message></Error>")
 }
 
-func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+func checksum(body []byte) string {
+	sum := md5.Sum(body)
+	return base64.StdEncoding.EncodeToString(sum[:])
+}
+
+// ServeHTTP lets a test serve the bucket at a second address.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := readBody(r) // first, because the server notices a closed connection only after that
 	for s.faults.Load().Hangs && r.Context().Err() == nil {
 		time.Sleep(10 * time.Millisecond)
@@ -129,6 +139,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusServiceUnavailable, "SlowDown")
 	case err != nil:
 		fail(w, http.StatusBadRequest, "IncompleteBody")
+	case f.Forbidden[r.Method+" "+name] != "":
+		fail(w, http.StatusForbidden, f.Forbidden[r.Method+" "+name])
+	case r.Method == http.MethodPut && r.Header.Get("Content-MD5") != checksum(body):
+		fail(w, http.StatusBadRequest, "InvalidRequest")
 	case r.Method == http.MethodPut:
 		s.put(w, r, name, body, f)
 	case r.Method == http.MethodDelete:

@@ -992,6 +992,8 @@ type ArchiveResponse struct {
 	ArchivedBytes uint64                 `protobuf:"varint,2,opt,name=archived_bytes,json=archivedBytes,proto3" json:"archived_bytes,omitempty"` // of record batches, counted once per partition
 	BacklogBytes  uint64                 `protobuf:"varint,3,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`    // not uploaded yet
 	Nodes         []*NodeArchive         `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Pins          []*ArchivePin          `protobuf:"bytes,5,rep,name=pins,proto3" json:"pins,omitempty"`
+	PinsError     string                 `protobuf:"bytes,6,opt,name=pins_error,json=pinsError,proto3" json:"pins_error,omitempty"` // why the pins cannot be listed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1054,20 +1056,95 @@ func (x *ArchiveResponse) GetNodes() []*NodeArchive {
 	return nil
 }
 
+func (x *ArchiveResponse) GetPins() []*ArchivePin {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+func (x *ArchiveResponse) GetPinsError() string {
+	if x != nil {
+		return x.PinsError
+	}
+	return ""
+}
+
+// ArchivePin sums up the segments that a restored cluster keeps from being deleted.
+type ArchivePin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Segments      uint64                 `protobuf:"varint,2,opt,name=segments,proto3" json:"segments,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // of the files
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchivePin) Reset() {
+	*x = ArchivePin{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchivePin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchivePin) ProtoMessage() {}
+
+func (x *ArchivePin) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchivePin.ProtoReflect.Descriptor instead.
+func (*ArchivePin) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ArchivePin) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *ArchivePin) GetSegments() uint64 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *ArchivePin) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // NodeArchive covers the partitions whose primary is on one node.
 type NodeArchive struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	ArchivedBytes uint64                 `protobuf:"varint,2,opt,name=archived_bytes,json=archivedBytes,proto3" json:"archived_bytes,omitempty"`
 	BacklogBytes  uint64                 `protobuf:"varint,3,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
-	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // why uploads fail, or why the node did not respond
+	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // why uploads, reads or deletions fail, or why the node did not respond
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeArchive) Reset() {
 	*x = NodeArchive{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1156,7 @@ func (x *NodeArchive) String() string {
 func (*NodeArchive) ProtoMessage() {}
 
 func (x *NodeArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1169,7 @@ func (x *NodeArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeArchive.ProtoReflect.Descriptor instead.
 func (*NodeArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NodeArchive) GetNode() string {
@@ -1206,12 +1283,20 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\x0fRecoverResponse\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\tR\x04loss\"\"\n" +
 	"\x0eArchiveRequest\x12\x10\n" +
-	"\x03url\x18\x01 \x01(\tR\x03url\"\x9f\x01\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\"\xeb\x01\n" +
 	"\x0fArchiveResponse\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12%\n" +
 	"\x0earchived_bytes\x18\x02 \x01(\x04R\rarchivedBytes\x12#\n" +
 	"\rbacklog_bytes\x18\x03 \x01(\x04R\fbacklogBytes\x12.\n" +
-	"\x05nodes\x18\x04 \x03(\v2\x18.millrace.v1.NodeArchiveR\x05nodes\"\x83\x01\n" +
+	"\x05nodes\x18\x04 \x03(\v2\x18.millrace.v1.NodeArchiveR\x05nodes\x12+\n" +
+	"\x04pins\x18\x05 \x03(\v2\x17.millrace.v1.ArchivePinR\x04pins\x12\x1d\n" +
+	"\n" +
+	"pins_error\x18\x06 \x01(\tR\tpinsError\"X\n" +
+	"\n" +
+	"ArchivePin\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1a\n" +
+	"\bsegments\x18\x02 \x01(\x04R\bsegments\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x83\x01\n" +
 	"\vNodeArchive\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12%\n" +
 	"\x0earchived_bytes\x18\x02 \x01(\x04R\rarchivedBytes\x12#\n" +
@@ -1237,7 +1322,7 @@ func file_millrace_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_millrace_v1_cluster_proto_rawDescData
 }
 
-var file_millrace_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_millrace_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_millrace_v1_cluster_proto_goTypes = []any{
 	(*GrowRequest)(nil),      // 0: millrace.v1.GrowRequest
 	(*GrowResponse)(nil),     // 1: millrace.v1.GrowResponse
@@ -1255,31 +1340,33 @@ var file_millrace_v1_cluster_proto_goTypes = []any{
 	(*RecoverResponse)(nil),  // 13: millrace.v1.RecoverResponse
 	(*ArchiveRequest)(nil),   // 14: millrace.v1.ArchiveRequest
 	(*ArchiveResponse)(nil),  // 15: millrace.v1.ArchiveResponse
-	(*NodeArchive)(nil),      // 16: millrace.v1.NodeArchive
+	(*ArchivePin)(nil),       // 16: millrace.v1.ArchivePin
+	(*NodeArchive)(nil),      // 17: millrace.v1.NodeArchive
 }
 var file_millrace_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: millrace.v1.GrowResponse.narrow:type_name -> millrace.v1.NarrowObject
 	5,  // 1: millrace.v1.DescribeResponse.nodes:type_name -> millrace.v1.Node
 	6,  // 2: millrace.v1.DescribeResponse.partitions:type_name -> millrace.v1.Partition
 	7,  // 3: millrace.v1.DescribeResponse.moves:type_name -> millrace.v1.Move
-	16, // 4: millrace.v1.ArchiveResponse.nodes:type_name -> millrace.v1.NodeArchive
-	3,  // 5: millrace.v1.Cluster.Describe:input_type -> millrace.v1.DescribeRequest
-	8,  // 6: millrace.v1.Cluster.Drain:input_type -> millrace.v1.DrainRequest
-	10, // 7: millrace.v1.Cluster.Remove:input_type -> millrace.v1.RemoveRequest
-	12, // 8: millrace.v1.Cluster.Recover:input_type -> millrace.v1.RecoverRequest
-	14, // 9: millrace.v1.Cluster.Archive:input_type -> millrace.v1.ArchiveRequest
-	0,  // 10: millrace.v1.Cluster.Grow:input_type -> millrace.v1.GrowRequest
-	4,  // 11: millrace.v1.Cluster.Describe:output_type -> millrace.v1.DescribeResponse
-	9,  // 12: millrace.v1.Cluster.Drain:output_type -> millrace.v1.DrainResponse
-	11, // 13: millrace.v1.Cluster.Remove:output_type -> millrace.v1.RemoveResponse
-	13, // 14: millrace.v1.Cluster.Recover:output_type -> millrace.v1.RecoverResponse
-	15, // 15: millrace.v1.Cluster.Archive:output_type -> millrace.v1.ArchiveResponse
-	1,  // 16: millrace.v1.Cluster.Grow:output_type -> millrace.v1.GrowResponse
-	11, // [11:17] is the sub-list for method output_type
-	5,  // [5:11] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	17, // 4: millrace.v1.ArchiveResponse.nodes:type_name -> millrace.v1.NodeArchive
+	16, // 5: millrace.v1.ArchiveResponse.pins:type_name -> millrace.v1.ArchivePin
+	3,  // 6: millrace.v1.Cluster.Describe:input_type -> millrace.v1.DescribeRequest
+	8,  // 7: millrace.v1.Cluster.Drain:input_type -> millrace.v1.DrainRequest
+	10, // 8: millrace.v1.Cluster.Remove:input_type -> millrace.v1.RemoveRequest
+	12, // 9: millrace.v1.Cluster.Recover:input_type -> millrace.v1.RecoverRequest
+	14, // 10: millrace.v1.Cluster.Archive:input_type -> millrace.v1.ArchiveRequest
+	0,  // 11: millrace.v1.Cluster.Grow:input_type -> millrace.v1.GrowRequest
+	4,  // 12: millrace.v1.Cluster.Describe:output_type -> millrace.v1.DescribeResponse
+	9,  // 13: millrace.v1.Cluster.Drain:output_type -> millrace.v1.DrainResponse
+	11, // 14: millrace.v1.Cluster.Remove:output_type -> millrace.v1.RemoveResponse
+	13, // 15: millrace.v1.Cluster.Recover:output_type -> millrace.v1.RecoverResponse
+	15, // 16: millrace.v1.Cluster.Archive:output_type -> millrace.v1.ArchiveResponse
+	1,  // 17: millrace.v1.Cluster.Grow:output_type -> millrace.v1.GrowResponse
+	12, // [12:18] is the sub-list for method output_type
+	6,  // [6:12] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_millrace_v1_cluster_proto_init() }
@@ -1293,7 +1380,7 @@ func file_millrace_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_v1_cluster_proto_rawDesc), len(file_millrace_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
