@@ -32,6 +32,8 @@ type File struct {
 	data       io.ReaderAt
 	pipe       io.Reader
 	partitions []partition
+
+	unknownExtension bool // it was found in a directory or an archive, and its name does not show that it has data
 }
 
 // partition is a column's value from a directory name such as region=north.
@@ -87,10 +89,10 @@ func Find(root string, warn func(text string)) ([]File, error) {
 			warn(name + " is skipped because it is not a regular file")
 			continue
 		}
-		files = append(files, File{Name: name, Size: info.Size(), path: name, partitions: partitionsOf(names[i])})
+		files = append(files, File{Name: name, Size: info.Size(), path: name, partitions: partitionsOf(names[i]), unknownExtension: !hasDataExtension(name)})
 	}
-	if len(files) == 0 {
-		return nil, fmt.Errorf("the directory %s has no data files", root)
+	if !slices.ContainsFunc(files, func(f File) bool { return f.Size > 0 || !f.unknownExtension }) {
+		return nil, fmt.Errorf("the directory %s has no data files: %w", root, errNoDataFiles)
 	}
 	return files, nil
 }
@@ -104,6 +106,12 @@ func isHidden(name string) bool {
 
 var dataExtensions = []string{".csv", ".tsv", ".tab", ".psv", ".json", ".jsonl", ".ndjson", ".parquet", ".pq", ".avro", ".xlsx", ".xlsm", ".zip"}
 
+var errNoDataFiles = errors.New("no file has one of the extensions " + strings.Join(dataExtensions, ", "))
+
+func hasDataExtension(name string) bool {
+	return slices.Contains(dataExtensions, strings.ToLower(path.Ext(datafile.TrimCompression(name))))
+}
+
 // chooseData returns the indexes of the names that have the extension of a data file, or of all visible names if none has. They are sorted so
 // that part-2 precedes part-10.
 func chooseData(container string, names []string, warn func(string)) []int {
@@ -111,7 +119,7 @@ func chooseData(container string, names []string, warn func(string)) []int {
 	for i, name := range names {
 		switch {
 		case isHidden(name):
-		case slices.Contains(dataExtensions, strings.ToLower(path.Ext(datafile.TrimCompression(name)))):
+		case hasDataExtension(name):
 			data = append(data, i)
 		default:
 			others = append(others, i)

@@ -78,6 +78,10 @@ func TestHostileFiles(t *testing.T) {
 		fmt.Fprintf(&wide, "{\"c%d\":1}\n", i)
 	}
 	const intRecord = `{"type":"record","name":"r","fields":[{"name":"a","type":"int"}]}`
+	var members []string
+	for i := range maxMembers + 1 {
+		members = append(members, fmt.Sprint(i, ".csv"), "")
+	}
 	header := `<row><c t="inlineStr"><is><t>a</t></is></c></row>`
 	for name, c := range map[string]struct{ file, want string }{
 		"a million columns":  {strings.Repeat(",", 1_000_000) + "a\n1\n", "more than 16384 fields"},
@@ -91,6 +95,7 @@ func TestHostileFiles(t *testing.T) {
 		"gzip bomb":          {gzipOf("a\n1\n" + strings.Repeat(strings.Repeat(" ", 1000)+"\n", 10_000)), "exceeds 8 MiB"},
 		"many rows":          {"a\n" + strings.Repeat("1\n", 10_001), "more than 10000 records"},
 		"zip bomb":           {declaredZipBomb(t), "decompression bomb"},
+		"many files":         {zipOf(t, members...), "more than 10000 files"},
 		"zip in a zip":       {zipOf(t, "a.zip", zipOf(t, "a.csv", "a\n1\n")), "another archive"},
 		"shared strings":     {workbookOf(t, strings.Repeat("<si><t>"+strings.Repeat("x", 1000)+"</t></si>", 5000), header), "shared strings exceed"},
 		"long token":         {workbookOf(t, "<si><t>"+strings.Repeat("x", 2<<20)+"</t></si>", header), "a tag or a text exceeds"},
@@ -122,6 +127,18 @@ func TestHostileFiles(t *testing.T) {
 		}
 		if allocated := (after.TotalAlloc - before.TotalAlloc) >> 20; allocated > 64 {
 			t.Errorf("%s: allocated %d MiB", name, allocated)
+		}
+	}
+}
+
+// A bomb is refused long before the parser has reached the limit of its size.
+func TestBombsAreRefusedEarly(t *testing.T) {
+	for name, file := range map[string]string{
+		"gzip":     gzipOf("a\n") + strings.Repeat(gzipOf(strings.Repeat("123456789\n", 100_000)), 70),
+		"workbook": workbookOf(t, "", strings.Repeat("<row><c><v>1</v></c></row>", 400_000)),
+	} {
+		if _, err := Infer(t.Context(), textFiles(file), Options{MaxRecords: 300_000}); err == nil || !strings.Contains(err.Error(), "decompression bomb") {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

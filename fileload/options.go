@@ -56,21 +56,22 @@ type Options struct {
 
 // Settings are the options that a user types. Empty ones are detected.
 type Settings struct {
-	Format, Encoding, Delimiter, Dates, Decimal, TimeUnit, Sheet string
-	Columns, Null                                                []string
-	Skip                                                         int
+	Format, Encoding, Delimiter, Quote, Dates, Decimal, TimeUnit, Sheet string
+	Columns, Null                                                       []string
+	Skip                                                                *int
 }
 
 var (
 	formatNames = map[string]datafile.Format{"json": datafile.JSON, "jsonl": datafile.JSON, "ndjson": datafile.JSON, "csv": datafile.CSV, "tsv": datafile.CSV, "txt": datafile.CSV,
 		"": "", "parquet": "", "avro": "", "xlsx": ""} // binary formats are always recognized by their content
 	delimiterNames = map[string]byte{"": 0, "comma": ',', "semicolon": ';', "tab": '\t', `\t`: '\t', "pipe": '|', "space": ' '}
+	quoteNames     = map[string]byte{"": 0, "double": '"', `"`: '"', "single": '\'', "'": '\'', "none": datafile.NoQuote}
 	decimalNames   = map[string]byte{"": 0, "comma": ',', ",": ',', "point": '.', ".": '.'}
 )
 
 // Options validates the settings. spell writes an option as the user would, for messages; if it is nil, options are written as flags.
 func (s Settings) Options(spell func(name, value string) string) (Options, error) {
-	o := Options{null: s.Null, sheet: s.Sheet, rows: datafile.RowOptions{Columns: s.Columns, Skip: s.Skip}, infer: infer.Options{Spell: spell}}
+	o := Options{null: s.Null, sheet: s.Sheet, rows: datafile.RowOptions{Columns: s.Columns}, infer: infer.Options{Spell: spell}}
 	invalid := func(name, value, remedy string) (Options, error) {
 		return o, fault.New(fault.Invalid, "%s: %s", o.option(name, fmt.Sprintf("%q", value)), remedy)
 	}
@@ -88,8 +89,14 @@ func (s Settings) Options(spell func(name, value string) string) (Options, error
 		}
 		o.rows.Separator = s.Delimiter[0]
 	}
-	if s.Skip < 0 {
-		return o, fault.New(fault.Invalid, "%s: must not be negative", o.option("skip", fmt.Sprint(s.Skip)))
+	if o.rows.Quote, ok = quoteNames[s.Quote]; !ok {
+		return invalid("quote", s.Quote, "use double, single or none")
+	}
+	if s.Skip != nil {
+		o.rows.Skip, o.rows.HeaderFirst = *s.Skip, *s.Skip == 0
+	}
+	if o.rows.Skip < 0 {
+		return o, fault.New(fault.Invalid, "%s: must not be negative", o.option("skip", fmt.Sprint(o.rows.Skip)))
 	}
 	stated := &o.infer.Stated
 	if stated.Order, ok = record.ParseDateOrder(s.Dates); !ok {

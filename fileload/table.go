@@ -154,7 +154,11 @@ func (in *inference) malformed(p *part, cause error) error {
 	if fatal || in.firstError != nil {
 		return err
 	}
-	in.firstError = inFile(p.name, fmt.Errorf("most records are malformed; %w", err))
+	remedy := ""
+	if p.hasHeader {
+		remedy = fmt.Sprintf("; if the file was misread, specify %s, %s or %s", in.o.option("skip", "N"), in.o.option("delimiter", "CHARACTER"), in.o.option("quote", "none"))
+	}
+	in.firstError = inFile(p.name, fmt.Errorf("most records are malformed; %w%s", err, remedy))
 	return nil
 }
 

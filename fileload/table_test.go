@@ -31,12 +31,16 @@ var existing = &millracev1.Stream{Name: "s", Format: "json", Reading: record.New
 // TestFiles runs two commands on input whose files are separated by "--". infer prints the statement and the decoded rows, and load prints the
 // records for an existing stream.
 func TestFiles(t *testing.T) {
-	for _, path := range []string{"testdata/text", "testdata/binary"} {
+	for _, path := range []string{"testdata/text", "testdata/headers", "testdata/binary"} {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			var s Settings
 			var name string
-			for key, value := range map[string]any{"dates": &s.Dates, "decimal": &s.Decimal, "null": &s.Null, "columns": &s.Columns, "sheet": &s.Sheet, "file": &name} {
+			for key, value := range map[string]any{"dates": &s.Dates, "decimal": &s.Decimal, "null": &s.Null, "columns": &s.Columns, "sheet": &s.Sheet, "quote": &s.Quote, "file": &name} {
 				d.MaybeScanArgs(t, key, value)
+			}
+			if d.HasArg("skip") {
+				s.Skip = new(int)
+				d.ScanArgs(t, "skip", s.Skip)
 			}
 			files := textFiles(strings.Split(d.Input+"\n", "\n--\n")...)
 			if name != "" {
@@ -173,6 +177,7 @@ func TestLateEvidence(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"day;price\n01/02/2025;1.234\n" + filler + "13/02/2025;1,5\n", `{"day":"2025-02-01","price":1234}`},
 		{"day;price\n" + filler + "01/02/2025;1.234\n02/13/2025;1.5\n", `{"day":"2025-01-02","price":1.234}`},
+		{"day;name\n" + filler + `2025-01-01;"a \"b\""` + "\n", `"name":"a \"b\""`},
 		{"day;price\n" + filler + "2025-01-01;1.234\n", `line 30002: column "price": "1.234" is an ambiguous number`},
 		{"day;price\n01/02/2025;1\n13/02/2025;1\n" + filler + "02/13/2025;1\n", `has the day first, but "02/13/2025" in line 30004 has the month first`},
 		{`{"day":"01/02/2025"}` + strings.Repeat("\n"+`{"day":"2025-01-01"}`, 30_000) + "\n" + `{"day":"13/02/2025"}`, `{"day":"2025-02-01"}`},

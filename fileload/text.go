@@ -29,7 +29,11 @@ func (w *walker) text(s source, plain io.Reader, compressed bool) error {
 			defer ahead.close()
 		}
 	}
-	in := datafile.NewLines(text, w.o.MaxRecord)
+	size := int64(chunkBytes)
+	if !compressed && !s.IsPipe() {
+		size = utf8.UTFMax * min(s.Size, size) // the text may grow in UTF-8
+	}
+	in := datafile.NewLinesSize(text, w.o.MaxRecord, size)
 	in.Strict = w.columns == nil
 	format := w.o.format
 	if format == "" {
@@ -75,21 +79,59 @@ func (w *walker) adviseHeader(err error) error {
 	return fmt.Errorf("%w; name the columns with %s, and add %s if that row is a header", err, w.o.option("columns", "a,b,c"), w.o.option("skip", "1"))
 }
 
-func (w *walker) warnTitles(s source, titles int, header infer.Position) {
-	if titles > 0 {
-		w.warn(s, "the column names are in %s, and the text above it is skipped", header)
+// reviewLayout reports the rows above the header, and fails if they look like data.
+func (w *walker) reviewLayout(s source, l datafile.Layout, inSheet bool) error {
+	header := infer.Position{Line: l.Header, Row: inSheet}
+	skipTo := func(line int64) string { return w.o.option("skip", fmt.Sprint(line-1)) }
+	if l.DataAbove {
+		return fmt.Errorf("%s has column names, but the rows above it look like data; move the header to the top, or specify %s to omit those rows, or %s if there is no header",
+			header, skipTo(l.Header), w.o.option("columns", "a,b,c"))
 	}
+	if l.Titles > 0 {
+		remedy := ""
+		if w.columns == nil && w.o.rows.Skip == 0 {
+			remedy = "; if the first row has the names, specify " + skipTo(1)
+		}
+		w.warn(s, "the column names are in %s, and the text above it is skipped%s", header, remedy)
+	}
+	if l.Rival > 0 {
+		w.warn(s, "the column names are read from %s; if they are in %s, specify %s", header, infer.Position{Line: l.Rival, Row: inSheet}, skipTo(l.Rival))
+	}
+	return nil
+}
+
+// mustBeTable reports whether only its content can show that a source is a data file.
+func (w *walker) mustBeTable(s source) bool {
+	return s.unknownExtension && w.o.format == "" && w.o.rows.Separator == 0 && w.o.rows.Columns == nil
+}
+
+// isTable tells delimited data from prose.
+func isTable(rows *datafile.Rows) (found bool) {
+	if len(rows.Columns) < 2 {
+		return len(rows.Columns) == 0 || rows.Columns[0].Known >= 0
+	}
+	err := rows.Preview(func([]datafile.Field, int64) bool {
+		found = true
+		return false
+	})
+	return found || err != nil || rows.Columns[0].Known >= 0
 }
 
 func (w *walker) csv(s source, in *datafile.Lines) error {
+	w.warnUnused(s, "CSV")
 	o := w.o.rows
 	o.Whole, o.Encoding, o.Repeats = !s.IsPipe(), w.o.encoding, true
 	rows, err := datafile.NewRows(in, w.columns, o)
+	if w.mustBeTable(s) && (errors.Is(err, datafile.ErrNoHeader) || err == nil && !isTable(rows)) {
+		return fmt.Errorf("the file is not a table, and %w; to load it all the same, specify %s", errNoDataFiles, w.o.option("format", "csv"))
+	}
 	if err != nil || len(rows.Columns) == 0 {
 		return w.adviseHeader(err)
 	}
-	w.warnTitles(s, rows.Titles, infer.Position{Line: rows.HeaderLine()})
-	p := &part{hasHeader: true, headerLine: rows.HeaderLine(), semicolons: rows.Separator() == ';'}
+	if err := w.reviewLayout(s, rows.Layout(), false); err != nil {
+		return err
+	}
+	p := &part{hasHeader: true, headerLine: rows.Layout().Header, semicolons: rows.Separator() == ';'}
 	names := make([]string, len(rows.Columns))
 	for i, c := range rows.Columns {
 		names[i] = c.Name
@@ -124,6 +166,7 @@ func (w *walker) json(s source, in *datafile.Lines) error {
 	if !w.several && (w.o.rows.Separator != 0 || w.o.rows.Columns != nil) {
 		return errors.New("the options for the delimiter and the column names apply to delimited files, but the input is JSON")
 	}
+	w.warnUnused(s, "JSON")
 	columns := w.columns
 	if columns == nil {
 		name, others, found, err := datafile.FindEnvelope(in)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/datafile"
@@ -19,6 +20,12 @@ const (
 	// A file counts as a decompression bomb if it grows beyond bombBytes, and to more than bombRatio times its size. Real data stays below 50.
 	bombBytes = 64 << 20
 	bombRatio = 250
+	// workbookBombBytes replaces bombBytes for a workbook, whose XML is slow to parse.
+	workbookBombBytes = 8 << 20
+	// From suspectBytes on, a file with such a ratio is checked ahead of the parser.
+	suspectBytes = 2 << 20
+	// maxMembers bounds the data files of an archive that a node reads.
+	maxMembers = 10_000
 	// maxDirectory bounds the directory of a ZIP archive, in bytes. Its entries need several times as much memory.
 	maxDirectory = 8 << 20
 )
@@ -102,10 +109,17 @@ func (w *walker) open(s source) error {
 	}
 	// Loading text into an existing stream needs constant memory and no disk, so it accepts any ratio.
 	guarded, produced := w.columns == nil || content.Binary != "", int64(0)
+	mayLookAhead := s.stream == nil && (guarded || w.o.MaxBytes > 0)
 	plain := readerFunc(func(b []byte) (int, error) {
 		n, err := content.Read(b)
 		if produced += int64(n); guarded && isBomb(produced, consumed) {
 			return 0, errBomb
+		}
+		if mayLookAhead && isSuspect(produced, consumed) {
+			mayLookAhead = false
+			if err := w.checkExpansion(s, guarded); err != nil {
+				return 0, err
+			}
 		}
 		if over := w.charge(n); over != nil {
 			return 0, over
@@ -116,6 +130,7 @@ func (w *walker) open(s source) error {
 	case "":
 		return w.text(s, plain, content.Compressed)
 	case datafile.Avro:
+		w.warnUnused(s, "Avro")
 		return w.avro(s, plain)
 	}
 	if s.stream != nil || content.Compressed { // Parquet and ZIP keep their directories at the end
@@ -127,6 +142,7 @@ func (w *walker) open(s source) error {
 		s.data, s.Size = temp, size
 	}
 	if content.Binary == datafile.Parquet {
+		w.warnUnused(s, "Parquet")
 		return w.parquet(s)
 	}
 	return w.archive(s)
@@ -135,6 +151,27 @@ func (w *walker) open(s source) error {
 var errBomb = fault.New(fault.TooLarge, "the file expands to more than %d times its size, as a decompression bomb does; if you trust it, decompress it first", bombRatio)
 
 func isBomb(expanded, stored int64) bool { return expanded > bombBytes && expanded/bombRatio > stored }
+
+func isSuspect(expanded, stored int64) bool {
+	return expanded > suspectBytes && expanded/bombRatio > stored
+}
+
+// checkExpansion decompresses a file without parsing it, which reaches a limit about a hundred times sooner.
+func (w *walker) checkExpansion(s source, guarded bool) error {
+	stored := io.NewSectionReader(s.data, 0, s.Size)
+	content, err := datafile.Open(stored, uint64(w.o.Memory))
+	for expanded := int64(0); err == nil; {
+		var n int
+		n, err = content.Discard(chunkBytes)
+		consumed, _ := stored.Seek(0, io.SeekCurrent)
+		if expanded += int64(n); guarded && isBomb(expanded, consumed) {
+			return errBomb
+		} else if w.o.MaxBytes > 0 && expanded > w.o.MaxBytes {
+			return w.charge(int(expanded))
+		}
+	}
+	return nil // the parser reports a damaged file
+}
 
 // charge accounts for n bytes of decompressed or decoded data.
 func (w *walker) charge(n int) error {
@@ -183,6 +220,8 @@ func (w *walker) archive(s source) error {
 	switch {
 	case w.o.MaxBytes > 0 && total > w.o.MaxBytes: // refused before any member is parsed
 		return w.charge(int(min(total, w.o.MaxBytes+1)))
+	case xlsx.Is(archive) && total > workbookBombBytes && isSuspect(total, s.Size):
+		return fault.New(fault.TooLarge, "the workbook expands to more than %d times its size, as a decompression bomb does; if you trust it, save the sheet as CSV", bombRatio)
 	case xlsx.Is(archive):
 		if err := w.charge(int(total)); err != nil {
 			return err
@@ -193,7 +232,10 @@ func (w *walker) archive(s source) error {
 	}
 	chosen := chooseData(s.Name, names, w.o.Warn)
 	if len(chosen) == 0 {
-		return errors.New("the archive has no data files")
+		return fmt.Errorf("the archive has no data files: %w", errNoDataFiles)
+	}
+	if w.o.MaxBytes > 0 && len(chosen) > maxMembers {
+		return fault.New(fault.TooLarge, "the archive has more than %d files; split it, or load it with millrace send", maxMembers)
 	}
 	w.several = w.several || len(chosen) > 1
 	for _, i := range chosen {
@@ -211,6 +253,7 @@ func (w *walker) member(archive source, f *zip.File) error {
 	}
 	defer in.Close()
 	file := File{Name: archive.Name + "/" + f.Name, Size: int64(f.UncompressedSize64), partitions: append(partitionsOf(f.Name), archive.partitions...)}
+	file.unknownExtension = !hasDataExtension(f.Name)
 	return w.open(source{File: file, member: true, stream: in})
 }
 
@@ -229,6 +272,21 @@ func (w *walker) emit(s source, p *part) error {
 // warn reports a fact about a source.
 func (w *walker) warn(s source, format string, args ...any) {
 	w.o.Warn(s.Name + ": " + fmt.Sprintf(format, args...))
+}
+
+// warnUnused reports the options that do not apply to the format of the only source.
+func (w *walker) warnUnused(s source, format string) {
+	check := func(name string, stated bool, formats ...string) {
+		if stated && !w.several && !slices.Contains(formats, format) {
+			w.warn(s, "the option %s has no effect on %s files", name, format)
+		}
+	}
+	check("sheet", w.o.sheet != "", "xlsx")
+	check("skip", w.o.rows.Skip > 0, "CSV", "xlsx")
+	check("columns", w.o.rows.Columns != nil, "CSV", "xlsx")
+	check("delimiter", w.o.rows.Separator != 0, "CSV")
+	check("quote", w.o.rows.Quote != 0, "CSV")
+	check("encoding", w.o.encoding.Stated(), "CSV", "JSON")
 }
 
 type readerFunc func([]byte) (int, error)

@@ -23,6 +23,7 @@ type sheet struct {
 
 // workbook reads the sheet that the user has named, or else the one that chooseSheet returns.
 func (w *walker) workbook(s source, archive *zip.Reader) error {
+	w.warnUnused(s, "xlsx")
 	book, err := xlsx.Open(archive, xlsx.Limits{Strings: w.o.Memory / 2, Row: w.o.MaxRecord})
 	if err != nil {
 		return err
@@ -106,40 +107,39 @@ func (s *sheet) sample(f func(cells []xlsx.Cell, number int64) bool) error {
 // It returns 0 for a sheet without rows.
 func (s *sheet) findHeader() (int64, error) {
 	var shapes []datafile.RowShape
-	var numbers []int64
-	best, mostKnown := int64(0), 0
+	best, mostKnown, complete := int64(0), 0, false
 	err := s.sample(func(cells []xlsx.Cell, number int64) bool {
-		var shape datafile.RowShape
+		shape := datafile.RowShape{Line: number}
 		known := 0
 		for _, c := range cells {
 			if shape.Add(c.Column, c.Text); s.w.columns.Find(strings.TrimSpace(string(c.Text))) >= 0 {
 				known++
 			}
 		}
-		if known > mostKnown {
-			best, mostKnown = number, known
+		if known > mostKnown && !complete { // after a complete header, a row with more names starts another table
+			best, mostKnown, complete = number, known, known > 1 && known == cells[len(cells)-1].Column+1
 		}
-		if n := len(numbers); n > 0 && numbers[n-1]+1 < number {
-			shapes, numbers = append(shapes, datafile.RowShape{}), append(numbers, number-1)
+		if n := len(shapes); n > 0 && shapes[n-1].Line+1 < number {
+			shapes = append(shapes, datafile.RowShape{Line: number - 1})
 		}
 		if !shape.Empty() {
-			shapes, numbers = append(shapes, shape), append(numbers, number)
+			shapes = append(shapes, shape)
 		}
 		return true
 	})
 	switch {
-	case err != nil || best > 0 || len(shapes) == 0:
-		return best, err
+	case err != nil || len(shapes) == 0:
+		return 0, err
+	case best > 0:
+		return best, s.w.reviewLayout(s.source, datafile.LayoutAround(shapes, best), true)
 	case s.w.columns != nil && !s.w.raw:
 		return 0, fmt.Errorf("sheet %q: %w", s.Name, datafile.ErrNoHeader)
 	}
-	at, err := datafile.FindHeaderRow(shapes)
-	header := infer.Position{Line: numbers[at], Row: true}
+	layout, err := datafile.FindHeaderRow(shapes, s.w.o.rows)
 	if err != nil {
-		return 0, s.w.adviseHeader(fmt.Errorf("%s: %w", header, err))
+		return 0, s.w.adviseHeader(fmt.Errorf("row %d: %w", layout.Header, err))
 	}
-	s.w.warnTitles(s.source, at, header)
-	return header.Line, nil
+	return layout.Header, s.w.reviewLayout(s.source, layout, true)
 }
 
 func (s *sheet) read() (err error) {

@@ -22,6 +22,7 @@ type sendOptions struct {
 	dead          string // what to do with records that don't decode
 	create        bool
 	ignoreUnknown bool
+	skip          int
 	file          fileload.Settings
 	generate      generateOptions
 }
@@ -94,6 +95,9 @@ the stream's columns are sent.`,
 		if err := o.generate.validate(len(args) > 1); err != nil {
 			return err
 		}
+		if f.Changed("skip") {
+			o.file.Skip = &o.skip
+		}
 		return a.send(c.Context(), *addr, args[0], args[1:], o)
 	}
 	return c
@@ -141,9 +145,10 @@ func (o *sendOptions) registerFileFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.file.Format, "format", "", "format of text input: json, or csv with any delimiter (default: detected from the file's content and name)")
 	f.StringVar(&o.file.Encoding, "encoding", "", "character encoding of the input, such as windows-1252, latin1, cp850 or shift_jis (default: UTF-8, or UTF-16 if detected)")
 	f.StringVar(&o.file.Delimiter, "delimiter", "", "CSV field delimiter: comma, semicolon, tab, pipe or a single character (default: detected from the header)")
+	f.StringVar(&o.file.Quote, "quote", "", "quotation mark around CSV fields: double, single or none (default: double)")
 	f.StringSliceVar(&o.file.Columns, "columns", nil, "column names, in order, for a file without a header; an empty name skips that column")
 	f.StringVar(&o.file.Sheet, "sheet", "", "name of the sheet to read from a workbook (default: the first visible sheet that has a table)")
-	f.IntVar(&o.file.Skip, "skip", 0, "number of lines to skip at the start of the input")
+	f.IntVar(&o.skip, "skip", 0, "number of lines to skip at the start of the input; 0 makes the first line the header (default: titles are detected)")
 	f.StringSliceVar(&o.file.Null, "null", nil, "text to read as NULL in addition to an empty field, such as NULL or n/a; may be repeated")
 	f.StringVar(&o.file.Dates, "dates", "", "field order of dates such as 01/02/2025: dmy, mdy or ymd")
 	f.StringVar(&o.file.Decimal, "decimal", "", "decimal separator of numbers: comma or point")

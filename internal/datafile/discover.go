@@ -10,121 +10,20 @@ import (
 
 // This file finds the structure of a file whose columns are not known.
 
-// SampleRows is the number of rows that FindHeaderRow needs.
-const SampleRows = 100
-
-// ErrDataFirst is the error of a file whose first row has the same kinds of values as the second.
-var ErrDataFirst = errors.New("the first row looks like data, not like column names")
-
 // noSeparator splits no line of text.
 const noSeparator = 0x1f
 
-// RowShape is what FindHeaderRow needs to know about a row.
-type RowShape struct {
-	cells  []cellShape // up to the last one that is not empty
-	filled int
-	values int // numbers and dates
-}
-
-type cellShape uint8
-
-const (
-	cellEmpty cellShape = iota
-	cellText
-	cellYear // also a usual heading
-	cellNumber
-	cellDate
-)
-
-// Add appends a cell.
-func (s *RowShape) Add(column int, text []byte) {
-	text = bytes.TrimSpace(text)
-	if len(text) == 0 {
-		return
-	}
-	shape := cellText
-	switch digits := bytes.TrimLeft(text, "+-"); {
-	case len(digits) == 0 || digits[0] < '0' || digits[0] > '9':
-	case len(text) == 4 && string(text) >= "1900" && string(text) <= "2100" && len(bytes.Trim(text, "0123456789")) == 0:
-		shape = cellYear
-	case len(bytes.Trim(digits, "0123456789.,")) == 0:
-		shape = cellNumber
-	case len(text) >= len("1/2/2025") && len(bytes.Trim(digits, "0123456789-/.:+TZ ")) == 0:
-		shape = cellDate
-	}
-	s.cells = append(append(s.cells, make([]cellShape, column-len(s.cells))...), shape)
-	if s.filled++; shape != cellText {
-		s.values++
-	}
-}
-
-// Empty reports whether the row has no text.
-func (s *RowShape) Empty() bool { return s.filled == 0 }
-
-// FindHeaderRow returns the index of the header among the first rows of a table, which may start with titles and empty rows. A title ends before
-// the table's last column. At least one row must not be empty.
-func FindHeaderRow(rows []RowShape) (int, error) {
-	first := slices.IndexFunc(rows, func(s RowShape) bool { return !s.Empty() })
-	header, widest := first, 0
-	for i := first + 1; i < min(len(rows), first+mostAbove); i++ {
-		above, candidate := &rows[header], &rows[i]
-		widest = max(widest, len(rows[i-1].cells))
-		if candidate.Empty() || candidate.values*2 > candidate.filled && candidate.values > candidate.years() {
-			continue
-		}
-		// A title has few cells, or an empty row sets it apart.
-		apart := rows[i-1].Empty()
-		sparse := above.filled == 1 || above.filled*2 <= candidate.filled
-		// If a row in between is as wide, the table has already started.
-		wider := len(candidate.cells) > widest || len(above.cells) < len(candidate.cells) && above.filled == 1 && apart
-		if wider && above.filled < candidate.filled && (sparse || apart) && candidate.values == candidate.years() {
-			header = i
-		} else if above.filled > 2 && !sparse && len(above.cells) >= len(candidate.cells) {
-			break
-		}
-	}
-	if next := slices.IndexFunc(rows[header+1:], func(s RowShape) bool { return !s.Empty() }); next >= 0 && rows[header].resembles(&rows[header+1+next]) {
-		return header, ErrDataFirst
-	}
-	return header, nil
-}
-
-func (s *RowShape) years() (n int) {
-	for _, c := range s.cells {
-		if c == cellYear {
-			n++
-		}
-	}
-	return n
-}
-
-// resembles reports whether a row has numbers and dates wherever the next row has them.
-func (s *RowShape) resembles(next *RowShape) bool {
-	if s.values == 0 || next.values == 0 || s.values == s.years() && next.values > next.years() {
-		return false
-	}
-	for i, c := range next.cells[:min(len(next.cells), len(s.cells))] {
-		if own := s.cells[i]; c > cellText && own != cellEmpty && max(own, cellNumber) != max(c, cellNumber) || c > cellText && own == cellText {
-			return false
-		}
-	}
-	return true
-}
-
 // splitSample is the first rows of a text, split at one separator.
 type splitSample struct {
-	separator byte
-	padded    bool
-	shapes    []RowShape
-	lines     []int64
-	widths    []int
-	width     int // the most frequent one
-	regular   int // the number of rows that have it
+	dialect
+	shapes  []RowShape
+	width   int // the most frequent one
+	regular int // the number of rows that have it
 }
 
-// rowsOf calls f with the first rows of a text, or with nil for a malformed one, until f returns false.
-func (s *splitSample) rowsOf(text []byte, limit int, f func(fields []Field, line int64) bool) error {
-	in, r := NewLines(bytes.NewReader(text), limit), fieldReader{separator: s.separator, padded: s.padded}
+// rowsOf calls f with the first rows of a text, until f returns false. A malformed row is split without regard to quotes.
+func (s *splitSample) rowsOf(text []byte, limit int, f func(fields []Field, line int64, malformed error) bool) error {
+	in, r := linesOf(text, limit), fieldReader{dialect: s.dialect}
 	for {
 		line, number, err := in.next()
 		if isEOF(err) {
@@ -135,8 +34,10 @@ func (s *splitSample) rowsOf(text []byte, limit int, f func(fields []Field, line
 			return fmt.Errorf("line %d: %w", number, err)
 		} else if err != nil {
 			in.back()
+			plain := fieldReader{dialect: dialect{separator: s.separator, quote: NoQuote}}
+			fields, _ = plain.read(line, in.more) // none if there are too many
 		}
-		if !f(fields, number) {
+		if !f(fields, number, err) {
 			return nil
 		}
 	}
@@ -144,16 +45,16 @@ func (s *splitSample) rowsOf(text []byte, limit int, f func(fields []Field, line
 
 func (s *splitSample) split(text []byte, limit int) error {
 	counts := map[int]int{}
-	return s.rowsOf(text, limit, func(fields []Field, line int64) bool {
-		var shape RowShape
+	return s.rowsOf(text, limit, func(fields []Field, line int64, malformed error) bool {
+		shape := RowShape{Line: line, fields: len(fields), malformed: malformed}
 		for i, f := range fields {
 			shape.Add(i, f.Text)
 		}
 		if n := len(s.shapes); shape.Empty() && (n == 0 || s.shapes[n-1].Empty()) {
 			return true
 		}
-		s.shapes, s.lines, s.widths = append(s.shapes, shape), append(s.lines, line), append(s.widths, len(fields))
-		if n := len(fields); !shape.Empty() {
+		s.shapes = append(s.shapes, shape)
+		if n := len(fields); !shape.Empty() && malformed == nil {
 			if counts[n]++; counts[n] > s.regular || counts[n] == s.regular && n > s.width {
 				s.width, s.regular = n, counts[n]
 			}
@@ -162,36 +63,23 @@ func (s *splitSample) split(text []byte, limit int) error {
 	})
 }
 
-// header returns the index of the header. A row with too few fields can only be a title.
-func (s *splitSample) header() (int, error) {
-	used := 0
-	for i, shape := range s.shapes {
-		if s.widths[i] == s.width {
-			used = max(used, len(shape.cells))
-		}
+// renumber accounts for the lines that precede the sample.
+func (s *splitSample) renumber(skipped int64) {
+	for i := range s.shapes {
+		s.shapes[i].Line += skipped
 	}
-	first := 0
-	for s.widths[first] < used || s.shapes[first].Empty() {
-		first++
-	}
-	// A header that lacks a name or two is not a title. The rows under it will be reported as malformed.
-	if first > 0 && s.shapes[first].values > 0 && s.widths[first-1] > 1 && s.widths[first-1]*2 > used && s.shapes[first-1].values == 0 && !s.shapes[first-1].Empty() {
-		return first - 1, nil
-	}
-	at, err := FindHeaderRow(s.shapes[first:])
-	return first + at, err
 }
 
 // discoverHeader finds the separator that gives most rows the same number of fields, and then the header. text is the sample of in.
-func discoverHeader(text []byte, in *Lines, candidates string) (*header, error) {
+func discoverHeader(text []byte, in *Lines, candidates string, o RowOptions) (*header, error) {
 	var best *splitSample
 	// Of separators that fit equally well, the one that is rarer in text wins.
 	if candidates == separators {
 		candidates = "\t;|,"
 	}
 	for _, separator := range []byte(candidates) {
-		for _, padded := range []bool{false, true} {
-			s := &splitSample{separator: separator, padded: padded}
+		for _, d := range dialectsOf(text, separator, o.Quote) {
+			s := &splitSample{dialect: d}
 			if err := s.split(text, in.limit); err != nil {
 				return nil, err
 			}
@@ -201,7 +89,7 @@ func discoverHeader(text []byte, in *Lines, candidates string) (*header, error) 
 		}
 	}
 	if best == nil || len(candidates) > 1 && best.isOneColumn() {
-		best = &splitSample{separator: noSeparator}
+		best = &splitSample{dialect: dialect{separator: noSeparator, quote: o.Quote}}
 		if err := best.split(text, in.limit); err != nil {
 			return nil, err
 		}
@@ -209,29 +97,26 @@ func discoverHeader(text []byte, in *Lines, candidates string) (*header, error) 
 	if best.regular == 0 {
 		return nil, fmt.Errorf("line %d: %w, but no line is valid CSV", in.line+1, ErrNoHeader)
 	}
-	at, err := best.header()
+	best.renumber(in.line)
+	layout, err := FindHeaderRow(best.shapes, o)
 	if err != nil {
-		return nil, fmt.Errorf("line %d: %w", in.line+best.lines[at], err)
+		return nil, fmt.Errorf("line %d: %w", layout.Header, err)
 	}
 	var h *header
-	err = best.rowsOf(text, in.limit, func(fields []Field, line int64) bool {
-		if line == best.lines[at] {
+	err = best.rowsOf(text, in.limit, func(fields []Field, line int64, _ error) bool {
+		if in.line+line == layout.Header {
 			h = newHeader(fields, nil)
 		}
 		return h == nil
 	})
-	h.line, h.separator, h.padded = in.line+best.lines[at], best.separator, h.padded || best.padded
-	for _, shape := range best.shapes[:at] {
-		if !shape.Empty() {
-			h.titles++
-		}
-	}
+	best.padded = best.padded || h.padded
+	h.Layout, h.dialect = layout, best.dialect
 	return h, err
 }
 
 // isOneColumn reports whether the rows are a heading and numbers with decimal commas, which a spreadsheet writes without quotes.
 func (s *splitSample) isOneColumn() bool {
-	if s.separator != ',' || s.width != 2 || s.widths[0] != 1 {
+	if s.separator != ',' || s.width != 2 || s.shapes[0].fields != 1 {
 		return false
 	}
 	return !slices.ContainsFunc(s.shapes[1:], func(r RowShape) bool { return r.values < r.filled })

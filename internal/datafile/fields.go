@@ -18,16 +18,51 @@ func (f Field) Empty() bool { return len(f.Text) == 0 && !f.Quoted }
 // fieldSpan is where a field stands in its row, whose memory may move while it is read.
 type fieldSpan struct {
 	from, to        int
-	quoted, doubled bool // doubled: there are doubled quotes in it
+	quoted, escaped bool
+}
+
+// NoQuote is the quote of a file whose fields are never quoted. It does not occur in UTF-8.
+const NoQuote = 0xff
+
+// dialect is the way in which a file writes its fields.
+type dialect struct {
+	separator, quote byte
+	padded           bool // a blank after each separator belongs to no field
+	backslash        bool // in a quoted field, a backslash escapes a quote or a backslash
+}
+
+// dialectsOf returns the dialects that a text may have, the most usual one first.
+func dialectsOf(text []byte, separator, quote byte) []dialect {
+	all := []dialect{{separator, quote, false, false}, {separator, quote, true, false}, {separator, quote, false, true}}
+	if !hasEscapedQuote(text, quote) {
+		return all[:2]
+	}
+	return all
+}
+
+func hasEscapedQuote(text []byte, quote byte) bool { return bytes.Contains(text, []byte{'\\', quote}) }
+
+// escapes reports whether a quoted field's text starts with two bytes that stand for the second one.
+func (d dialect) escapes(text []byte) bool {
+	return len(text) > 1 && (text[0] == d.quote && text[1] == d.quote || d.backslash && text[0] == '\\' && (text[1] == d.quote || text[1] == '\\'))
+}
+
+// opensQuote reports whether the first quote in an unquoted field would open a field in another dialect. Any other quote is text, as in 5" disk.
+func (d dialect) opensQuote(field []byte) bool {
+	n := bytes.IndexByte(field, d.quote)
+	if n < 0 || d.separator == '\t' {
+		return false
+	}
+	before := bytes.TrimRight(field[:n], " ")
+	return len(before) == 0 || bytes.ContainsAny(before[len(before)-1:], separators) || string(before) == "\ufeff"
 }
 
 // fieldReader splits rows into fields, without allocating once its memory has grown.
 type fieldReader struct {
-	separator byte
-	padded    bool // a blank after each separator belongs to no field
-	spans     []fieldSpan
-	fields    []Field
-	scratch   []byte
+	dialect
+	spans   []fieldSpan
+	fields  []Field
+	scratch []byte
 }
 
 // MaxFields bounds the fields of a row, each of which needs far more memory than its separator. It is the width of a spreadsheet.
@@ -54,12 +89,12 @@ func (r *fieldReader) read(row []byte, more func() ([]byte, error)) ([]Field, er
 				i++
 			}
 		}
-		if i == len(row) || row[i] != '"' {
+		if i == len(row) || row[i] != r.quote {
 			end := len(row)
 			if n := bytes.IndexByte(row[i:], r.separator); n >= 0 {
 				end = i + n
 			}
-			if r.separator != '\t' && bytes.IndexByte(row[i:end], '"') >= 0 {
+			if r.opensQuote(row[i:end]) {
 				return nil, fmt.Errorf("field %d contains a quote, so the field must be quoted and the quote doubled", len(r.spans)+1)
 			}
 			r.spans = append(r.spans, fieldSpan{from: i, to: end})
@@ -71,7 +106,7 @@ func (r *fieldReader) read(row []byte, more func() ([]byte, error)) ([]Field, er
 		}
 		var s fieldSpan
 		var err error
-		if row, s, err = quotedField(row, i, more); err != nil {
+		if row, s, err = r.quotedField(row, i, more); err != nil {
 			return nil, err
 		}
 		r.spans = append(r.spans, s)
@@ -90,10 +125,10 @@ func (r *fieldReader) read(row []byte, more func() ([]byte, error)) ([]Field, er
 }
 
 // quotedField finds the end of the field whose quote opens at i.
-func quotedField(row []byte, i int, more func() ([]byte, error)) ([]byte, fieldSpan, error) {
-	s := fieldSpan{from: i + 1, quoted: true}
+func (d dialect) quotedField(row []byte, i int, more func() ([]byte, error)) ([]byte, fieldSpan, error) {
+	s := fieldSpan{from: i + 1, quoted: true, escaped: d.backslash}
 	for at := i + 1; ; {
-		n := bytes.IndexByte(row[at:], '"')
+		n := bytes.IndexByte(row[at:], d.quote)
 		if n < 0 {
 			seen := len(row)
 			longer, err := more()
@@ -106,11 +141,15 @@ func quotedField(row []byte, i int, more func() ([]byte, error)) ([]byte, fieldS
 			row, at = longer, seen
 			continue
 		}
-		if at += n; at+1 == len(row) || row[at+1] != '"' {
+		if before := row[at : at+n]; d.backslash && (n-len(bytes.TrimRight(before, `\`)))%2 == 1 {
+			at += n + 1
+			continue
+		}
+		if at += n; !d.escapes(row[at:]) {
 			s.to = at
 			return row, s, nil
 		}
-		s.doubled = true
+		s.escaped = true
 		at += 2
 	}
 }
@@ -123,16 +162,13 @@ func (r *fieldReader) resolve(row []byte) []Field {
 	}
 	for _, s := range r.spans {
 		text := row[s.from:s.to]
-		if s.doubled {
+		if s.escaped {
 			start := len(r.scratch)
-			for rest := text; ; {
-				n := bytes.IndexByte(rest, '"')
-				if n < 0 {
-					r.scratch = append(r.scratch, rest...)
-					break
+			for i := 0; i < len(text); i++ {
+				if r.escapes(text[i:]) {
+					i++
 				}
-				r.scratch = append(r.scratch, rest[:n+1]...)
-				rest = rest[n+2:]
+				r.scratch = append(r.scratch, text[i])
 			}
 			text = r.scratch[start:len(r.scratch):len(r.scratch)]
 		}

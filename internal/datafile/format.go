@@ -48,7 +48,7 @@ func FindFormat(in *Lines, name string, columns *ColumnNames) (Format, error) {
 	if named != "" {
 		return named, nil
 	}
-	if columns != nil && findHeader(text, in.limit, separators, columns) != nil {
+	if columns != nil && findHeader(text, in.limit, separators, '"', columns) != nil {
 		return CSV, nil
 	}
 	for line := range bytes.Lines(text) {

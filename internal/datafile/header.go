@@ -1,7 +1,6 @@
 package datafile
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -73,20 +72,18 @@ type HeaderColumn struct {
 
 // header is the row that names the columns.
 type header struct {
-	line      int64
-	separator byte
-	padded    bool
-	columns   []HeaderColumn
-	known     int
-	titles    int
+	Layout
+	dialect
+	columns []HeaderColumn
+	known   int
 }
 
 // findHeader finds the row of the first ones that names most known columns, and the separator with which it does. nil: none names any.
-func findHeader(text []byte, limit int, candidates string, names *ColumnNames) *header {
+func findHeader(text []byte, limit int, candidates string, quote byte, names *ColumnNames) *header {
 	var best *header
 	for i := range len(candidates) {
-		in := NewLines(bytes.NewReader(text), limit)
-		r := fieldReader{separator: candidates[i]}
+		in := linesOf(text, limit)
+		r := fieldReader{dialect: dialect{separator: candidates[i], quote: quote}}
 		for range mostAbove {
 			line, number, err := in.next()
 			if isEOF(err) {
@@ -105,10 +102,13 @@ func findHeader(text []byte, limit int, candidates string, names *ColumnNames) *
 				}
 			}
 			h := newHeader(fields, names)
-			h.line, h.separator, h.padded = number, candidates[i], r.padded || h.padded
+			h.Header, h.separator, h.quote, h.padded = number, candidates[i], quote, r.padded || h.padded
 			r.padded = false
 			if h.known > 0 && (best == nil || h.known > best.known) {
 				best = h
+			}
+			if h.known > 1 && h.known == len(fields) { // a later row with more names starts another table
+				break
 			}
 		}
 	}
@@ -116,7 +116,7 @@ func findHeader(text []byte, limit int, candidates string, names *ColumnNames) *
 }
 
 func newHeader(fields []Field, names *ColumnNames) *header {
-	h := &header{columns: make([]HeaderColumn, len(fields)), padded: len(fields) > 1}
+	h := &header{columns: make([]HeaderColumn, len(fields)), dialect: dialect{padded: len(fields) > 1}}
 	for i, f := range fields {
 		name := strings.TrimFunc(string(f.Text), unicode.IsSpace)
 		h.columns[i] = HeaderColumn{name, names.Find(name)}
@@ -136,7 +136,7 @@ func (h *header) check() error {
 		}
 		at := slices.IndexFunc(h.columns[:i], func(o HeaderColumn) bool { return o.Name == c.Name || c.Known >= 0 && o.Known == c.Known })
 		if at >= 0 {
-			return fmt.Errorf("line %d (header): column %q appears twice, at positions %d and %d", h.line, c.Name, at+1, i+1)
+			return fmt.Errorf("line %d (header): column %q appears twice, at positions %d and %d", h.Header, c.Name, at+1, i+1)
 		}
 	}
 	return nil

@@ -30,7 +30,17 @@ const chunk = 256 << 10
 
 // NewLines returns a reader of src, which is text as Text makes it. A record has limit bytes at most.
 func NewLines(src io.Reader, limit int) *Lines {
-	return &Lines{src: src, limit: limit, buf: make([]byte, chunk), lf: -1}
+	return NewLinesSize(src, limit, chunk)
+}
+
+// NewLinesSize is NewLines for a text of at most size bytes. It saves most of the buffer for a small file.
+func NewLinesSize(src io.Reader, limit int, size int64) *Lines {
+	return &Lines{src: src, limit: limit, buf: make([]byte, min(size+1, chunk)), lf: -1}
+}
+
+// linesOf reads a text that is in memory, without copying it.
+func linesOf(text []byte, limit int) *Lines {
+	return &Lines{limit: limit, buf: text, end: len(text), eof: true, lf: -1}
 }
 
 // Limit returns how many bytes a record may have.

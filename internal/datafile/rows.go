@@ -2,6 +2,7 @@ package datafile
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,12 +10,14 @@ import (
 
 // RowOptions say how to read a file of rows. The zero value finds all out.
 type RowOptions struct {
-	Separator byte     // 0: found by the row that names the columns
-	Columns   []string // the names of the file's columns, where no row has them; an empty one is left out
-	Skip      int      // lines at the beginning that are no rows
-	Whole     bool     // the file is there, and can be looked at before it is read
-	Encoding  Encoding // of the file, for messages
-	Repeats   bool     // the header may have a name twice
+	Separator   byte     // 0: found by the row that names the columns
+	Columns     []string // the names of the file's columns, where no row has them; an empty one is left out
+	Skip        int      // lines at the beginning that are no rows
+	HeaderFirst bool     // the first row is the header, whatever its shape
+	Quote       byte     // 0 for a double quote
+	Whole       bool     // the file is there, and can be looked at before it is read
+	Encoding    Encoding // of the file, for messages
+	Repeats     bool     // the header may have a name twice
 }
 
 // Rows reads text with separators: rows of fields under a header that names their columns.
@@ -24,7 +27,6 @@ type Rows struct {
 	reader  fieldReader
 	header  header
 	Columns []HeaderColumn
-	Titles  int    // the rows with text above a header that was found by its shape
 	raw     []byte // the row that is being read
 	more    func() ([]byte, error)
 	broken  error // of reading
@@ -38,6 +40,7 @@ var ErrNoHeader = errors.New("the first line must name the columns")
 // ErrNoHeader and what is wrong with the header.
 func NewRows(in *Lines, names *ColumnNames, o RowOptions) (*Rows, error) {
 	r := &Rows{in: in, enc: o.Encoding}
+	o.Quote = cmp.Or(o.Quote, '"')
 	for range o.Skip {
 		if _, _, err := in.next(); err != nil && !errors.Is(err, errTooLong) {
 			return r, ignoreEOF(err)
@@ -65,23 +68,28 @@ func NewRows(in *Lines, names *ColumnNames, o RowOptions) (*Rows, error) {
 			return r, nil
 		}
 		if o.Columns != nil {
-			r.header = *givenHeader(text, in, candidates, o.Columns, names)
+			r.header = *givenHeader(text, in, candidates, o.Quote, o.Columns, names)
 			break
 		}
 		if len(text) == 0 {
 			return nil, in.tooLong()
 		}
 		if names == nil {
-			h, err := discoverHeader(text, in, candidates)
+			h, err := discoverHeader(text, in, candidates, o)
 			if err != nil {
 				return nil, err
 			}
-			r.header, r.Titles = *h, h.titles
+			r.header = *h
 			break
 		}
-		if h := findHeader(text, in.limit, candidates, names); h != nil {
+		if h := findHeader(text, in.limit, candidates, o.Quote, names); h != nil {
+			s := splitSample{dialect: h.dialect}
+			if h.Header > 1 {
+				_ = s.split(text, in.limit) // Next reports a row with too many fields
+				s.renumber(in.line)
+			}
 			r.header = *h
-			r.header.line += in.line
+			r.header.Layout = LayoutAround(s.shapes, in.line+h.Header)
 			break
 		}
 		if whole || countLineEnds(text, false) > mostAbove || in.end-in.start > in.limit {
@@ -91,14 +99,39 @@ func NewRows(in *Lines, names *ColumnNames, o RowOptions) (*Rows, error) {
 			return nil, err
 		}
 	}
-	r.reader = fieldReader{separator: r.header.separator, padded: r.header.padded}
+	r.reader = fieldReader{dialect: r.header.dialect}
 	r.Columns = r.header.columns
 	if !o.Repeats {
 		if err := r.header.check(); err != nil {
 			return nil, err
 		}
 	}
-	return r, r.skipHeader(o.Columns != nil)
+	if err := r.skipHeader(o.Columns != nil); err != nil {
+		return nil, err
+	}
+	r.detectBackslashes()
+	return r, nil
+}
+
+// detectBackslashes makes the backslash an escape character if more of the rows in memory are well-formed that way.
+func (r *Rows) detectBackslashes() {
+	r.in.finish()
+	text := r.in.buf[r.in.start:r.in.end]
+	if !hasEscapedQuote(text, r.reader.quote) {
+		return
+	}
+	wellFormed := func(backslash bool) (n int) {
+		s := splitSample{dialect: r.reader.dialect}
+		s.backslash = backslash
+		_ = s.rowsOf(text, r.in.limit, func(fields []Field, _ int64, malformed error) bool { // Next reports a row with too many fields
+			if malformed == nil && len(fields) == len(r.Columns) {
+				n++
+			}
+			return true
+		})
+		return n
+	}
+	r.reader.backslash = wellFormed(true) > wellFormed(false)
 }
 
 func ignoreEOF(err error) error {
@@ -110,7 +143,7 @@ func ignoreEOF(err error) error {
 
 // noHeader says what the first line with something in it is.
 func (r *Rows) noHeader(text []byte) error {
-	in := NewLines(bytes.NewReader(text), r.in.limit)
+	in := linesOf(text, r.in.limit)
 	for {
 		line, number, err := in.next()
 		if err != nil || len(bytes.TrimSpace(line)) > 0 {
@@ -126,7 +159,7 @@ func (r *Rows) skipHeader(given bool) error {
 		if err != nil && !errors.Is(err, errTooLong) {
 			return err
 		}
-		if number >= r.header.line {
+		if number >= r.header.Header {
 			_, err := r.reader.read(line, r.in.more)
 			return err
 		}
@@ -135,15 +168,15 @@ func (r *Rows) skipHeader(given bool) error {
 }
 
 // givenHeader is that of a file without one: the separator is the one that makes as many fields as there are columns.
-func givenHeader(text []byte, in *Lines, candidates string, columns []string, names *ColumnNames) *header {
-	h := &header{line: in.line + 1, separator: candidates[0]}
+func givenHeader(text []byte, in *Lines, candidates string, quote byte, columns []string, names *ColumnNames) *header {
+	h := &header{Layout: Layout{Header: in.line + 1}, dialect: dialect{separator: candidates[0], quote: quote}}
 	fields := make([]Field, len(columns))
 	for i, name := range columns {
 		fields[i].Text = []byte(name)
 	}
 	h.columns = newHeader(fields, names).columns
 	for i := range len(candidates) {
-		rows, r := NewLines(bytes.NewReader(text), in.limit), fieldReader{separator: candidates[i]}
+		rows, r := linesOf(text, in.limit), fieldReader{dialect: dialect{separator: candidates[i], quote: quote}}
 		if line, _, err := rows.next(); err == nil {
 			if f, err := r.read(line, rows.more); err == nil && len(f) == len(columns) {
 				h.separator = candidates[i]
@@ -157,8 +190,8 @@ func givenHeader(text []byte, in *Lines, candidates string, columns []string, na
 // Separator returns what stands between the fields.
 func (r *Rows) Separator() byte { return r.reader.separator }
 
-// HeaderLine returns the line that names the columns.
-func (r *Rows) HeaderLine() int64 { return r.header.line }
+// Layout returns where the table starts.
+func (r *Rows) Layout() Layout { return r.header.Layout }
 
 // Next returns the fields of the next row that isn't empty, one for each column, and the number of its first line. They are valid until the
 // next call. A *LineError tells of a row that can't be read: of those lines only the first is left out, as a quote that went wrong may have
@@ -174,18 +207,12 @@ func (r *Rows) Next() (fields []Field, line int64, err error) {
 		case len(bytes.TrimSpace(row)) == 0:
 			continue
 		}
-		r.raw = row
-		if r.more == nil {
-			r.more = r.nextLine
+		fields, err := r.split(row)
+		if err != nil && r.broken == nil && !r.reader.backslash && hasEscapedQuote(r.in.buf[r.in.start:][:len(r.raw)], r.reader.quote) {
+			fields, err = r.splitEscaped()
 		}
-		fields, err := r.reader.read(row, r.more)
 		if r.broken != nil {
 			return nil, number, r.broken
-		}
-		if err == nil {
-			if err = r.enc.CheckText(r.raw); err == nil {
-				fields, err = r.fit(fields)
-			}
 		}
 		if err != nil {
 			err = r.explain(err, number)
@@ -202,6 +229,30 @@ func (r *Rows) Next() (fields []Field, line int64, err error) {
 	}
 }
 
+// split returns the fields of the row that starts with a line.
+func (r *Rows) split(line []byte) ([]Field, error) {
+	if r.raw = line; r.more == nil {
+		r.more = r.nextLine
+	}
+	fields, err := r.reader.read(line, r.more)
+	if err == nil {
+		err = r.enc.CheckText(r.raw)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r.fit(fields)
+}
+
+// splitEscaped reads a malformed row again with backslash escapes, because the first escaped quote may be far into the file.
+func (r *Rows) splitEscaped() ([]Field, error) {
+	r.in.unread()
+	line, _, _ := r.in.next() // it is in memory
+	r.reader.backslash = true
+	defer func() { r.reader.backslash = false }()
+	return r.split(line)
+}
+
 // Preview calls f with the rows that are in memory already, up to the first that is cut there, until f returns false. They are read by Next
 // afterwards all the same.
 func (r *Rows) Preview(f func(fields []Field, line int64) bool) error {
@@ -211,9 +262,9 @@ func (r *Rows) Preview(f func(fields []Field, line int64) bool) error {
 	}
 	twin := *r
 	twin.more = nil
-	twin.in = NewLines(bytes.NewReader(text), r.in.limit)
+	twin.in = linesOf(text, r.in.limit)
 	twin.in.line = r.in.line
-	twin.reader = fieldReader{separator: r.reader.separator, padded: r.reader.padded}
+	twin.reader = fieldReader{dialect: r.reader.dialect}
 	for {
 		fields, line, err := twin.Next()
 		var bad *LineError

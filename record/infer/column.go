@@ -89,8 +89,9 @@ type Column struct {
 
 	values  int64 // that are not NULL
 	seen    uint8 // a bit for each class
-	settled bool  // the column is TEXT, unless a nested value follows
+	settled bool  // the column is TEXT and its note is known, unless a nested value follows
 	first   [classes]example
+	texts   texts
 	numbers numbers
 	times   times
 
@@ -126,6 +127,7 @@ func (c *Column) Observe(kind Kind, text []byte, at Position, stated record.Date
 		return
 	case kind == Bool, kind == Untyped && isBool(text):
 		found = classBool
+	case c.texts.first.found && kind != Number && !mayHaveType(text):
 	case c.numbers.observe(kind, text, at):
 		found = classNumber
 		if c.values == c.numbers.epochs+1 && (c.values > 1 || IsEventName(c.Name)) {
@@ -139,12 +141,10 @@ func (c *Column) Observe(kind Kind, text []byte, at Position, stated record.Date
 	}
 	c.seen |= 1 << found
 	c.first[found].keep(text, at)
-	// After n/a, the next other value shows whether the note should suggest reading that as NULL.
-	c.settled = c.has(classText) && (c.mixed() || !looksNull(string(text)))
-}
-
-func looksNull(text string) bool {
-	return slices.ContainsFunc([]string{"na", "n/a", "n.a.", "#n/a", "null", "none", "nil", `\n`, "-", "?"}, func(s string) bool { return strings.EqualFold(s, text) })
+	if found == classText {
+		c.texts.observe(kind, text, at)
+	}
+	c.settled = c.texts.first.found && c.mixed()
 }
 
 // ObserveAs adds a value of a column whose type is known, as evidence for Readings.

@@ -1,6 +1,7 @@
 package infer
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -151,7 +152,7 @@ func Decide(columns []*Column, o Options) (decisions []Decision, summary string)
 		if c.only(classTime) && !c.times.shortYear.found {
 			orders.merge(&c.times.orders)
 		}
-		if t := c.numbers.traits[comma] | c.numbers.traits[point]; c.only(classNumber) && t&(code|certain) == certain {
+		if t := c.numbers.traits[comma] | c.numbers.traits[point]; c.only(classNumber) && t&(code|certain) == certain && (c.Semicolons || !c.numbers.pointsOnly()) {
 			marks.merge(&c.numbers.marks)
 		}
 	}
@@ -175,6 +176,8 @@ func Decide(columns []*Column, o Options) (decisions []Decision, summary string)
 			why = c.decideTime(&d, orders.unanimous(), o)
 		case c.mixed():
 			why = c.explainMixed(o)
+		default:
+			why = c.texts.explain()
 		}
 		if d.Field.Name = c.Name; why != nil {
 			d.Note = fmt.Sprintf("column %q is TEXT because %v", c.Name, why)
@@ -193,7 +196,9 @@ func (c *Column) explainMixed(o Options) error {
 		}
 	}
 	odd := found[len(found)-1]
-	if looksNull(odd.text) {
+	if c.texts.first.found {
+		odd = c.texts.first
+	} else if looksNull(odd.text) {
 		return fmt.Errorf("it has %s; if that means NULL, specify %s", odd, o.Option("null", "'"+odd.text+"'"))
 	}
 	return fmt.Errorf("it has both %s and %s", found[0], odd)
@@ -206,7 +211,13 @@ func (c *Column) decideNumber(d *Decision, all *choice, o Options) error {
 		return fmt.Errorf("%s would lose its leading zero or plus sign as a number", n.code)
 	}
 	if (n.traits[comma]|n.traits[point])&certain == 0 {
+		if first := c.first[classNumber]; strings.Contains(first.text, " ") {
+			return fmt.Errorf("%s may be an identifier; remove the spaces to get a number", first)
+		}
 		return nil
+	}
+	if n.pointsOnly() && !c.Semicolons && others != comma && o.Stated.Decimal == 0 {
+		return fmt.Errorf("%s may be an identifier; if its points separate thousands, specify %s", n.marks.only[comma], o.Option("decimal", "comma"))
 	}
 	// Another column may only look like numbers. That is not enough to make 1,234 a thousand against the convention of the delimiter.
 	if others == point && c.Semicolons && n.commaDoubt || others == comma && !c.Semicolons && !n.commaDoubt {
@@ -232,7 +243,10 @@ func (c *Column) decideNumber(d *Decision, all *choice, o Options) error {
 	}
 	t := n.traits[mark]
 	if t&bareExponent != 0 && t&fraction == 0 {
-		return nil
+		return errors.New("it has values of the form 12E3, which may be identifiers; cast the column to DOUBLE PRECISION in queries")
+	}
+	if shown := n.marks.only[comma]; shown.found && o.Stated.Decimal == 0 && (!c.Semicolons || n.pointsOnly()) {
+		d.Note = fmt.Sprintf("column %q is a number; if %s is a list or an identifier, specify %s", c.Name, shown, o.Option("decimal", "point"))
 	}
 	d.Reading.Decimal = decimalMarks[mark]
 	switch {
@@ -259,7 +273,7 @@ func (c *Column) decideTime(d *Decision, others int, o Options) error {
 	order := dayFirst
 	switch stated := o.Stated.Order; {
 	case t.version:
-		return nil
+		return fmt.Errorf("%s may be a version number; a date needs two digits in each field, or a four-digit year", t.shortYear)
 	case stated == record.OrderByValue && t.shortYear.found:
 		return fmt.Errorf("%s has no four-digit year; specify %s, mdy or ymd", t.shortYear, o.Option("dates", "dmy"))
 	case stated == record.OrderByValue:

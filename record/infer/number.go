@@ -89,6 +89,11 @@ func (n *numbers) observe(kind Kind, text []byte, at Position) bool {
 	return true
 }
 
+// pointsOnly reports whether only values such as 702.611.503 suggest a decimal comma.
+func (n *numbers) pointsOnly() bool {
+	return n.marks.only[comma].found && n.traits[comma]&fraction == 0
+}
+
 func (n *numbers) observeEpoch(text []byte) {
 	if micros, ok := Epoch(string(text)); ok {
 		n.epochs++

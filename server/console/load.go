@@ -177,9 +177,8 @@ func (s *Server) reviewFile(r *http.Request) (string, error) {
 func draftOf(form url.Values) upload.Draft {
 	d := upload.Draft{Stream: strings.TrimSpace(form.Get("stream")), EventTime: -1, Settings: upload.Settings{
 		Dates: form.Get("dates"), Decimal: form.Get("decimal"), Delimiter: form.Get("delimiter"), Encoding: form.Get("encoding"),
-		Null: form.Get("null"), Sheet: form.Get("sheet"),
+		Null: form.Get("null"), Sheet: form.Get("sheet"), Skip: form.Get("skip"),
 	}}
-	d.Settings.Skip, _ = strconv.Atoi(form.Get("skip")) // an empty field skips nothing
 	for i := 0; form.Has(fmt.Sprint("name", i)); i++ {
 		n := strconv.Itoa(i)
 		d.Columns = append(d.Columns, upload.Column{Name: strings.TrimSpace(form.Get("name" + n)), Type: form.Get("type" + n), Omitted: !form.Has("load" + n)})

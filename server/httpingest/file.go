@@ -40,7 +40,7 @@ func isFile(r *http.Request, data []byte) bool {
 func (s *Server) fileOptions(r *http.Request, data []byte) (o fileload.Options, err error) {
 	q := r.URL.Query()
 	settings := fileload.Settings{Format: "csv", Encoding: q.Get("encoding"), Delimiter: q.Get("delimiter"), Dates: q.Get("dates"), Decimal: q.Get("decimal"),
-		TimeUnit: q.Get("time_unit"), Sheet: q.Get("sheet"), Null: q["null"]}
+		TimeUnit: q.Get("time_unit"), Quote: q.Get("quote"), Sheet: q.Get("sheet"), Null: q["null"]}
 	if datafile.BinaryFormat(data) != "" {
 		settings.Format = "" // an archive may contain any format
 	} else if _, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); (datafile.Encoding{}).CheckText(data) == nil {
@@ -51,7 +51,9 @@ func (s *Server) fileOptions(r *http.Request, data []byte) (o fileload.Options, 
 	if q.Has("columns") {
 		settings.Columns = strings.Split(q.Get("columns"), ",")
 	}
-	if settings.Skip, err = strconv.Atoi(cmp.Or(q.Get("skip"), "0")); err != nil {
+	if skip, err := strconv.Atoi(q.Get("skip")); err == nil {
+		settings.Skip = &skip
+	} else if q.Get("skip") != "" {
 		return o, fault.New(fault.Invalid, "the parameter skip must be a number of lines, not %.40q", q.Get("skip"))
 	}
 	o, err = settings.Options(func(name, value string) string {

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 )
@@ -67,6 +68,20 @@ func TestLoad(t *testing.T) {
 	axe := axeSource(t)
 	t.Run("from a file to a live dashboard", func(t *testing.T) { s.firstDashboard(t, browser, axe) })
 	t.Run("corrections", func(t *testing.T) { s.corrections(t, browser, axe) })
+	t.Run("dates west of UTC", func(t *testing.T) {
+		b := s.tab(t, browser)
+		if _, err := chromedp.Call(b.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "America/Los_Angeles"}); err != nil {
+			t.Fatal(err)
+		}
+		b.open("/load")
+		b.dropFile("daily.csv", "day,sales\n2025-03-01,10\n2025-03-02,11\n2025-03-06,35\n")
+		b.click(`[value="load"]`)
+		b.await(`document.querySelector("main canvas")`)
+		b.click(`[data-add-panel]`)
+		b.await(`location.pathname.startsWith("/dashboards/") && document.querySelector(".panel canvas")`)
+		js[any](b, `document.querySelectorAll('.panel [data-do="tabulate"]').forEach((button) => button.click())`)
+		b.await(`[...document.querySelectorAll(".panel tr")].some((row) => /^(2025-03-01|Mar 1, 2025)10$/.test(row.textContent))`)
+	})
 	t.Run("hostile files", s.hostileFiles)
 
 	s.exec(t, "CREATE STREAM notes (note TEXT)", `BEGIN; CREATE ROLE reader LOGIN PASSWORD 'secret'; CREATE ROLE writer LOGIN PASSWORD 'secret';

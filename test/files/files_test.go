@@ -81,6 +81,35 @@ func TestLoad(t *testing.T) {
 		}
 	})
 
+	t.Run("a remark does not make its row the header", func(t *testing.T) {
+		run(t, n, "name,city,,\nann,rome,,\nbob,oslo,,\ncy,bern,moved,ask\ndi,graz,,\n", "send", "people", "--create")
+		expect(t, n, "SELECT count(name), count(city), min(column_3), min(column_4) FROM people", [][]string{{"4", "4", "moved", "ask"}})
+	})
+
+	t.Run("skipping no line makes the first one the header", func(t *testing.T) {
+		const file = "Our products,,\npen,blue,small\nink,red,large\n"
+		run(t, n, file, "send", "products", "--create", "--skip", "0")
+		response, err := http.Post("http://"+n.HTTP+"/ingest/wares?skip=0", "text/csv", strings.NewReader(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		expect(t, n, "SELECT our_products FROM products JOIN wares USING (our_products) ORDER BY 1", [][]string{{"ink"}, {"pen"}})
+	})
+
+	t.Run("a directory needs a data file", func(t *testing.T) {
+		for content, isData := range map[string]bool{"": false, "# Notes\nNothing here yet.\n": false, "id,n\n1,2\n": true} {
+			dir := t.TempDir()
+			if err := os.WriteFile(filepath.Join(dir, "part-0"), []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			out, err := exec.Command(n.Program, "send", "parts", dir, "--create", "--addr", n.GRPC).CombinedOutput()
+			if (err == nil) != isData || strings.Contains(string(out), ".csv, .tsv") == isData {
+				t.Errorf("%q: %v\n%s", content, err, out)
+			}
+		}
+	})
+
 	t.Run("a result survives Parquet", func(t *testing.T) {
 		const query = `SELECT 1::bigint AS n, 1.0 / 3 AS third, 1e40 AS huge, 'é' AS text, '2025-01-02'::date AS day, '10:30'::time AS opens,
 			'2025-01-02 03:04:05.678901+00'::timestamptz AS at, '{"a": [1]}'::jsonb AS doc, '00112233-4455-6677-8899-aabbccddeeff'::uuid AS id, NULL::numeric AS nothing, 2::bigint AS n`

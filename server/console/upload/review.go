@@ -39,8 +39,7 @@ type Destination struct {
 
 // Settings say how to read a file. Empty ones are detected. They have the values of the flags of millrace send.
 type Settings struct {
-	Dates, Decimal, Delimiter, Encoding, Null, Sheet string
-	Skip                                             int
+	Dates, Decimal, Delimiter, Encoding, Null, Sheet, Skip string
 }
 
 // Column is a column of the file, as the user has corrected it.
@@ -161,7 +160,10 @@ func (r *Review) check(ctx context.Context, node Node, f *File) error {
 
 func (r *Review) options(memory int64) (fileload.Options, error) {
 	s := r.Settings
-	settings := fileload.Settings{Dates: s.Dates, Decimal: s.Decimal, Delimiter: s.Delimiter, Encoding: s.Encoding, Sheet: s.Sheet, Skip: s.Skip}
+	settings := fileload.Settings{Dates: s.Dates, Decimal: s.Decimal, Delimiter: s.Delimiter, Encoding: s.Encoding, Sheet: s.Sheet}
+	if skip, err := strconv.Atoi(s.Skip); err == nil {
+		settings.Skip = &skip
+	}
 	if s.Null != "" {
 		settings.Null = []string{s.Null}
 	}

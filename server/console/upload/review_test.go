@@ -85,10 +85,10 @@ func TestSuggestedQuery(t *testing.T) {
 	}
 	start := time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 	for want, content := range map[string]string{
-		"SELECT date_trunc('day', at) AS at, region, sum(amount) AS amount FROM s GROUP BY 1, 2 ORDER BY 1, 2": rows("order_id,at,region,price,amount", 2000, func(i int) string {
+		"SELECT date_trunc('day', at)::DATE AS at, region, sum(amount) AS amount FROM s GROUP BY 1, 2 ORDER BY 1, 2": rows("order_id,at,region,price,amount", 2000, func(i int) string {
 			return fmt.Sprintf("%d,%s,r%d,3,%d", i, start.Add(time.Duration(i)*time.Hour).Format(time.RFC3339), i%3, i)
 		}),
-		"SELECT date_trunc('week', sold) AS sold, avg(celsius)::DOUBLE PRECISION AS mean_celsius FROM s GROUP BY 1 ORDER BY 1": rows("sold,celsius", 1000, func(i int) string {
+		"SELECT date_trunc('week', sold)::DATE AS sold, avg(celsius)::DOUBLE PRECISION AS mean_celsius FROM s GROUP BY 1 ORDER BY 1": rows("sold,celsius", 1000, func(i int) string {
 			return start.AddDate(0, 0, i).Format(time.DateOnly) + ",1.5"
 		}),
 		`SELECT "user", count(*) AS records FROM s GROUP BY 1 ORDER BY 2 DESC NULLS LAST LIMIT 20`: rows("id,note,user", 100, func(i int) string {

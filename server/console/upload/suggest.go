@@ -131,6 +131,19 @@ func (p *profile) bucket(column int, limit int64) string {
 	return "year"
 }
 
+// truncated returns the select item for the start of a time's bucket. Whole days are dates, because the chart would show midnight UTC in the
+// browser's zone, which is the previous day west of Greenwich.
+func truncated(f record.Field, unit string) string {
+	name, cast := syntax.NameText(f.Name), ""
+	if f.Type == record.Date && unit == "day" {
+		return name
+	}
+	if f.Type != record.Timestamp && !slices.Contains([]string{"second", "minute", "hour"}, unit) {
+		cast = "::DATE"
+	}
+	return fmt.Sprintf("date_trunc('%s', %s)%s AS %[2]s", unit, name, cast)
+}
+
 // query returns a query of the loaded rows that makes a useful chart: lines over time if there is a time, else bars.
 func (p *profile) query(stream, eventTime string) string {
 	name := func(column int) string { return syntax.NameText(p.schema[column].Name) }
@@ -140,7 +153,7 @@ func (p *profile) query(stream, eventTime string) string {
 			items, groups, lines = slices.Insert(items, 1, name(s)), "1, 2", int64(len(p.columns[s].labels))
 		}
 		// The buckets should not outnumber the rows, or the lines would be mostly gaps.
-		items[0] = fmt.Sprintf("date_trunc('%s', %[2]s) AS %[2]s", p.bucket(t, min(maxPoints, max(p.rows, 30))/lines), name(t))
+		items[0] = truncated(p.schema[t], p.bucket(t, min(maxPoints, max(p.rows, 30))/lines))
 		return fmt.Sprintf("SELECT %s\nFROM %s\nGROUP BY %s\nORDER BY %[3]s", strings.Join(items, ", "), stream, groups)
 	}
 	label := p.label(maxLabels)
