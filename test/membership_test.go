@@ -307,6 +307,24 @@ func TestReplaceAtRuntime(t *testing.T) {
 	}
 }
 
+func TestRemovedNodeExitsSuccessfully(t *testing.T) {
+	t.Parallel()
+	servers := cluster(t, 2)
+	for _, verb := range []string{"drain", "remove"} {
+		if r := cli(t, nil, "cluster", verb, "n2", "--addr", servers[0].grpc); r.code != 0 {
+			t.Fatalf("%s: %+v", verb, r)
+		}
+	}
+	select {
+	case <-servers[1].exited:
+	case <-time.After(startTimeout):
+		t.Fatal("the removed node is still running")
+	}
+	if state := servers[1].cmd.ProcessState; !state.Success() {
+		t.Errorf("%v\n%s", state, servers[1].log)
+	}
+}
+
 // TestRemoveADeadNode: what it held is made anew elsewhere, at once.
 func TestRemoveADeadNode(t *testing.T) {
 	t.Parallel()

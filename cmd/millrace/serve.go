@@ -15,8 +15,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/connect/all"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node"
 )
 
@@ -183,7 +185,9 @@ func (a *app) serve(ctx context.Context, cfg node.Config, o serveOptions, log *s
 	}
 	ready, end := notifyStart(ctx)
 	defer end()
+	served := false
 	err := node.Run(ctx, cfg, log, func(addr node.Addresses) error {
+		served = true
 		ready()
 		auth := "off"
 		if addr.Auth {
@@ -195,6 +199,11 @@ func (a *app) serve(ctx context.Context, cfg node.Config, o serveOptions, log *s
 	})
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		err = nil // as asked
+	}
+	// An operator asked for the removal, so a supervisor must not restart the node. Starting a removed node remains an error.
+	if f, ok := errors.AsType[*fault.Error](err); ok && served && f.GetReason() == catalog.ReasonMemberRemoved {
+		log.Info(f.Error())
+		err = nil
 	}
 	if o.ephemeral {
 		err = errors.Join(err, os.RemoveAll(cfg.DataDir))
