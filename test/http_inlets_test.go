@@ -84,9 +84,10 @@ func TestInlets(t *testing.T) {
 		{"a browser that tells so", []string{"Sec-Fetch-Site", "cross-site"}, http.StatusForbidden},
 		{"a name that was given this address", []string{"Host", "elsewhere.example", "Origin", "http://elsewhere.example"}, http.StatusMisdirectedRequest},
 		{"a page of the console", []string{"Origin", "http://" + s.http}, http.StatusOK},
+		{"Node.js under a service name", []string{"Host", "millrace", "Sec-Fetch-Mode", "cors"}, http.StatusOK},
 		{"an agent that knows the node by a name", []string{"Host", "millrace"}, http.StatusOK},
 	} {
-		if status, text := post("/ingest/pages", `{"a":1}`, c.headers...); status != c.status {
+		if status, text := post("/ingest/pages", `{"a":1}`, c.headers...); status != c.status || strings.Contains(text, "<html") {
 			t.Errorf("%s: %d, want %d: %.200s", c.name, status, c.status, text)
 		}
 	}

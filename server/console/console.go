@@ -157,7 +157,7 @@ func New(cfg Config, backend Backend, log *slog.Logger) *Server {
 	mux.HandleFunc("POST /sql/check", s.checkSyntax)
 	mux.HandleFunc("POST "+uploadPath, s.receiveFile)
 	mux.HandleFunc("/", s.notFound)
-	s.handler = s.Guard(s.enter(mux))
+	s.handler = s.guard(s.enter(mux))
 	return s
 }
 

@@ -25,9 +25,9 @@ func allowStyleSheet(h http.Header) (nonce string) {
 // maxFormBytes bounds what a browser may post.
 const maxFormBytes = 2 << 20
 
-// Guard keeps other websites out: without a login, whoever can reach the port may do everything, and a browser carries the
+// guard keeps other websites out: without a login, whoever can reach the port may do everything, and a browser carries the
 // requests of every page that its user opens.
-func (s *Server) Guard(next http.Handler) http.Handler {
+func (s *Server) guard(next http.Handler) http.Handler {
 	elsewhere := func(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, r, http.StatusForbidden, fault.New(fault.Invalid, "this request came from another website; use the console directly"))
 	}

@@ -106,7 +106,7 @@ func (s *Server) elastic(w http.ResponseWriter, r *http.Request) {
 			`"active_shards":1,"active_shards_percent_as_number":100,"delayed_unassigned_shards":0,"initializing_shards":0,"number_of_in_flight_fetch":0,"number_of_pending_tasks":0,`+
 			`"relocating_shards":0,"task_max_waiting_in_queue_millis":0,"unassigned_shards":0,"unassigned_primary_shards":0}`))
 	case first == "_nodes":
-		answerJSON(w, http.StatusOK, []byte(`{"cluster_name":"millrace","nodes":{}}`)) // none to go to instead
+		answerJSON(w, http.StatusOK, elasticNodes(r))
 	case setups[first], len(parts) == 2 && settled[last], len(parts) == 1 && !strings.HasPrefix(first, "_") && r.Method != http.MethodPost:
 		// Streams need no templates, policies or pipelines; shippers go on once they have theirs.
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {

@@ -276,11 +276,9 @@ func TestFiles(t *testing.T) {
 
 // TestGuarded: only browsers' requests pass the guard that keeps other websites out.
 func TestGuarded(t *testing.T) {
-	guard := Guarded(func(http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(403) })
-	})
+	guard := Guarded(func(string) bool { return false })
 	h := guard(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	for header, want := range map[string]int{"Origin": 403, "Sec-Fetch-Site": 403, "Sec-Fetch-Mode": 403, "User-Agent": 200} {
+	for header, want := range map[string]int{"Origin": 421, "Sec-Fetch-Site": 421, "Sec-Fetch-Mode": 200, "User-Agent": 200} {
 		r := httptest.NewRequest("POST", "/ingest/a", nil)
 		r.Header.Set(header, "null")
 		w := httptest.NewRecorder()

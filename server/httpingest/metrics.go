@@ -21,20 +21,15 @@ type sample struct {
 	at              int64  // microseconds since 1970
 	number          int    // of the data point or sample in its request, from 1
 	labels          []byte // members of an object, without its braces
+	ended           bool   // the point marks the end of its series, so its rows have no value
 	source          []autoschema.Cell
 }
 
 // sample adds the row of a value; suffix and label, a member of labels, are those of its series.
 func (w *writer) sample(s *sample, suffix, label string, value float64) error {
-	w.Double("value", value)
-	return w.series(s, suffix, label)
-}
-
-// ended adds the row that says that a series goes on no further: it has no value.
-func (w *writer) ended(s *sample) error { return w.series(s, "", "") }
-
-// series adds the cells that say which series a value is of, and ends the row.
-func (w *writer) series(s *sample, suffix, label string) error {
+	if !s.ended {
+		w.Double("value", value)
+	}
 	w.Micros("time", s.at)
 	w.Text("name", s.name+suffix)
 	if len(s.labels) > 0 || label != "" {
@@ -49,7 +44,7 @@ func (w *writer) series(s *sample, suffix, label string) error {
 	w.Text("type", s.typ)
 	w.Text("unit", s.unit)
 	w.Cells = append(w.Cells, s.source...)
-	return w.Row("", s.number)
+	return w.endRow(s.number)
 }
 
 // bound is a label with a number, as Prometheus writes it.
@@ -71,6 +66,9 @@ type bucket struct {
 func (w *writer) histogram(s *sample, count float64, sum *float64, buckets []bucket) error {
 	if err := w.sample(s, "_count", "", count); err != nil {
 		return err
+	}
+	if s.ended {
+		sum = new(float64)
 	}
 	if err := w.optional(s, "_sum", sum); err != nil {
 		return err
@@ -139,19 +137,14 @@ type dataPoint interface {
 	GetAttributes() []*commonv1.KeyValue
 }
 
-// eachPoint sets the time and labels of s for each point, and calls add for those that have a value.
+// eachPoint sets the time and labels of s for each point, and calls add.
 func eachPoint[P dataPoint](w *writer, s *sample, points []P, add func(*sample, P) error) error {
 	for _, p := range points {
 		labels := appendObject(nil, p.GetAttributes())
 		s.number, s.labels = s.number+1, labels[1:len(labels)-1]
 		s.at = microsOf(cmp.Or(p.GetTimeUnixNano(), uint64(time.Now().UnixNano())))
-		var err error
-		if p.GetFlags()&noValue != 0 {
-			err = w.ended(s)
-		} else {
-			err = add(s, p)
-		}
-		if err != nil {
+		s.ended = p.GetFlags()&noValue != 0
+		if err := add(s, p); err != nil {
 			return err
 		}
 	}
@@ -192,14 +185,21 @@ func (w *writer) number(s *sample, p *metricsv1.NumberDataPoint) error {
 	case *metricsv1.NumberDataPoint_AsDouble:
 		return w.sample(s, "", "", v.AsDouble)
 	}
+	if s.ended {
+		return w.sample(s, "", "", 0)
+	}
 	w.Reject(s.number, fault.New(fault.Invalid, "a data point of %q has neither a value nor the flag for no recorded value", autoschema.Abbreviate([]byte(s.name))))
 	return nil
 }
 
 func (w *writer) explicitHistogram(s *sample, p *metricsv1.HistogramDataPoint) error {
 	var buckets []bucket
-	for i, le := range p.GetExplicitBounds()[:min(len(p.GetExplicitBounds()), len(p.GetBucketCounts()))] {
-		buckets = append(buckets, bucket{le, float64(p.GetBucketCounts()[i])})
+	for i, le := range p.GetExplicitBounds() {
+		if i < len(p.GetBucketCounts()) {
+			buckets = append(buckets, bucket{le, float64(p.GetBucketCounts()[i])})
+		} else if s.ended {
+			buckets = append(buckets, bucket{le: le})
+		}
 	}
 	return cmp.Or(w.histogram(s, float64(p.GetCount()), p.Sum, buckets), w.optional(s, "_min", p.Min), w.optional(s, "_max", p.Max))
 }

@@ -1,7 +1,6 @@
 package httpingest
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
@@ -84,10 +83,7 @@ func (s *Server) otlp(sig *signal) http.HandlerFunc {
 
 // export appends the items of a request, using w for their rows. It returns the number of rejected items and the reason, for the partial success response.
 func (s *Server) export(ctx context.Context, opts options, sig *signal, m proto.Message, w *writer) (rejected int, why string, err error) {
-	if err := sig.rows(w, m); err != nil {
-		return 0, "", err
-	}
-	out, err := s.store(ctx, opts, cmp.Or(opts.stream, sig.stream), sig.shape, w.Rows, w.Rejected)
+	out, err := s.storeInParts(ctx, opts, sig, w, func() error { return sig.rows(w, m) })
 	if err != nil || len(out.rejected) == 0 {
 		return 0, "", err
 	}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -42,20 +43,20 @@ func (s *Server) remoteWrite(w http.ResponseWriter, r *http.Request) {
 	}
 	defer free()
 	var in samplesIn
+	read := in.version1
 	if version == "io.prometheus.write.v2.Request" {
-		err = in.version2(data)
-	} else {
-		err = in.version1(data)
+		read = in.version2
 	}
-	if err != nil {
-		if fault.KindOf(err) != fault.TooLarge {
-			err = fault.Wrap(fault.Invalid, err, "the body is not a remote write request of version 1 or 2")
+	checked := false
+	out, err := s.storeInParts(r.Context(), optionsOf(r), metricsSignal, &in.w, func() error {
+		in.isHistogram = in.isHistogram[:0]
+		err := read(data)
+		if err != nil && !checked && fault.KindOf(err) != fault.TooLarge { // errors of the second pass are from storing
+			return fault.Wrap(fault.Invalid, err, "the body is not a remote write request of version 1 or 2")
 		}
-		fail(err)
-		return
-	}
-	opts := optionsOf(r)
-	out, err := s.store(r.Context(), opts, cmp.Or(opts.stream, metricsSignal.stream), autoschema.MetricsShape, in.w.Rows, in.w.Rejected)
+		checked = true
+		return err
+	})
 	if err != nil {
 		fail(err)
 		return
@@ -108,13 +109,19 @@ func (in *samplesIn) begin(s *sample, millis int64, isHistogram bool) bool {
 }
 
 func (in *samplesIn) sample(s *sample, value float64, millis int64) error {
-	switch {
+	switch s.ended = math.Float64bits(value) == staleMarker; {
 	case !in.begin(s, millis, false):
 		return nil
-	case math.Float64bits(value) == staleMarker:
-		return in.w.ended(s)
+	case s.ended && s.isNativeHistogram(): // a scraper may end a series of any type with a float
+		return in.w.histogram(s, 0, nil, nil)
 	}
 	return in.w.sample(s, "", "", value)
+}
+
+// isNativeHistogram reports whether a series is a whole histogram, and not one of the series of a classic one.
+func (s *sample) isNativeHistogram() bool {
+	suffix := s.name[max(strings.LastIndexByte(s.name, '_'), 0):]
+	return strings.HasSuffix(s.typ, "histogram") && !slices.Contains([]string{"_bucket", "_count", "_sum", "_gcount", "_gsum", "_created"}, suffix)
 }
 
 // label adds a label to a series.
@@ -266,8 +273,8 @@ func (in *samplesIn) histogram(s *sample, h *writev2.Histogram) error {
 	if s.typ = "histogram"; !in.begin(s, h.GetTimestamp(), true) {
 		return nil
 	}
-	if math.Float64bits(h.GetSum()) == staleMarker {
-		return in.w.ended(s)
+	if s.ended = math.Float64bits(h.GetSum()) == staleMarker; s.ended {
+		return in.w.histogram(s, 0, nil, nil)
 	}
 	count, zero := h.GetCountFloat(), h.GetZeroCountFloat()
 	if _, whole := h.GetCount().(*writev2.Histogram_CountInt); whole {

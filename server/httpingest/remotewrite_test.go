@@ -87,3 +87,16 @@ func TestRemoteWrite(t *testing.T) {
 		})
 	}
 }
+
+// The buckets of a histogram repeat its labels. Nothing is stored of a request that grows too much in that way.
+func TestGrowthOfHistograms(t *testing.T) {
+	f, h := newFake(t, 1<<16)
+	r := httptest.NewRequest("POST", "/v1/metrics", strings.NewReader(`{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"name":"`+strings.Repeat("x", 2000)+
+		`","exponentialHistogram":{"dataPoints":[{"scale":10,"positive":{"bucketCounts":[1`+strings.Repeat(",1", 3000)+`]}}]}}]}]}]}`))
+	r.Header.Set("Content-Type", "application/json")
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	if stored := f.take(); w.Code != 413 || stored != "" {
+		t.Errorf("%d %s; stored: %.100s", w.Code, w.Body, stored)
+	}
+}

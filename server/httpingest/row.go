@@ -3,4 +3,7 @@ package httpingest
 import "github.com/millrace/millrace/record/autoschema"
 
 // writer builds the rows of one request. Each protocol adds the methods that convert its messages.
-type writer struct{ autoschema.Writer }
+type writer struct {
+	autoschema.Writer
+	parts parts // only for metrics
+}

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -86,27 +85,31 @@ func (s *Server) sound(next http.HandlerFunc) http.Handler {
 	})
 }
 
-// fromBrowser tells whether a browser sent a request: only those carry the requests of pages that others wrote.
+// fromBrowser reports whether a browser sent a request. Sec-Fetch-Mode does not show that, because Node.js sends it too.
 func fromBrowser(r *http.Request) bool {
-	for name := range r.Header {
-		if name == "Origin" || strings.HasPrefix(name, "Sec-Fetch-") {
-			return true
-		}
-	}
-	return false
+	return r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil
 }
 
-// Guarded returns a guard that browsers' requests have to pass. Agents ask by any name that the node has in their network, which browsers mustn't: a website could
-// give its own name this node's address.
-func Guarded(browsers func(http.Handler) http.Handler) func(http.Handler) http.Handler {
+// Guarded returns a guard that refuses the requests of other websites. Programs may use any host name. Browsers must use one that knownHost
+// accepts, because a website could point its own name at this node.
+func Guarded(knownHost func(host string) bool) func(http.Handler) http.Handler {
+	crossOrigin := http.NewCrossOriginProtection()
 	return func(next http.Handler) http.Handler {
-		strict := browsers(next)
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if fromBrowser(r) {
-				strict.ServeHTTP(w, r)
-				return
+			switch {
+			case !fromBrowser(r):
+				next.ServeHTTP(w, r)
+			case !knownHost(r.Host):
+				http.Error(w, "browsers cannot use this host name; use the node's IP address or localhost, or start the node with --console-host and that name",
+					http.StatusMisdirectedRequest)
+			case crossOrigin.Check(r) != nil:
+				http.Error(w, "this request came from another website", http.StatusForbidden)
+			default:
+				w.Header().Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
+				w.Header().Set("X-Content-Type-Options", "nosniff")
+				w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
+				next.ServeHTTP(w, r)
 			}
-			next.ServeHTTP(w, r)
 		})
 	}
 }

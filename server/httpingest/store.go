@@ -26,8 +26,10 @@ type outcome struct {
 
 // items returns the number of the request's items that were rejected. One item, such as a histogram, can have several rows.
 func (o outcome) items() int {
-	return len(slices.CompactFunc(slices.Clone(o.rejected), func(a, b autoschema.Rejection) bool { return a.At != 0 && a.At == b.At }))
+	return len(slices.CompactFunc(slices.Clone(o.rejected), sameItem))
 }
+
+func sameItem(a, b autoschema.Rejection) bool { return a.At != 0 && a.At == b.At }
 
 // describe explains the rejections to the sender. unit is what its request consists of, such as "line".
 func (o outcome) describe(unit string) string {

@@ -21,7 +21,7 @@ const maxIngestBytes = 32 << 20
 
 func (s *Server) newIngest() *httpingest.Server {
 	cfg := httpingest.Config{
-		MaxBytes: min(maxIngestBytes, s.IngestBytes), MaxRecord: s.MaxRecordBytes, Memory: s.IngestBytes, Guard: httpingest.Guarded(s.Console.Guard),
+		MaxBytes: min(maxIngestBytes, s.IngestBytes), MaxRecord: s.MaxRecordBytes, Memory: s.IngestBytes, Guard: httpingest.Guarded(s.Console.KnownHost),
 		Elastic: func(next http.Handler) http.Handler { return s.enforce(forElastic, next) },
 	}
 	backend := &ingestBackend{Applied: s.Applied, Auth: s.Auth, SQL: s.SQL, Rates: s.Rates, StatementTimeout: s.StatementTimeout}

@@ -68,7 +68,7 @@ func New(d Deps) *Server {
 	if err != nil {
 		panic(err) // its defaults are valid
 	}
-	guard := httpingest.Guarded(d.Console.Guard)
+	guard := httpingest.Guarded(d.Console.KnownHost)
 	s.routes.Handle("GET /metrics/views/{name}", guard(http.HandlerFunc(s.viewMetrics)))
 	s.endpoints = s.newIngest()
 	s.endpoints.Register(s.routes)
