@@ -79,6 +79,9 @@ type Plan struct {
 	Stages  []Stage `json:"stages"` // stage i reads only scans and stages before it
 	// Output is the columns of the last stage, with the names that the user sees.
 	Output record.Schema `json:"output"`
+	// Reported has, for each output column of a view, the declaration that clients see instead of the stored one, or the zero value. For example, a
+	// sum of integers is stored as NUMERIC and reported as BIGINT. It is nil if no column has one.
+	Reported []record.Declared `json:"reported,omitempty" upgrade:"optional"`
 	// Key is the output columns that identify a row, when every row has weight 1 at all times (a grouped view); else nil.
 	Key []int `json:"key,omitempty"`
 	// Placed says where a view's rows are; nil: nothing is known.

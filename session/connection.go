@@ -261,6 +261,11 @@ func (s *Session) CatalogVersion() any {
 	return catalogVersion{s.catalog.Snapshot(), strings.Join(s.names.Path, ",")}
 }
 
+// UserType describes the values of an enum, a domain or an array of them.
+func (s *Session) UserType(oid uint32) (record.Field, bool) {
+	return s.catalog.Snapshot().TypeByOID(oid)
+}
+
 // catalogVersion is the state that name resolution depends on.
 type catalogVersion struct {
 	catalog *catalogcache.Snapshot

@@ -189,7 +189,7 @@ func (a *analyzer) scan(f *syntax.FromItem, obj *Object) (*tree.Rel, []scopeColu
 			id := a.NewColumn(c.Name, c.Type)
 			if !hidden && f.Kind != syntax.FromDead {
 				info := a.Cols.Of(id)
-				info.Origin, info.Limit = plan.Origin{Object: origin, Column: i + 1}, c.Declared
+				info.Origin, info.Limit, info.Shown = plan.Origin{Object: origin, Column: i + 1}, c.Declared, obj.reportedKind(i)
 			}
 			s.Cols, s.Names = append(s.Cols, id), append(s.Names, c.Name)
 			cols = append(cols, scopeColumn{table: syntax.TableName(f), name: c.Name, typ: c.Type, hidden: hidden || f.Kind != syntax.FromDead && obj.Hides(i) || f.Given && obj.isGenerated(i), id: id})

@@ -58,6 +58,7 @@ type keyScope struct {
 	key      []string
 	uniques  []Unique // that can be referred to
 	taken    []string // names of constraints
+	released []string // names of constraints that the same statement may drop
 	creating bool     // the table isn't there yet
 }
 
@@ -81,6 +82,12 @@ func TableKeys(t *syntax.CreateTable, name string, c Catalog) (*DeclaredKeys, er
 // addedKeys checks those that ALTER TABLE or CREATE UNIQUE INDEX adds to a table, whose columns may be others by then.
 func addedKeys(src *syntax.Source, o *Object, name string, columns record.Schema, uniques []syntax.UniqueDef, references []syntax.ReferenceDef, c Catalog) (*DeclaredKeys, error) {
 	s := &keyScope{src: src, c: c, table: o.Name, name: name, columns: columns, key: o.Stream.PrimaryKey, uniques: o.Uniques}
+	if stored, ok := c.Lookup(o.Name); ok {
+		s.released = []string{stored.OwnKeyName()}
+		for _, u := range stored.Uniques {
+			s.released = append(s.released, u.Name)
+		}
+	}
 	for _, d := range o.Stream.Checks {
 		s.taken = append(s.taken, d.Name)
 	}
@@ -179,11 +186,17 @@ func (s *keyScope) called(given string, at int, columns []syntax.ColumnRef, labe
 		for len(name)+len(end) > syntax.MaxNameBytes {
 			name = strings.ToValidUTF8(name[:len(name)-1], "")
 		}
-		if name += end; !slices.Contains(s.taken, name) {
+		if name += end; !slices.Contains(s.taken, name) && (label == "fkey" || !s.takenInSchema(name)) {
 			s.taken = append(s.taken, name)
 			return name, nil
 		}
 	}
+}
+
+// takenInSchema reports whether a name is unavailable for a constraint's index, for example because a renamed table still has it.
+func (s *keyScope) takenInSchema(name string) bool {
+	names, ok := s.c.(interface{ Taken(stored string) bool })
+	return ok && !slices.Contains(s.released, name) && names.Taken(strings.TrimSuffix(s.table, s.name)+name)
 }
 
 const stateBadReference = "42830"

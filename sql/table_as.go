@@ -6,12 +6,19 @@ import (
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // PlanTableAs returns the definition of the table's log, and the statement that fills it. Errors are those of PlanSelect and TableOf.
 func PlanTableAs(s *syntax.CreateTableAs, c Catalog) (def *millracev1.Stream, fill string, err error) {
-	p, err := planAdHoc(newAnalyzer(s.Query.Src, c, valuesOf(s.Query.Base)), s.Query)
+	a := newAnalyzer(s.Query.Src, c, valuesOf(s.Query.Base))
+	q, err := a.query(s.Query, &env{})
+	if err != nil {
+		return nil, "", err
+	}
+	reported := a.reportedWhenStored(q)
+	p, err := planner.Select(&a.Analysis, q)
 	if err != nil {
 		return nil, "", err
 	}
@@ -24,25 +31,31 @@ func PlanTableAs(s *syntax.CreateTableAs, c Catalog) (def *millracev1.Stream, fi
 		if col.Type == record.Unknown {
 			col.Type = record.Text
 		}
+		if reported != nil {
+			if col.JSON = reported[i].Kind == record.DeclaredJSON; reported[i].Kind == record.DeclaredInteger {
+				col.Type = record.BigInt
+			}
+		}
 		t.Columns = append(t.Columns, col)
 	}
 	if len(s.Columns) > len(p.Output) {
 		return nil, "", s.Src.Fail(s.NameAt, syntax.StateSyntax, "", "too many column names were specified")
 	}
-	if s.Key == nil {
+	key, keyAt := s.Key, s.KeyAt
+	if key == nil {
 		query := *s.Query
 		if query.Limit == nil && query.Offset == nil { // the order means nothing to a table, and a view has none
 			query.OrderBy = nil
 		}
 		if v, _, err := PlanView(&syntax.CreateView{Base: s.Base, Query: &query}, c); err == nil {
 			for _, k := range v.Key {
-				s.Key = append(s.Key, t.Columns[k].Name)
+				key = append(key, t.Columns[k].Name)
 			}
 		}
-		s.KeyAt = s.NameAt
+		keyAt = s.NameAt
 	}
-	for _, name := range slices.Compact(s.Key) {
-		t.Key = append(t.Key, syntax.ColumnRef{At: syntax.At(s.KeyAt), Name: name})
+	for _, name := range slices.Compact(key) {
+		t.Key = append(t.Key, syntax.ColumnRef{At: syntax.At(keyAt), Name: name})
 	}
 	def, err = TableOf(t)
 	s.First = t.FirstNumber()

@@ -36,7 +36,10 @@ func planView(v *syntax.CreateView, c Catalog, kept record.Schema) (p *plan.Plan
 			return nil, nil, err
 		}
 	}
-	p, err = planner.View(&a.Analysis, q)
+	reported := a.reportedWhenStored(q)
+	if p, err = planner.View(&a.Analysis, q); err == nil {
+		p.Reported = reported
+	}
 	return p, a.used, err
 }
 

@@ -68,7 +68,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		if IsLane(s) {
 			continue
 		}
-		r := pgcatalog.Relation{ID: s.Stream.Id, Name: s.Stream.Name, Columns: shownColumns(s.Stream.Columns), Comments: s.Comments, System: s.Internal}
+		r := pgcatalog.Relation{ID: s.Stream.Id, Name: s.Stream.Name, Columns: c.ByName[s.Stream.Name].ReportedColumns(), Comments: s.Comments, System: s.Internal}
 		r.NotNull, r.Defaults = declared(s.Stream.Columns)
 		add(r)
 	}
@@ -77,7 +77,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 			continue
 		}
 		// ALTER gives a table other rows, and they another id; its log stays.
-		r := pgcatalog.Relation{ID: cmp.Or(v.Table, v.Id), Name: v.Name, View: v.Table == 0, Columns: shownColumns(v.Columns), Key: c.ByName[v.Name].Key, Comments: v.Comments}
+		r := pgcatalog.Relation{ID: cmp.Or(v.Table, v.Id), Name: v.Name, View: v.Table == 0, Columns: c.ByName[v.Name].ReportedColumns(), Key: c.ByName[v.Name].Key, Comments: v.Comments}
 		if r.View {
 			r.Definition, r.System, r.Reads = c.queryOf(v.Name, v.Sql), v.Alert.GetBuiltIn(), reads(v.DependsOn)
 		} else {
@@ -101,7 +101,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		add(r)
 	}
 	for _, v := range c.State.PlainViews {
-		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: syntax.IsBarrier(v.Sql), Columns: SchemaOf(v.Columns), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(v.DependsOn), Comments: v.Comments})
+		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: syntax.IsBarrier(v.Sql), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(v.DependsOn), Comments: v.Comments})
 	}
 	return out
 }
@@ -125,12 +125,12 @@ func (c *Snapshot) relationsOf() func(objects []uint64) []uint64 {
 	}
 }
 
-// shownColumns are columns with the types that PostgreSQL's catalog has: JSON beside JSONB, which are one for statements.
-func shownColumns(columns []*millracev1.Column) record.Schema {
-	out := SchemaOf(columns)
-	for i, c := range columns {
-		if c.Json {
-			out[i].Declared = record.Declared{Kind: record.DeclaredJSON}
+// reportedColumns returns the columns of a plain view with the types that a query of it reports.
+func reportedColumns(v *internalv1.PlainViewDef) record.Schema {
+	out := SchemaOf(v.Columns)
+	for i, text := range v.Reported {
+		if text != "" {
+			out[i].Declared, _ = record.ParseDeclared(text)
 		}
 	}
 	return out

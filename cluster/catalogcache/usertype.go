@@ -2,6 +2,7 @@ package catalogcache
 
 import (
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -26,6 +27,19 @@ func (c *Snapshot) HasType(name string) error {
 		return nil
 	}
 	return fault.SQL(fault.NotFound, "42704", "type %q does not exist", name)
+}
+
+// TypeByOID describes the values of an enum, a domain or an array of them.
+func (c *Snapshot) TypeByOID(oid uint32) (record.Field, bool) {
+	for name, t := range c.Types {
+		switch uint32(pgcatalog.OID(c.typeIDs[name])) {
+		case oid:
+			return t.Base, true
+		case pgcatalog.UserElement(oid):
+			return record.Field{Type: record.ArrayOf(t.Base.Type.Elem()), Declared: t.Base.Declared}, true
+		}
+	}
+	return record.Field{}, false
 }
 
 // domainsOf returns the ids of the domains that columns are of, by column; nil: none is.

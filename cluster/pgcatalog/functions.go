@@ -119,7 +119,7 @@ func prettySize(n int64) string {
 func addVisible(f map[string]function) {
 	addSchemas(f)
 	for _, name := range []string{
-		"type", "function", "operator", "opclass", "opfamily", "collation", "conversion", "statistics_obj",
+		"function", "operator", "opclass", "opfamily", "collation", "conversion", "statistics_obj",
 		"ts_config", "ts_dict", "ts_parser", "ts_template",
 	} {
 		f["pg_"+name+"_is_visible"] = constantFunction(boolOID, true)

@@ -19,7 +19,11 @@ type typeFunctions struct {
 	oids   [4]int64
 }
 
-var arrayFunctions = typeFunctions{"array_", [4]int64{750, 751, 2400, 2401}}
+var (
+	arrayFunctions  = typeFunctions{"array_", [4]int64{750, 751, 2400, 2401}}
+	enumFunctions   = typeFunctions{"enum_", [4]int64{3506, 3507, 3532, 3533}}
+	domainFunctions = typeFunctions{"domain_", [4]int64{2597, 0, 2598, 0}} // output and send are those of the base type
+)
 
 var functionsOfTypes = map[uint32]typeFunctions{
 	pgtype.BoolOID: {"bool", [4]int64{1242, 1243, 2436, 2437}}, pgtype.ByteaOID: {"bytea", [4]int64{1244, 31, 2412, 2413}},
@@ -101,6 +105,8 @@ var procedures = sync.OnceValue(func() []procedure {
 		ofType(functionsOfTypes[t.oid], t.oid)
 	}
 	ofType(arrayFunctions, pgtype.TextArrayOID)
+	ofType(enumFunctions, pgtype.TextOID)
+	ofType(domainFunctions, pgtype.TextOID)
 	next := int64(firstProcedure)
 	add := func(p procedure) {
 		p.oid = next

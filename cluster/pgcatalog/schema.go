@@ -121,9 +121,14 @@ func (x *execution) inPath(table, nameCol, schemaCol, name string) (int64, bool)
 
 // visible tells whether a relation is meant by its name without a schema; there is none of the number: nil.
 func (x *execution) visible(oid Value) Value {
-	def, t := definitions()["pg_catalog.pg_class"], x.named("pg_catalog.pg_class")
+	return x.visibleIn("pg_catalog.pg_class", "relname", "relnamespace", oid)
+}
+
+// visibleIn is visible for the objects of any catalog table.
+func (x *execution) visibleIn(table, nameCol, schemaCol string, oid Value) Value {
+	def, t := definitions()[table], x.named(table)
 	for _, i := range t.find(def.column("oid"), oid) {
-		meant, ok := x.inPath("pg_catalog.pg_class", "relname", "relnamespace", text(t.rows[i][def.column("relname")]))
+		meant, ok := x.inPath(table, nameCol, schemaCol, text(t.rows[i][def.column(nameCol)]))
 		return ok && meant == oid
 	}
 	return nil
@@ -199,6 +204,9 @@ func addSchemas(f map[string]function) {
 			}
 		}
 		return int64(0), nil
+	}}
+	f["pg_type_is_visible"] = function{result: boolOID, args: []uint32{pgtype.OIDOID}, least: 1, most: 1, call: func(x *execution, a []Value) (Value, error) {
+		return x.visibleIn("pg_catalog.pg_type", "typname", "typnamespace", a[0]), nil
 	}}
 	f["pg_table_is_visible"] = function{result: boolOID, args: []uint32{pgtype.OIDOID}, least: 1, most: 1, call: func(x *execution, a []Value) (Value, error) {
 		return x.visible(a[0]), nil

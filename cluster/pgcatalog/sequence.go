@@ -25,7 +25,7 @@ type sequence struct {
 // owned is the sequence that stands for a table's own numbers; nil: none takes them.
 func (r *Relation) owned() *sequence {
 	for i, n := range r.Numbered {
-		if n.Kind == "" || n.Sequence != "" {
+		if n.Kind == "" || n.Sequence != "" || r.Columns[i].Name == syntax.RowColumn {
 			continue
 		}
 		q := &sequence{oid: sequenceOIDs + int64(r.ID%oidRange), of: r, column: i, kind: n.Kind, Sequence: Sequence{

@@ -3,8 +3,6 @@ package pgcatalog
 import (
 	"slices"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
 	"github.com/millrace/millrace/record"
 )
 
@@ -40,6 +38,14 @@ func (x *execution) userTypes() []UserType {
 
 // arrayOfUserType is the number of the type of arrays of a type that somebody has made.
 func arrayOfUserType(id uint64) int64 { return rowArrayOIDs + int64(id%oidRange) }
+
+// UserElement returns the element type of an array of a user-defined type, or 0 for any other type.
+func UserElement(array uint32) uint32 {
+	if array < rowArrayOIDs || array >= rowArrayOIDs+oidRange {
+		return 0
+	}
+	return uint32(OID(uint64(array - rowArrayOIDs)))
+}
 
 // relation is the type as something that is in a schema and has an owner.
 func (t *UserType) relation() *Relation { return &Relation{ID: t.ID, Name: t.Name, Schema: t.Schema} }
@@ -81,14 +87,22 @@ func fillOwnTypes(x *execution, add func(row)) {
 
 func fillUserTypes(x *execution, add func(row)) {
 	for _, t := range x.userTypes() {
-		r := functionsOfTypes[pgtype.TextOID].set(row{
+		r := enumFunctions.set(row{
 			"oid": OID(t.ID), "typname": t.Name, "typnamespace": t.relation().namespace(), "typowner": x.rights.ownerOf(t.relation()), "typlen": int64(4), "typtype": "e",
 			"typcategory": "E", "typisdefined": true, "typdelim": ",", "typarray": arrayOfUserType(t.ID), "typalign": "i", "typstorage": "p", "typtypmod": int64(-1),
 		})
 		if !t.Enum {
 			base, mod := TypeOf(t.Base)
-			r = functionsOfTypes[base].set(r)
+			if t.Base.Type.IsArray() {
+				arrayFunctions.set(r)
+			} else if t.Base.Declared.Enum == nil {
+				functionsOfTypes[base].set(r)
+			}
+			r["typinput"], r["typreceive"] = domainFunctions.oids[0], domainFunctions.oids[2]
 			r["typtype"], r["typcategory"], r["typbasetype"], r["typtypmod"], r["typnotnull"], r["typlen"] = "d", categoryOf(base), int64(base), int64(mod), t.NotNull, int64(-1)
+			if categoryOf(base) == "S" {
+				r["typcollation"] = int64(defaultCollation)
+			}
 			if t.Default != "" {
 				r["typdefault"] = t.Default
 			}

@@ -3024,6 +3024,7 @@ type PlainViewDef struct {
 	Reads         []*Former              `protobuf:"bytes,6,rep,name=reads,proto3" json:"reads,omitempty"`
 	Comments      map[string]string      `protobuf:"bytes,7,rep,name=comments,proto3" json:"comments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as a StreamDef's
 	Temporary     *Session               `protobuf:"bytes,8,opt,name=temporary,proto3" json:"temporary,omitempty"`                                                                         // of a temporary view: the session that it ends with
+	Reported      []string               `protobuf:"bytes,12,rep,name=reported,proto3" json:"reported,omitempty"`                                                                          // for each column, the declaration that queries report instead of its own, or empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3110,6 +3111,13 @@ func (x *PlainViewDef) GetComments() map[string]string {
 func (x *PlainViewDef) GetTemporary() *Session {
 	if x != nil {
 		return x.Temporary
+	}
+	return nil
+}
+
+func (x *PlainViewDef) GetReported() []string {
+	if x != nil {
+		return x.Reported
 	}
 	return nil
 }
@@ -3591,7 +3599,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\tcondition\x18\x03 \x01(\tR\tcondition\x12\x17\n" +
 	"\afrom_us\x18\x04 \x01(\x03R\x06fromUs\x12\x19\n" +
 	"\buntil_us\x18\x05 \x01(\x03R\auntilUs\x12\x18\n" +
-	"\acomment\x18\x06 \x01(\tR\acomment\"\x8e\x03\n" +
+	"\acomment\x18\x06 \x01(\tR\acomment\"\xaa\x03\n" +
 	"\fPlainViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3601,7 +3609,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"depends_on\x18\x05 \x03(\x04R\tdependsOn\x122\n" +
 	"\x05reads\x18\x06 \x03(\v2\x1c.millrace.internal.v1.FormerR\x05reads\x12L\n" +
 	"\bcomments\x18\a \x03(\v20.millrace.internal.v1.PlainViewDef.CommentsEntryR\bcomments\x12;\n" +
-	"\ttemporary\x18\b \x01(\v2\x1d.millrace.internal.v1.SessionR\ttemporary\x1a;\n" +
+	"\ttemporary\x18\b \x01(\v2\x1d.millrace.internal.v1.SessionR\ttemporary\x12\x1a\n" +
+	"\breported\x18\f \x03(\tR\breported\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +

@@ -19,19 +19,19 @@ var elementOIDs = func() map[uint32]uint32 {
 }()
 
 // decodeBinaryArray reads what appendArray writes. Lower bounds are passed over: all arrays begin at 1.
-func decodeBinaryArray(oid uint32, b []byte) (record.Value, error) {
+// The elements must be labeled with the type want, and are decoded as the type as.
+func decodeBinaryArray(want, as uint32, b []byte) (record.Value, error) {
 	bad := fault.SQL(fault.Invalid, "22P03", "incorrect binary data format of an array")
-	want := elementOIDs[oid]
-	elem := typeOf(want)
+	elem := typeOf(as)
 	v := record.Value{Type: record.ArrayOf(elem)}
 	switch {
 	case elem == record.Unknown:
-		return v, fault.SQL(fault.Unsupported, "0A000", "parameters of type %d in the binary format are not supported; send text", oid)
+		return v, fault.SQL(fault.Unsupported, "0A000", "arrays of type %d in the binary format are not supported; send text", want)
 	case len(b) < 12:
 		return v, bad
 	}
 	ndims, got := binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[8:])
-	if got != want {
+	if got != want && (elem != record.JSONB || typeOf(got) != elem) {
 		return v, fault.SQL(fault.Invalid, "42804", "binary data has array element type %d instead of expected %d", got, want)
 	}
 	b = b[12:]
@@ -63,7 +63,7 @@ func decodeBinaryArray(oid uint32, b []byte) (record.Value, error) {
 		if size < 0 || int(size) > len(b) {
 			return v, bad
 		}
-		e, err := decodeBinary(want, b[:size])
+		e, err := decodeBinary(as, b[:size])
 		if err != nil {
 			return v, err
 		}

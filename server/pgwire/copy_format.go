@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -246,8 +245,7 @@ func (in *copyInput) binaryFields(fields [][]byte) error {
 			continue
 		}
 		in.bytes += len(f) + 8
-		oid, _ := pgcatalog.TypeOf(in.cols[i])
-		v, err := decodeBinary(oid, f)
+		v, err := decodeBinaryAs(in.cols[i], f)
 		if err != nil {
 			return in.at(i, err)
 		}

@@ -100,7 +100,7 @@ func (c *conn) bind(m *pgproto3.Bind) error {
 		return err
 	}
 	for i, raw := range m.Parameters {
-		if b.args[i], err = decodeParameter(p.params[i], codes.of(i), raw, c.sess.Locale()); err != nil {
+		if b.args[i], err = c.parameter(p.params[i], codes.of(i), raw); err != nil {
 			return err
 		}
 	}
@@ -241,4 +241,14 @@ func (c *conn) closeNamed(m *pgproto3.Close) error {
 	}
 	c.send(&pgproto3.CloseComplete{})
 	return nil
+}
+
+// parameter is decodeParameter for a type that may also be an enum or a domain.
+func (c *conn) parameter(oid uint32, format int16, raw []byte) (record.Value, error) {
+	if format == binaryFormat && raw != nil && typeOf(oid) == record.Unknown {
+		if f, ok := c.sess.UserType(oid); ok {
+			return decodeBinaryAs(f, raw)
+		}
+	}
+	return decodeParameter(oid, format, raw, c.sess.Locale())
 }

@@ -92,6 +92,8 @@ type State interface {
 	Discard(ctx context.Context, what string) error
 	// CatalogVersion returns a value that is equal to one it has returned before as long as no relation has changed since.
 	CatalogVersion() any
+	// UserType describes the values of an enum, a domain or an array of them.
+	UserType(oid uint32) (record.Field, bool)
 	// Parse splits a text into statements, which nobody may change. runs says that they are run as they are: they may have values for parameters that the text
 	// hasn't. cut is told of each name of which only the beginning counts.
 	Parse(text string, runs bool, cut func(name, left string)) ([]syntax.Statement, error)

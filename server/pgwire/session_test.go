@@ -275,3 +275,5 @@ func speakTo(t *testing.T, b *memoryBackend, said []byte) []byte {
 	}
 	return c.out
 }
+
+func (s *memorySession) UserType(uint32) (record.Field, bool) { return record.Field{}, false }

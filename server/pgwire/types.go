@@ -1,6 +1,8 @@
 package pgwire
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"math"
 	"strconv"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/record"
@@ -19,6 +22,9 @@ const (
 	textFormat   = 0
 	binaryFormat = 1
 )
+
+// jsonbVersion precedes the text of a JSONB value in the binary format. A JSON value has no such byte.
+const jsonbVersion = 1
 
 // epoch2000 is PostgreSQL's epoch in microseconds of Unix's.
 const epoch2000 = 946_684_800_000_000
@@ -192,7 +198,10 @@ func appendBinary(dst []byte, c *record.Column, i int, oid uint32) ([]byte, erro
 	case record.Numeric:
 		return appendNumeric(dst, string(c.At(i)))
 	case record.JSONB:
-		return append(append(dst, 1), c.At(i)...), nil
+		if oid != pgtype.JSONOID {
+			dst = append(dst, jsonbVersion)
+		}
+		return append(dst, c.At(i)...), nil
 	case record.Text, record.Bytea, record.UUID, record.MACAddr, record.Geometry:
 		return append(dst, c.At(i)...), nil
 	case record.Inet, record.CIDR:
@@ -201,7 +210,7 @@ func appendBinary(dst []byte, c *record.Column, i int, oid uint32) ([]byte, erro
 		return appendRecord(dst, c.At(i))
 	}
 	if c.Type.IsArray() {
-		return appendArray(dst, c.Type.Elem(), c.At(i), elementOIDs[oid])
+		return appendArray(dst, c.Type.Elem(), c.At(i), cmp.Or(elementOIDs[oid], pgcatalog.UserElement(oid)))
 	}
 	return record.AppendText(dst, c, i), nil
 }
@@ -353,6 +362,17 @@ func textParameter(oid uint32, text string, l *record.Locale) (record.Value, err
 	return v, err
 }
 
+// decodeBinaryAs decodes a value for a column or a parameter of a known type. The binary form of an enum is its label.
+func decodeBinaryAs(f record.Field, b []byte) (record.Value, error) {
+	switch oid, _ := pgcatalog.TypeOf(f); {
+	case f.Declared.Enum == nil:
+		return decodeBinary(oid, b)
+	case f.Type.IsArray():
+		return decodeBinaryArray(pgcatalog.UserElement(oid), pgtype.TextOID, b)
+	}
+	return decodeBinary(pgtype.UnknownOID, b)
+}
+
 func decodeBinary(oid uint32, b []byte) (record.Value, error) {
 	want := func(n int) error {
 		if len(b) != n {
@@ -456,13 +476,11 @@ func decodeBinaryBytes(oid uint32, b []byte) (record.Value, error) {
 		return record.ParseText(record.Numeric, text)
 	case pgtype.ByteaOID:
 		return record.Value{Type: record.Bytea, Bytes: append([]byte{}, b...)}, nil
-	case pgtype.JSONBOID:
-		if len(b) == 0 || b[0] != 1 {
+	case pgtype.JSONBOID, pgtype.JSONOID: // they are one type here, so a client may know a column as either
+		if len(b) > 0 && b[0] != jsonbVersion && b[0] < '\t' {
 			return record.Value{}, fault.SQL(fault.Invalid, "22P03", "unsupported jsonb version")
 		}
-		return record.ParseText(record.JSONB, string(b[1:]))
-	case pgtype.JSONOID:
-		return record.ParseText(record.JSONB, string(b))
+		return record.ParseText(record.JSONB, string(bytes.TrimPrefix(b, []byte{jsonbVersion})))
 	case pgtype.UUIDOID:
 		if len(b) != 16 {
 			return record.Value{}, fault.SQL(fault.Invalid, "22P03", "incorrect binary data format of uuid")
@@ -486,7 +504,7 @@ func decodeBinaryBytes(oid uint32, b []byte) (record.Value, error) {
 		return v, err
 	}
 	if elementOIDs[oid] != 0 {
-		return decodeBinaryArray(oid, b)
+		return decodeBinaryArray(elementOIDs[oid], elementOIDs[oid], b)
 	}
 	return record.Value{}, fault.SQL(fault.Unsupported, "0A000", "parameters of type %d in the binary format are not supported; send text", oid)
 }

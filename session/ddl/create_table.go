@@ -3,6 +3,7 @@ package ddl
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -178,7 +179,7 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 		def.Topic = &millracev1.Topic{Partitions: uint32(st.Partitions)}
 	}
 	log := &internalv1.StreamDef{Stream: def, Sql: st.Text(), NextNumber: st.FirstNumber()}
-	if err := ex.temp.registerTable(log, st.OnCommit); err != nil {
+	if err := cmp.Or(ex.temp.registerTable(log, st.OnCommit), ex.alter.nameKey(log, "")); err != nil {
 		return "", err
 	}
 	res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: log, IfNotExists: st.IfNotExists}}})
@@ -206,6 +207,15 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 	}}})
 	if back != nil {
 		return "", fault.Wrap(fault.KindOf(err), err, "table %q was created but could not be filled; drop it", def.Name)
+	}
+	// A NULL among the GROUP BY columns is valid in the query, but not in the primary key that was derived from them.
+	if f, ok := errors.AsType[*fault.Error](err); ok && f.GetSQLState() == "23502" && st.Key == nil && def.PrimaryKey[0] != syntax.RowColumn {
+		if err := out.Notice("00000", fmt.Sprintf("table %q has no primary key, because the key of its query contains NULL", def.Name)); err != nil {
+			return "", err
+		}
+		keyless := *st
+		keyless.Key = []string{}
+		return ex.CreateTableAs(ctx, &keyless, out)
 	}
 	return "", err
 }

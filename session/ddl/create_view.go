@@ -180,8 +180,9 @@ func createViewCommand(c *internalv1.CreateView) *internalv1.Command {
 
 // checkedView is a plain view whose query was checked.
 type checkedView struct {
-	columns record.Schema
-	depends []uint64
+	columns  record.Schema
+	reported []string
+	depends  []uint64
 }
 
 func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainView, out result.Output) (string, error) {
@@ -196,7 +197,7 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (checkedView, error) {
 			columns, depends, err := sql.CheckPlainView(st, c)
-			return checkedView{columns, depends}, err
+			return checkedView{columns, sql.ReportedByView(st, c), depends}, err
 		})
 		if err != nil {
 			return err
@@ -206,6 +207,9 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 		}
 		def := &internalv1.PlainViewDef{Name: st.Name, Sql: st.Text(), Columns: catalogcache.ColumnsOf(v.columns), DependsOn: v.depends}
 		ex.keepDeclared(def)
+		if catalog.Upgraded(ex.catalog.Snapshot().State) {
+			def.Reported = v.reported
+		}
 		if def.Temporary, err = ex.temp.register(def.Name, ""); err != nil {
 			return err
 		}

@@ -55,7 +55,9 @@ func Select(a *tree.Analysis, q *tree.Query) (*plan.Plan, error) {
 	arranged := len(q.Sort) > 0 || q.Cut()
 	var key, order []int
 	if a.ByKey && !arranged {
-		key = tableKey(q.Rel)
+		if key = tableKey(q.Rel); key == nil && a.Systems {
+			key = attributeOrder(q.Rel)
+		}
 		need.AddAll(key)
 	}
 	var out *plan.Plan
@@ -111,6 +113,26 @@ func tableKey(r *tree.Rel) []int {
 		return keyOfRows(sc)
 	}
 	return nil
+}
+
+// attributeOrder returns the columns that order a join with pg_attribute by position. Drivers such as ADBC list a table's columns without ORDER BY.
+func attributeOrder(r *tree.Rel) (order []int) {
+	switch r.Kind {
+	case tree.RelScan:
+		for i, name := range r.Scan.Names {
+			if r.Scan.Kind == plan.ScanSystem && (name == "attrelid" || name == "attnum") {
+				order = append(order, r.Scan.Cols[i])
+			}
+		}
+	case tree.RelFilter, tree.RelExtend, tree.RelJoin:
+		for _, in := range r.In {
+			if order = attributeOrder(in); order != nil && slices.Contains(r.Outs(), order[0]) {
+				return order
+			}
+		}
+		return nil
+	}
+	return order
 }
 
 func keyOfRows(sc *tree.ScanRel) (key []int) {

@@ -243,6 +243,9 @@ func (c *converter) operator(a *pgquery.A_Expr) (Expr, error) {
 
 // rangeTest converts IN and BETWEEN.
 func (c *converter) rangeTest(a *pgquery.A_Expr, pos At, op string) (Expr, error) {
+	if holds, ok := pageRange(a); ok {
+		return &Constant{At: pos, Kind: LitBool, Text: holds}, nil
+	}
 	arg, err := c.expr(a.Lexpr)
 	if err != nil {
 		return nil, err

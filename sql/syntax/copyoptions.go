@@ -98,6 +98,9 @@ func (c *cursor) copyOption(o *copyOptions, listed bool) error {
 // copyWord returns the option's name as a list has it, and stays at its last word: FORCE NOT NULL is force_not_null.
 func (c *cursor) copyWord(listed bool) string {
 	word := c.word(c.i)
+	if listed && word == "" && !c.done() && c.tokens[c.i].tok == pgquery.Token_IDENT {
+		return identifier(c.text(c.i))
+	}
 	if listed || word != "force" {
 		return word
 	}
@@ -113,19 +116,12 @@ func (c *cursor) copyWord(listed bool) string {
 
 func (c *cursor) copyFormat(o *copyOptions) error {
 	c.i++
-	format := CopyFormat(c.word(c.i))
-	if format == "" && !c.done() && c.tokens[c.i].tok == pgquery.Token_SCONST {
-		v, err := c.stringValue(c.tokens[c.i])
-		if err != nil {
-			return err
-		}
-		format = CopyFormat(v)
-	}
-	if format != CopyText && format != CopyCSV && format != CopyBinary {
+	at := c.i
+	name, err := c.value()
+	if o.Format = CopyFormat(name); err != nil || o.Format != CopyText && o.Format != CopyCSV && o.Format != CopyBinary {
+		c.i = at
 		return c.expect("text, csv or binary")
 	}
-	o.Format = format
-	c.i++
 	return nil
 }
 
@@ -163,7 +159,7 @@ func (c *cursor) copyBoolean(listed bool, otherwise string) (bool, error) {
 }
 
 func (c *cursor) copyHeader(o *copyOptions, listed bool) (err error) {
-	if c.hasValue(listed) && (c.word(c.i) == "match" || LowerASCII(strings.Trim(c.text(c.i), "'")) == "match") {
+	if c.hasValue(listed) && (c.word(c.i) == "match" || LowerASCII(strings.Trim(c.text(c.i), `'"`)) == "match") {
 		c.i++
 		o.Header, o.HeaderMatch = true, true
 		return nil

@@ -8,7 +8,7 @@ import (
 // CreateTableAs is CREATE TABLE [IF NOT EXISTS] name [(columns)] [WITH (key = 'column, ...')] AS query [WITH [NO] DATA].
 type CreateTableAs struct {
 	CreateView
-	Key   []string // nil: what the planner knows to identify a row
+	Key   []string // nil: what the planner knows to identify a row; empty: none
 	KeyAt int
 	First int64
 
@@ -37,7 +37,9 @@ func (c *cursor) tableAs(ifNotExists bool) (*CreateTableAs, error) {
 			}
 			continue
 		}
-		t.KeyAt = o.ValueAt
+		if t.Key, t.KeyAt = []string{}, o.ValueAt; o.Value == "" {
+			continue
+		}
 		for _, name := range strings.Split(o.Value, ",") {
 			t.Key = append(t.Key, strings.TrimSpace(name))
 		}
