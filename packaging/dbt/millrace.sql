@@ -15,6 +15,13 @@
   {{ return(rows.columns[0].values() | list) }}
 {% endmacro %}
 
+{# Returns the name and the type of each column of a table. #}
+{% macro millrace_columns(relation) %}
+  {{ return(run_query(
+    "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped"
+    ~ " AND attrelid = to_regclass('" ~ (relation | string | replace("'", "''")) ~ "') ORDER BY attnum").rows) }}
+{% endmacro %}
+
 {# Runs statements that update an existing model, with the model's hooks, grants and descriptions. #}
 {% macro millrace_update(relation, statements) %}
   {{ run_hooks(pre_hooks, inside_transaction=false) }}
@@ -26,6 +33,18 @@
   {% do adapter.commit() %}
   {{ run_hooks(post_hooks, inside_transaction=false) }}
   {{ return({'relations': [relation]}) }}
+{% endmacro %}
+
+{# By default, a table gets the key of its query as its primary key. Later runs could then add neither a NULL nor a second row for a key. #}
+{% macro postgres__create_table_as(temporary, relation, sql) %}
+  {% if config.get('contract', {}).enforced %}
+    {{ dbt.postgres__create_table_as(temporary, relation, sql) }}
+  {% else %}
+    {{ config.get('sql_header') or '' }}
+    CREATE {{ 'TEMPORARY' if temporary }} TABLE {{ relation }} WITH (key = '') AS (
+      {{ sql }}
+    );
+  {% endif %}
 {% endmacro %}
 
 {# dbt calls this for a materialized view on --full-refresh. #}
@@ -53,12 +72,23 @@
   {% if not millrace_readers(existing) or not existing.is_table %}
     {{ return(materialization_table_default()) }}
   {% endif %}
-  {% set old = get_column_schema_from_query('SELECT * FROM ' ~ existing ~ ' WHERE false') %}
-  {% set new = get_column_schema_from_query(get_empty_subquery_sql(sql)) %}
-  {% if old | map(attribute='name') | list != new | map(attribute='name') | list or old | map(attribute='dtype') | list != new | map(attribute='dtype') | list %}
-    {% do millrace_require_no_readers(existing) %}
-  {% endif %}
-  {{ return(millrace_update(existing, 'DELETE FROM ' ~ existing ~ '; INSERT INTO ' ~ existing ~ ' (\n' ~ sql ~ '\n)')) }}
+  {# A table may store a column in a wider type than its query reports, so the comparison is with an empty table. #}
+  {% set contract = config.get('contract').enforced %}
+  {% if contract %}{% do get_assert_columns_equivalent(sql) %}{% endif %}
+  {% set probe = make_temp_relation(existing) %}
+  {% set query = get_empty_schema_sql(model.columns) if contract else sql %}
+  {% do run_query((config.get('sql_header') or '') ~ ' CREATE TEMPORARY TABLE ' ~ probe ~ ' AS (\n' ~ query ~ '\n) WITH NO DATA') %}
+  {% set old, new = millrace_columns(existing), millrace_columns(probe) %}
+  {% do run_query('DROP TABLE ' ~ probe) %}
+  {% if old | length != new | length %}{% do millrace_require_no_readers(existing) %}{% endif %}
+  {% for was, now in zip(old, new) %}
+    {# Earlier releases stored a sum of integers as numeric, and json as jsonb. #}
+    {% if was[0] != now[0] or was[1] != now[1] and [was[1], now[1]] not in [['numeric', 'bigint'], ['jsonb', 'json']] %}
+      {% do millrace_require_no_readers(existing) %}
+    {% endif %}
+  {% endfor %}
+  {% set rows = get_select_subquery(sql) if contract else sql %}
+  {{ return(millrace_update(existing, 'DELETE FROM ' ~ existing ~ '; INSERT INTO ' ~ existing ~ ' (\n' ~ rows ~ '\n)')) }}
 {% endmaterialization %}
 
 {# All other rebuilds begin by renaming or dropping the old relation. #}

@@ -1,2 +1,2 @@
-// Package tools runs the schema introspection of real database tools against Millrace and against PostgreSQL, and expects the same results.
+// Package tools runs real database tools against Millrace and against PostgreSQL, and expects the same results.
 package tools

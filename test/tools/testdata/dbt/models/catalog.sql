@@ -1,0 +1,2 @@
+{{ config(materialized='table') }}
+SELECT name, price, id FROM {{ source('shop', 'items') }}
