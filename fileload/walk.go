@@ -115,7 +115,7 @@ func (w *walker) open(s source) error {
 		if produced += int64(n); guarded && isBomb(produced, consumed) {
 			return 0, errBomb
 		}
-		if mayLookAhead && isSuspect(produced, consumed) {
+		if mayLookAhead && isSuspect(produced, consumed-int64(content.Size())) { // the decompressor has not used its whole buffer yet
 			mayLookAhead = false
 			if err := w.checkExpansion(s, guarded); err != nil {
 				return 0, err
@@ -160,7 +160,7 @@ func isSuspect(expanded, stored int64) bool {
 func (w *walker) checkExpansion(s source, guarded bool) error {
 	stored := io.NewSectionReader(s.data, 0, s.Size)
 	content, err := datafile.Open(stored, uint64(w.o.Memory))
-	for expanded := int64(0); err == nil; {
+	for expanded := int64(0); err == nil && expanded <= max(bombBytes, w.o.MaxBytes); {
 		var n int
 		n, err = content.Discard(chunkBytes)
 		consumed, _ := stored.Seek(0, io.SeekCurrent)

@@ -124,6 +124,7 @@ func ask(text string, src Source) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	rows.Cols = rows.Cols[:len(p.Output)] // the others are only for p.Order
 	var names []string
 	for i, f := range told.Output {
 		oid, _ := TypeOf(f)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"hash/crc32"
 	"slices"
+	"strings"
 )
 
 // RowShape is what the search for a header needs to know about a row.
@@ -17,8 +18,8 @@ type RowShape struct {
 	values int // numbers and dates
 
 	phrase    bool // the first cell has several words
-	label     bool // the first cell starts with # or ends with a colon
-	usualName bool // a cell is one of usualNames
+	label     bool // the first cell starts a comment or a code block, or ends with a colon
+	usualName bool // a cell has a usual column name
 	malformed error
 }
 
@@ -35,7 +36,11 @@ const (
 )
 
 // usualNames are far more common as column names than as values.
-var usualNames = []string{"id", "name", "firstname", "lastname", "fullname", "email", "emailaddress", "city", "country", "code", "category", "description", "type"}
+var usualNames = []string{"id", "email", "emailaddress", "city", "country", "code", "category", "description", "type"}
+
+func isUsualName(plain string) bool {
+	return strings.HasSuffix(plain, "name") || slices.Contains(usualNames, plain)
+}
 
 // Add appends a cell.
 func (s *RowShape) Add(column int, text []byte) {
@@ -44,12 +49,12 @@ func (s *RowShape) Add(column int, text []byte) {
 		return
 	}
 	if s.Empty() {
-		s.phrase, s.label = bytes.IndexByte(text, ' ') >= 0, text[0] == '#' && len(text) > 1 || text[len(text)-1] == ':'
+		s.phrase, s.label = bytes.IndexByte(text, ' ') >= 0, (text[0] == '#' || text[0] == '`') && len(text) > 1 || text[len(text)-1] == ':'
 	}
 	shape, gap := shapeOf(text), column-len(s.cells)
 	s.cells = append(append(s.cells, make([]cellShape, gap)...), shape)
 	s.sums = append(append(s.sums, make([]uint32, gap)...), crc32.ChecksumIEEE(text))
-	s.usualName = s.usualName || shape == cellText && len(text) < 16 && slices.Contains(usualNames, plainName(string(text)))
+	s.usualName = s.usualName || shape == cellText && len(text) < 16 && isUsualName(plainName(string(text)))
 	if s.filled++; shape >= cellYear {
 		s.values++
 	}
