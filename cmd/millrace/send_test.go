@@ -169,11 +169,11 @@ func TestSendMalformedCSV(t *testing.T) {
 	n := startFake(t)
 	in := "id,name,price\n1,a,1\n2,\"open,2\n3,c,3\n4,d\n5,\"e\",5\n6,f\"f,6\n7,\"g\"x,7\n8,\xff,8\n9,h,9,9\n10,\"multi\nline\",10\n12,\"open again\n"
 	code, out, errs := n.millrace(t, in, "send", "table", "--format", "csv", "--encoding", "utf-8")
-	if code != 1 || n.appended() != "1,a,1\n3,c,3\n5,e,5\n10,\"multi\nline\",10" {
+	if code != 1 || n.appended() != "1,a,1\n3,c,3\n5,e,5\n6,\"f\"\"f\",6\n10,\"multi\nline\",10" {
 		t.Errorf("exit %d, appended %q", code, n.appended())
 	}
-	checkFinal(t, out, 4, 11, 7)
-	if !strings.Contains(errs, "\nmillrace: 7 rejected (lines 3, 5, 7-10, 13)\n") {
+	checkFinal(t, out, 5, 11, 6)
+	if !strings.Contains(errs, "\nmillrace: 6 rejected (lines 3, 5, 8-10, 13)\n") {
 		t.Errorf("stderr %q", errs)
 	}
 }

@@ -1,6 +1,6 @@
 """Reads and writes the shop with ADBC."""
 
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 
 import pyarrow as pa
@@ -28,7 +28,7 @@ for name in RELATIONS:
 with step("parameters") as show:
     query(show, "SELECT id FROM items WHERE name = $1 AND id < $2 AND since = $3 AND active = $4 AND ratio < $5", "tea", 5, date(2025, 1, 31), True, 0.5)
 
-moment = datetime(2025, 1, 2, 3, 4, 5, 6, timezone.utc)
+moment = datetime(2025, 1, 2, 3, 4, 5, 6, UTC)
 frame = pa.table({
     "id": pa.array([1, 2], pa.int32()), "Small": pa.array([1, None], pa.int16()), "text": ["é", None], "long text": pa.array(["", "x"], pa.large_string()),
     "kind": pa.array(["a", "a"]).dictionary_encode(), "real": pa.array([0.5, None], pa.float32()), "double": [float("inf"), 1e-300], "flag": [True, None],
