@@ -1,0 +1,35 @@
+"""Writes the tables of tpch or tpcds as CSV files, and prints their columns, the queries and DuckDB's results as JSON."""
+
+import importlib.util
+import json
+import sys
+from pathlib import Path
+
+import duckdb
+
+suite, directory = sys.argv[1], Path(sys.argv[2])
+
+db = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
+package = importlib.util.find_spec("duckdb_extension_" + suite).submodule_search_locations[0]
+db.load_extension(str(next(Path(package).rglob(suite + ".duckdb_extension"))))
+db.execute("SET enable_progress_bar = false")
+db.execute("CALL dbgen(sf = 0.01)" if suite == "tpch" else "CALL dsdgen(sf = 0.01)")
+# These settings select PostgreSQL's behavior where the dialects differ.
+db.execute("SET default_null_order = 'nulls_last_on_asc_first_on_desc'")
+db.execute("SET integer_division = true")
+
+tables = []
+for (name,) in db.execute("SHOW TABLES").fetchall():
+    path = str(directory / f"{name}.csv")
+    db.execute(f"COPY {name} TO '{path}' (HEADER false)")
+    columns = [f"{column[0]} {column[1]}" for column in db.execute(f"DESCRIBE {name}").fetchall()]
+    tables.append({"name": name, "columns": columns, "path": path})
+
+queries = []
+for number, text in db.execute(f"FROM {suite}_queries()").fetchall():
+    result = db.execute(text)
+    rows = [[None if value is None else str(value) for value in row] for row in result.fetchall()]
+    floats = [str(column[1]) in ("DOUBLE", "FLOAT") for column in result.description]
+    queries.append({"number": number, "text": text, "floats": floats, "rows": rows})
+
+json.dump({"tables": tables, "queries": queries}, sys.stdout)
