@@ -96,7 +96,7 @@ func (f *Fragment) marksOf(i int, tick ids.Tick, marks Marks) Marks {
 		return NoMarks
 	case f.clocks[i] == clockTicks:
 		now := plan.NowAt(int64(tick))
-		return Marks{now, now}
+		return Marks{Watermark: now, Horizon: now}
 	case f.clocks[i] == clockRetained:
 		marks.Horizon = min(max(marks.Horizon, f.retain.cutoff), marks.Watermark)
 	case f.clocks[i] == clockCutoff:
@@ -127,3 +127,6 @@ func later(at, duration int64) int64 {
 	}
 	return at + duration
 }
+
+// earlier returns a time minus a duration that is not negative, or NoWatermark if the difference overflows.
+func earlier(at, duration int64) int64 { return max(at, NoWatermark+duration) - duration }

@@ -10,6 +10,7 @@ import (
 type dropLate struct {
 	time, watermark int
 	event           int // or -1: rows without a time are kept
+	ties            bool
 	out             *link
 	errs            *expr.Faults
 	rows            []int32
@@ -34,7 +35,7 @@ func newDropLate(b *builder) (operator, error) {
 		}
 	}
 	b.out.distinct, b.out.ordered = b.in.distinct, b.in.ordered
-	return &dropLate{time: p.Time, watermark: p.Watermark, event: p.Event - 1, out: b.out, errs: b.errs}, nil
+	return &dropLate{time: p.Time, watermark: p.Watermark, event: p.Event - 1, ties: p.Ties, out: b.out, errs: b.errs}, nil
 }
 
 func (d *dropLate) push(in *record.Delta) error {
@@ -54,7 +55,7 @@ func (d *dropLate) push(in *record.Delta) error {
 				d.errs.LeaveOut(errNoWindowTime, in.Appears(i))
 			}
 			continue
-		case overdue(at, marks, i):
+		case lateRow(at, marks, i, d.ties):
 			d.errs.Late(appearing(in, i))
 			continue
 		}
@@ -65,6 +66,11 @@ func (d *dropLate) push(in *record.Delta) error {
 	}
 	d.kept.Gather(in, d.rows, d.out.need)
 	return d.out.emit(&d.kept)
+}
+
+// lateRow reports whether a dropLate drops row i, whose time is at.
+func lateRow(at int64, marks *record.Column, i int, ties bool) bool {
+	return overdue(at, marks, i) && !(ties && at == marks.Ints[i])
 }
 
 func (d *dropLate) endTick(ids.Tick, Marks) error {

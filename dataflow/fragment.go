@@ -30,10 +30,26 @@ const NoWatermark = math.MinInt64
 type Marks struct {
 	Watermark int64 // windows that end at or below it are over
 	Horizon   int64 // no later row that counts is at or below it; at most Watermark
+	// Lagging says that a partition that was idle is active again, and is still behind Watermark. It has reached Slowest.
+	Lagging bool
+	Slowest int64
+}
+
+// forOrdering returns the times that an operator with plan.Match's Lag and PerKey works with. It processes the rows up to limit,
+// and can forget what only rows at or below floor would need.
+func (m Marks) forOrdering(lag int64, perKey bool) (limit, floor int64) {
+	limit, floor = m.Watermark, m.Watermark
+	if perKey {
+		if m.Lagging {
+			limit = m.Slowest
+		}
+		floor = min(m.Horizon, limit)
+	}
+	return earlier(limit, lag), earlier(floor, lag)
 }
 
 // NoMarks is the marks of a stage without event time.
-var NoMarks = Marks{NoWatermark, NoWatermark}
+var NoMarks = Marks{Watermark: NoWatermark, Horizon: NoWatermark}
 
 // maxOps bounds the operators of a stage: their state's keys begin with one byte that tells which.
 const maxOps = 256

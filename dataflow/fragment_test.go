@@ -393,8 +393,8 @@ func TestStateErrors(t *testing.T) {
 				return err
 			}
 			mark := value(t, record.TimestampTZ, "2024-01-01 00:01:00+00").Int + int64(i)*testWindow
-			if _, err := f.EndTick(ids.Tick(i+1), Marks{mark, mark}); err != nil {
-				if _, again := f.EndTick(ids.Tick(i+2), Marks{mark, mark}); again != err {
+			if _, err := f.EndTick(ids.Tick(i+1), Marks{Watermark: mark, Horizon: mark}); err != nil {
+				if _, again := f.EndTick(ids.Tick(i+2), Marks{Watermark: mark, Horizon: mark}); again != err {
 					t.Fatalf("after %v, %v", err, again)
 				}
 				return err

@@ -100,7 +100,7 @@ func mustPush(t testing.TB, f *Fragment, op int, d *record.Delta) {
 
 func mustEnd(t testing.TB, f *Fragment, tick ids.Tick, watermark int64) *record.Delta {
 	t.Helper()
-	d, err := f.EndTick(tick, Marks{watermark, watermark})
+	d, err := f.EndTick(tick, Marks{Watermark: watermark, Horizon: watermark})
 	if err != nil {
 		t.Fatal(err)
 	}

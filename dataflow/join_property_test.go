@@ -284,7 +284,7 @@ func TestJoinMatchesModel(t *testing.T) {
 					lo = hi
 				}
 			}
-			d, err := f.EndTick(ids.Tick(i+1), Marks{tick.horizon, tick.horizon})
+			d, err := f.EndTick(ids.Tick(i+1), Marks{Watermark: tick.horizon, Horizon: tick.horizon})
 			if err != nil {
 				t.Fatal(err)
 			}

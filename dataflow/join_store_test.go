@@ -39,7 +39,7 @@ func TestJoinExtends(t *testing.T) {
 				for s := range 2 {
 					mustPush(t, f, s, deltaOf(w.schema, tick.rows[s]))
 				}
-				if _, err := f.EndTick(ids.Tick(i+1), Marks{tick.horizon, tick.horizon}); err != nil {
+				if _, err := f.EndTick(ids.Tick(i+1), Marks{Watermark: tick.horizon, Horizon: tick.horizon}); err != nil {
 					t.Fatal(err)
 				}
 				err := states[n].Scan(nil, nil, func(key, value []byte) (bool, error) {

@@ -62,7 +62,7 @@ func TestJoinShortened(t *testing.T) {
 				}
 			}
 			for n, f := range frags {
-				d, err := f.EndTick(ids.Tick(i+1), Marks{tick.horizon, tick.horizon})
+				d, err := f.EndTick(ids.Tick(i+1), Marks{Watermark: tick.horizon, Horizon: tick.horizon})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -15,6 +15,7 @@ type late struct {
 	tumbling        tumble    // of LateOfTumble
 	windows         windowing // of LateOfHop
 	gap             int64     // of LateOfSession
+	ties            bool      // of LateOfDropLate
 	out             *link
 	need            []bool // of the input's columns
 	rows            []int32
@@ -45,7 +46,7 @@ func newLate(b *builder) (operator, error) {
 			return nil, defect("operator %d declares window column %s with invalid type %s", b.index, f.Name, f.Type)
 		}
 	}
-	l := &late{of: p.Of, time: p.Time, watermark: p.Watermark, gap: p.Size, out: b.out, need: b.out.need[:n]}
+	l := &late{of: p.Of, time: p.Time, watermark: p.Watermark, gap: p.Size, ties: p.Ties, out: b.out, need: b.out.need[:n]}
 	l.starts, l.ends = record.NewColumn(as, 0), record.NewColumn(as, 0)
 	var err error
 	switch {
@@ -85,7 +86,7 @@ func (l *late) span(at int64, marks *record.Column, i int) (start, end int64, ok
 		}
 		return at, at + l.gap, overdue(at+l.gap, marks, i)
 	}
-	return 0, 0, overdue(at, marks, i)
+	return 0, 0, lateRow(at, marks, i, l.ties)
 }
 
 func (l *late) push(in *record.Delta) error {

@@ -19,10 +19,11 @@ import (
 // order, and each key's search is loaded, advanced over its rows and stored again.
 //
 // State:
-//   - (op, matchPassed) is the time up to which the operator has advanced.
+//   - (op, matchPassed) is the time up to which the operator has advanced for all keys.
 //   - (op, matchWaiting, ...) is the rows that wait, under the lowest time of each block; see heldBlocks.
 //   - (op, matchTimers, time, keys) says that a partial match of the key may expire at that time.
-//   - (op, matchKeys, keys) is the time of the key's timer, its matchSearch, and the tail of its matchRows.
+//   - (op, matchCleanups, time, keys) is such a timer that waits for the horizon instead of the watermark.
+//   - (op, matchKeys, keys) is the time of the key's timer, with PerKey the timer's space and closed, then its matchSearch, and the tail of its matchRows.
 //   - (op, matchSegments, ...) belongs to matchRows.
 type matcher struct {
 	plan   *plan.Match
@@ -35,13 +36,20 @@ type matcher struct {
 	rows   matchRows
 	output *matchOutput
 
-	pending *gathered // the tick's rows, and waiting rows that were read
-	waiting heldBlocks
-	timers  waiting
-	timer   int64 // of the current key, or noDeadline
-	stored  bool  // the current key has an entry
-	// passed is the time of the latest row or expiry. The watermark cannot serve instead: the operator is not called
-	// in every tick in which that rises.
+	pending      *gathered // the tick's rows, and waiting rows that were read
+	waiting      heldBlocks
+	timers       waiting
+	cleanups     waiting
+	limit, floor int64 // of the tick; see Marks.forOrdering
+	advanced     bool  // some key has advanced in the tick
+
+	// These describe the current key.
+	timer  matchTimer
+	closed int64 // with PerKey, the time up to which it has advanced
+	stored bool  // it has an entry
+
+	// passed is the time of the latest row or expiry, but at most floor. The marks cannot serve instead: the operator is not
+	// called in every tick in which they rise.
 	passed     int64
 	phase      *Phase
 	unfinished bool // the last tick has left rows of the backfill that are due
@@ -60,6 +68,7 @@ const (
 	matchTimers
 	matchKeys
 	matchSegments
+	matchCleanups
 )
 
 const (
@@ -81,7 +90,8 @@ func newMatcher(b *builder) (operator, error) {
 	m := &matcher{
 		plan: p, index: b.index, keep: b.keep, state: b.env.State, errs: b.errs, phase: b.phase, time: -1, passed: NoWatermark, order: slices.Clone(p.Order),
 		pending: newGathered(b.env.Room, schema, allNeeded(schema)), waiting: heldBlocks{waiting: newWaiting(b, matchWaiting), schema: schema}, timers: newWaiting(b, matchTimers),
-		rows: matchRows{state: b.env.State, cols: slices.Concat(p.Keys, p.AggregateColumns), old: record.NewDelta(schema, 0)},
+		cleanups: newWaiting(b, matchCleanups),
+		rows:     matchRows{state: b.env.State, cols: slices.Concat(p.Keys, p.AggregateColumns), old: record.NewDelta(schema, 0)},
 	}
 	if p.Timed {
 		m.time = p.Order[0].Col
@@ -152,10 +162,7 @@ func (m *matcher) recover() error {
 			return errMatchState()
 		}
 	}
-	if err := m.waiting.findDue(); err != nil {
-		return err
-	}
-	return m.timers.findDue()
+	return cmp.Or(m.waiting.findDue(), m.timers.findDue(), m.cleanups.findDue())
 }
 
 func (m *matcher) push(in *record.Delta) error {
@@ -168,7 +175,7 @@ func (m *matcher) push(in *record.Delta) error {
 		case m.time >= 0 && in.Cols[m.time].Null(i):
 			m.errs.LeaveOut(errNoMatchTime, in.Weight(i))
 		case m.keep && in.Cols[m.time].Ints[i] <= m.passed:
-			m.errs.Late(in.Weight(i))
+			m.errs.Overtaken(overtaken{in.Cols[m.time].Ints[i], overtakenInMatch}, in.Weight(i))
 		case in.Weight(i) > plan.MaxMatchRows:
 			return fault.SQL(fault.TooLarge, "54000", "the input of MATCH_RECOGNIZE has a row more than %d times; remove duplicates with DISTINCT", plan.MaxMatchRows)
 		default:
@@ -194,17 +201,18 @@ func (m *matcher) nextDue() (watermark int64, ok bool) {
 func (m *matcher) backlog() bool { return m.unfinished }
 
 func (m *matcher) endTick(tick ids.Tick, marks Marks) error {
-	passed, limit := m.passed, max(marks.Watermark, NoWatermark+m.plan.Lag)-m.plan.Lag
-	if !m.keep {
-		limit = noDeadline
+	passed := m.passed
+	m.limit, m.floor = marks.forOrdering(m.plan.Lag, m.plan.PerKey)
+	if m.advanced = false; !m.keep {
+		m.limit = noDeadline
 	}
-	if err := m.release(limit); err != nil {
+	if err := m.release(m.limit); err != nil {
 		return err
 	}
 	if err := m.hold(tick); err != nil {
 		return err
 	}
-	if err := m.fireTimers(limit); err != nil {
+	if err := m.fireTimers(); err != nil {
 		return err
 	}
 	if err := m.output.flush(); err != nil {
@@ -346,6 +354,9 @@ func (m *matcher) processKey(rows []int32) error {
 	if err := m.load(m.buf); err != nil {
 		return err
 	}
+	for ; m.stored && len(rows) > 0 && in.Cols[m.time].Ints[rows[0]] <= m.closed; rows = rows[1:] {
+		m.errs.Overtaken(overtaken{in.Cols[m.time].Ints[rows[0]], overtakenInMatch}, 1)
+	}
 	m.rows.batch, m.rows.fresh = in, rows
 	work := 0
 	for k, i := range rows {
@@ -359,7 +370,7 @@ func (m *matcher) processKey(rows []int32) error {
 		if err := m.search.advance(m.rows.base+int64(k), at, deadline); err != nil {
 			return err
 		}
-		m.passed = max(m.passed, at)
+		m.advanceTo(at)
 		if work += 1 + len(m.search.threads); work >= chunkRows { // lets the caller cancel
 			if work = 0; m.errs.Failed() != nil {
 				return m.errs.Failed()
@@ -376,33 +387,9 @@ func (m *matcher) processKey(rows []int32) error {
 	return m.search.resolve()
 }
 
-// fireTimers ends the partial matches that can take no row after a time.
-func (m *matcher) fireTimers(limit int64) error {
-	for !m.unfinished && m.timers.hasDue && m.timers.due <= limit {
-		var keys [][]byte
-		err := m.timers.pop(limit, func(key, _ []byte) (bool, error) {
-			keys = append(keys, bytes.Clone(key[min(timeKeyBytes, len(key)):]))
-			return len(keys) < chunkRows, nil
-		})
-		if err != nil {
-			return err
-		}
-		for _, key := range keys {
-			m.passed = max(m.passed, limit)
-			if err := m.load(key); err != nil {
-				return err
-			}
-			m.timer = noDeadline
-			m.search.expire(limit)
-			if err := m.search.resolve(); err != nil {
-				return err
-			}
-			if err := m.save(); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+// advanceTo records that the current key can take no more rows up to a time.
+func (m *matcher) advanceTo(at int64) {
+	m.closed, m.passed, m.advanced = max(m.closed, at), max(m.passed, min(at, m.floor)), true
 }
 
 // load makes a key the current one.
@@ -411,12 +398,14 @@ func (m *matcher) load(key []byte) error {
 	m.search.reset()
 	m.rows.reset(m.index, key)
 	value, ok, err := m.state.Get(m.key)
-	if m.timer, m.stored = noDeadline, ok; err != nil || !ok {
+	if m.timer, m.closed, m.stored = noMatchTimer, NoWatermark, ok; err != nil || !ok {
 		return err
 	}
 	m.entry = append(m.entry[:0], value...)
 	in := stateReader{src: m.entry}
-	m.timer = in.int()
+	if m.timer.at = in.int(); m.plan.PerKey {
+		m.timer.space, m.closed = in.int(), in.int()
+	}
 	if m.search.decode(&in); in.failed {
 		return errMatchState()
 	}
@@ -425,35 +414,25 @@ func (m *matcher) load(key []byte) error {
 
 // save stores the current key, or deletes it if nothing of it is needed any more.
 func (m *matcher) save() (err error) {
-	keep, deadline := m.rows.end(), int64(noDeadline)
+	keep := m.rows.end()
 	if len(m.search.attempts) > 0 {
-		keep, deadline = m.search.attempts[0].start, m.search.attempts[0].deadline
+		keep = m.search.attempts[0].start
 	}
 	keep -= m.search.refs.behind
-	// Deadlines only rise. A timer that is too early is left as it is, and is renewed when it fires.
-	if (m.timer == noDeadline) != (deadline == noDeadline) {
-		if err := m.setTimer(deadline); err != nil {
-			return err
-		}
+	if err := m.setTimer(m.nextTimer()); err != nil {
+		return err
 	}
-	if m.buf, err = m.rows.save(m.search.encode(binary.AppendVarint(m.buf[:0], m.timer)), keep); err != nil {
+	if m.buf = binary.AppendVarint(m.buf[:0], m.timer.at); m.plan.PerKey {
+		m.buf = binary.AppendVarint(binary.AppendVarint(m.buf, m.timer.space), m.closed)
+	}
+	if m.buf, err = m.rows.save(m.search.encode(m.buf), keep); err != nil {
 		return err
 	}
 	switch {
-	case keep < m.rows.end():
+	case keep < m.rows.end() || m.timer != noMatchTimer:
 		return m.state.Set(m.key, m.buf)
 	case m.stored:
 		return m.state.Delete(m.key)
 	}
 	return nil
-}
-
-// setTimer gives the current key a timer if it has none, or removes the one that it has.
-func (m *matcher) setTimer(deadline int64) error {
-	m.buf = append(m.timers.timeKey(m.buf[:0], min(m.timer, deadline)), m.key[2:]...)
-	if m.timer = deadline; deadline == noDeadline {
-		return m.state.Delete(m.buf)
-	}
-	m.timers.note(deadline)
-	return m.state.Set(m.buf, nil)
 }

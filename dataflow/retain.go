@@ -163,7 +163,7 @@ func (r *retain) take(lo, hi int) error {
 			at := later(times.Ints[i], r.delay)
 			if at <= r.cutoff {
 				if !r.byTick { // no row is late by arrival time: the backfill has found one that is already too old
-					r.errs.Late(appearing(in, i))
+					r.errs.Overtaken(overtaken{times.Ints[i], overtakenRetained}, appearing(in, i))
 				}
 				continue
 			}

@@ -74,7 +74,7 @@ func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
 			d.ScanArgs(t, "horizon", &text)
 			horizon = value(t, record.TimestampTZ, strings.ReplaceAll(text, "_", " ")).Int
 		}
-		out, err := s.f.EndTick(ids.Tick(tick), Marks{watermark, horizon})
+		out, err := s.f.EndTick(ids.Tick(tick), Marks{Watermark: watermark, Horizon: horizon})
 		if err != nil {
 			return "error: " + err.Error()
 		}

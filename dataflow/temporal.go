@@ -386,7 +386,7 @@ func (v *versionJoin) joinKey(slot int, rows []int32) error {
 		version := v.validAt(at)
 		if until > at && v.validAt(until) != version {
 			// Dropped even if its version is still stored, which depends on when the view was created.
-			v.errs.Late(appearing(&v.left, int(i)))
+			v.errs.Overtaken(overtaken{at, overtakenVersion}, appearing(&v.left, int(i)))
 			v.late = append(v.late, i)
 			continue
 		}

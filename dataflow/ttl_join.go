@@ -31,7 +31,7 @@ func (e *expiringJoin) step(tick ids.Tick, rows []*gathered, now int64) error {
 			}
 		}
 	}
-	if err := e.join.endTick(tick, Marks{now, now}); err != nil {
+	if err := e.join.endTick(tick, Marks{Watermark: now, Horizon: now}); err != nil {
 		return err
 	}
 	return e.findNext()

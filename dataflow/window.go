@@ -26,6 +26,7 @@ type window struct {
 	merge    *consolidator
 	rows     *record.Delta // the tick's changes
 	expiry   *expiry
+	trim     *windowTrim // nil without plan.Window's Trim
 	tree     rowTree
 	part     windowPart
 	cut      windowCut
@@ -75,6 +76,11 @@ func newWindow(b *builder) (operator, error) {
 	if !w.all { // else all rows are read anyway
 		w.tree.sums = newPrefixes(b.index, w.funcs, w.part.cols, b.in.schema)
 	}
+	if p.Trim != nil {
+		var err error
+		w.trim, err = newWindowTrim(b)
+		return w, err
+	}
 	if p.Expire == nil {
 		return w, nil
 	}
@@ -115,7 +121,7 @@ func (w *window) endTick(_ ids.Tick, marks Marks) error {
 		w.funcs[i].held = 0
 	}
 	if w.merge.table.n > 0 {
-		if err := w.apply(); err != nil {
+		if err := w.apply(marks.Horizon); err != nil {
 			return err
 		}
 	}
@@ -126,7 +132,7 @@ func (w *window) endTick(_ ids.Tick, marks Marks) error {
 }
 
 // apply takes the tick's changes, partition by partition.
-func (w *window) apply() error {
+func (w *window) apply(horizon int64) error {
 	w.rows.Reset()
 	w.rows.Weights = w.rows.Weights[:0]
 	if w.rows.Weights == nil {
@@ -145,6 +151,11 @@ func (w *window) apply() error {
 		}
 		if err := w.change(prefix, w.changes[lo:hi]); err != nil {
 			return err
+		}
+		if w.trim != nil {
+			if err := w.trim.apply(&w.tree, prefix, horizon, hi-lo); err != nil {
+				return err
+			}
 		}
 		lo = hi
 	}

@@ -20,6 +20,7 @@ import (
 //
 // State: (op, 0) is discarded. (op, 1) is the waiting rows: see heldRows. (op, 2, ordered encoding of the keys) is a tail:
 // see windowTail. (op, 3) is timers, by event time, of tails that wait for the end of a RANGE frame or that can be deleted.
+// (op, 4) is timers of tails that the watermark has passed, and that wait for the horizon to be deleted.
 type finalWindow struct {
 	plan     *plan.Window
 	index    byte
@@ -30,15 +31,19 @@ type finalWindow struct {
 	folds    []*windowFunc // the running user-defined aggregates, whose summary is their state
 	keepsAll bool
 	behind   int64 // see plan.Window.RangeBehind
-	expires  bool  // tails are deleted once the watermark is that far past their last row
+	expires  bool  // tails are deleted once floor is that far past their last row
 	errs     *expr.Faults
 	phase    *Phase
 
-	tick   *gathered
-	held   heldRows
-	timers timers
-	// discarded is the highest time at which a row could reach a tail that was deleted. An idle partition of the stream can
-	// deliver such a row, because the watermark has advanced without it.
+	tick     *gathered
+	held     heldRows
+	timers   timers
+	cleanups timers
+	floor    int64 // of the tick; see Marks.forOrdering
+	lagging  bool  // see Marks
+	advanced bool  // some tail has advanced in the tick
+	// discarded is the highest time at which a row could reach a tail that was deleted. A view can deliver such a row,
+	// and without PerKey so can an idle partition.
 	discarded int64
 	more      bool // see backlog
 
@@ -63,7 +68,7 @@ const backlogRows = 16 * chunkRows
 
 func newFinalWindow(b *builder) (operator, error) {
 	p := b.op.Window
-	if len(p.Order) == 0 || p.Order[0].Desc {
+	if len(p.Order) == 0 || p.Order[0].Desc || p.Lag < 0 {
 		return nil, defect("operator %d emits final rows without an ascending time", b.index)
 	}
 	err := cmp.Or(b.sameSchema(len(p.Funcs)), b.timeColumn(p.Order[0].Col))
@@ -103,6 +108,9 @@ func newFinalWindow(b *builder) (operator, error) {
 	if w.timers, err = newTimers(b, 3); err != nil {
 		return nil, err
 	}
+	if w.cleanups, err = newTimers(b, 4); err != nil {
+		return nil, err
+	}
 	if _, err := loadInts(w.state, []byte{w.index, 0}, &w.discarded); err != nil {
 		return nil, err
 	}
@@ -115,33 +123,40 @@ func (w *finalWindow) backlog() bool { return w.more }
 
 func (w *finalWindow) nextDue() (int64, bool) {
 	if w.timers.hasDue && (!w.held.hasDue || w.timers.due < w.held.due) {
-		return w.timers.due, true
+		return later(w.timers.due, w.plan.Lag), true
 	}
-	return w.held.due, w.held.hasDue
+	return later(w.held.due, w.plan.Lag), w.held.hasDue
 }
 
 func (w *finalWindow) endTick(tick ids.Tick, marks Marks) error {
-	if err := w.hold(); err != nil || marks.Watermark == NoWatermark {
+	limit, floor := marks.forOrdering(w.plan.Lag, w.plan.PerKey)
+	if err := w.hold(); err != nil || limit == NoWatermark {
 		return err
 	}
-	through, err := w.limit(marks.Watermark)
+	through, err := w.limit(limit)
 	if err != nil {
 		return err
 	}
 	for i := range w.funcs {
 		w.funcs[i].held = 0
 	}
+	w.floor, w.lagging, w.advanced = min(floor, through), marks.Lagging, false
 	w.emitter.begin()
 	discarded := w.discarded
 	if err := w.release(through); err != nil {
 		return err
 	}
-	err = w.timers.fire(through, func(at int64, partition []byte) error {
+	examine := func(at int64, partition []byte) error {
 		if err := w.load(partition); err != nil || w.tail.wake != at {
 			return err
 		}
+		w.tail.wake = never
 		return w.advance(through)
-	})
+	}
+	// Cleanups wait for a tick with other work. Whether the operator is called in any other tick can differ between replicas.
+	if err = w.timers.fire(through, examine); err == nil && w.advanced {
+		err = w.cleanups.fire(w.floor, examine)
+	}
 	if err == nil && w.discarded != discarded {
 		err = storeInts(w.state, []byte{w.index, 0}, w.discarded)
 	}
@@ -149,11 +164,11 @@ func (w *finalWindow) endTick(tick ids.Tick, marks Marks) error {
 		return err
 	}
 	w.part.shrink()
-	if err := w.timers.write(tick); err != nil {
+	if err := cmp.Or(w.timers.write(tick), w.cleanups.write(tick)); err != nil {
 		return err
 	}
 	due, waits := w.nextDue()
-	w.more = waits && due <= marks.Watermark
+	w.more = waits && due <= later(limit, w.plan.Lag)
 	return w.emitter.finish()
 }
 
@@ -203,7 +218,7 @@ func (w *finalWindow) release(through int64) error {
 		}
 		for ; len(rows) > 0 && bytes.Equal(rows[0].partition, partition); rows = rows[1:] {
 			if r := &rows[0]; r.time <= max(w.tail.closed, discarded) {
-				w.errs.Late(r.weight)
+				w.errs.Overtaken(overtaken{r.time, overtakenInWindow}, r.weight)
 			} else if err := w.append(r.rowKey, r.weight); err != nil {
 				return err
 			}
@@ -253,6 +268,7 @@ func (w *finalWindow) advance(through int64) error {
 	if len(t.rows) == 0 {
 		return nil
 	}
+	w.advanced = true
 	if err := w.part.number(); err != nil {
 		return err
 	}
@@ -272,14 +288,17 @@ func (w *finalWindow) advance(through int64) error {
 		return err
 	}
 	if t.emitted = to; w.expires && to == len(t.rows) {
-		if wake = max(later(last, w.behind), t.closed); wake <= through {
+		if wake = max(later(last, w.behind), t.closed); wake <= w.floor {
 			w.discarded = max(w.discarded, wake)
 			return w.state.Delete(w.key)
 		}
 	}
 	// An earlier timer that is still to fire will do: the tail is examined again then.
-	if t.wake <= through || wake < t.wake {
-		if t.wake = wake; wake != never {
+	// While a partition lags, that timer may be a cleanup, for which no row must wait.
+	if t.wake <= through || wake < t.wake || w.lagging {
+		if t.wake = wake; wake <= through {
+			w.cleanups.add(wake, w.key[2:])
+		} else if wake != never {
 			w.timers.add(wake, w.key[2:])
 		}
 	}

@@ -16,6 +16,7 @@ type Remedy string
 const (
 	RemedyTTL          Remedy = "ttl"           // the view option state_ttl
 	RemedyFinal        Remedy = "final"         // the view option emit = 'final', with window functions ordered by time
+	RemedyRetention    Remedy = "retention"     // the view option retention, with sessions over event time
 	RemedyTemporalJoin Remedy = "temporal_join" // FOR SYSTEM_TIME AS OF, instead of a join that keeps a stream's records
 )
 
@@ -113,6 +114,8 @@ func (op *Op) bound(in []Growth, windowed bool) Bound {
 		return Bound{By: "the size of its input"}
 	case allAmong(in, GrowthBounded, growthExpirable), allAmong(in, GrowthStamped) && op.takesTTL() && !windowed:
 		return Bound{Remedy: RemedyTTL}
+	case op.Kind == OpAggregate && op.Aggregate.Session != nil:
+		return Bound{Remedy: RemedyRetention}
 	case op.Kind == OpWindow && in[0] == GrowthStamped && op.couldBeFinal():
 		return Bound{Remedy: RemedyFinal}
 	case op.Kind == OpJoin && slices.Contains(in, GrowthBounded) && slices.Contains(in, GrowthStamped) &&
@@ -159,6 +162,9 @@ func (op *Op) ownBound() Bound {
 		w := op.Window
 		if _, byRange := w.RangeBehind(); w.Final && !byRange {
 			return when(!w.KeepsAll(), Bound{By: "the rows that its functions can reach, for each partition key"})
+		}
+		if w.Trim != nil {
+			return Bound{By: clock.By + ", and the rows that its functions can reach, for each partition key"}
 		}
 		return when(w.Final || w.Expire != nil, clock)
 	case OpJoin:

@@ -18,6 +18,10 @@ type Match struct {
 	Timed  bool  `json:"timed,omitempty"`
 	Lag    int64 `json:"lag,omitempty"`    // microseconds
 	Within int64 `json:"within,omitempty"` // microseconds that a match's last row may be after its first; 0: any number
+	// PerKey lets the keys of a partition that was idle catch up. The operator follows the slowest active partition even if that
+	// is behind the watermark, and keeps each key's progress until the horizon passes it. A row above the horizon is then late
+	// only if its own key has advanced to its time.
+	PerKey bool `json:"per_key,omitempty"`
 
 	Pattern   Pattern         `json:"pattern"`
 	Variables []MatchVariable `json:"variables"`

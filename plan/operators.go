@@ -59,6 +59,8 @@ type DropLate struct {
 	// Event, if not 0, is one more than the input column with the event time that Time is computed from: a row without it is
 	// dropped and counted among the errors, as in Tumble, and one without Time, whose error the computation has counted, is dropped.
 	Event int `json:"event,omitempty"`
+	// Ties keeps the rows whose time equals their watermark.
+	Ties bool `json:"ties,omitempty"`
 }
 
 // Recursive gives the rows of its first input, and then those of its rounds, until one has none. A round is a stage of Ops: OpInput with Stage 0 has the
@@ -99,6 +101,7 @@ type Late struct {
 	Slide     int64  `json:"slide,omitempty"`  // microseconds
 	Offset    int64  `json:"offset,omitempty"` // microseconds
 	Cumulate  bool   `json:"cumulate,omitempty"`
+	Ties      bool   `json:"ties,omitempty"` // as in DropLate
 }
 
 // Session appends window_start and window_end of the row's session: rows of equal Keys of which each is less than Gap
@@ -232,6 +235,12 @@ type Window struct {
 	// Final emits each row once: when the watermark has reached its time, which is the first column of Order, and all rows that
 	// its functions read are known. The input is append-only. A row that would change an emitted result is dropped and counted late.
 	Final bool `json:"final,omitempty"`
+	// Lag and PerKey apply with Final, and mean the same as in Match.
+	Lag    int64 `json:"lag,omitempty"`
+	PerKey bool  `json:"per_key,omitempty"`
+	// Trim applies without Final. Its column is the first of Order, and the rows that it would expire no longer change. They are
+	// discarded, except for those that Lookback requires.
+	Trim *Expire `json:"trim,omitempty"`
 }
 
 // WindowFunc is one function of a Window: row_number, rank, dense_rank, percent_rank, cume_dist, ntile, lag, lead, first_value,

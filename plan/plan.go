@@ -24,6 +24,10 @@ const Version = 15
 // AdHocVersion takes the place of Version in the plans of ad-hoc queries and of conditions.
 const AdHocVersion = 2
 
+// RevisionIdleness is the Plan.Revision from which an idle stream does not hold back the watermark of other streams, and a pause
+// of all partitions does not leave some of them idle afterwards. Package sql also applies more rewrites to such views.
+const RevisionIdleness = 1
+
 func anyExpr(stages []Stage, is func(Expr) bool) bool {
 	return slices.ContainsFunc(stages, func(s Stage) bool {
 		return slices.ContainsFunc(s.Ops, func(op Op) bool { return slices.ContainsFunc(op.exprs(), func(e *Expr) bool { return is(*e) }) })
@@ -77,6 +81,8 @@ func (op *Op) appendExprs(out []*Expr) []*Expr {
 type Plan struct {
 	Version int     `json:"version"`
 	Stages  []Stage `json:"stages"` // stage i reads only scans and stages before it
+	// Revision is the set of rules by which a view was planned. The view keeps them, because its state depends on them.
+	Revision int `json:"revision,omitempty"`
 	// Output is the columns of the last stage, with the names that the user sees.
 	Output record.Schema `json:"output"`
 	// Reported has, for each output column of a view, the declaration that clients see instead of the stored one, or the zero value. For example, a
@@ -122,6 +128,8 @@ type EventTime struct {
 	// Lag, in microseconds: once the watermark of these streams is at or above the column plus Lag, no row in time changes rows
 	// with that value any more.
 	Lag int64 `json:"lag,omitempty"`
+	// Ties says that the watermark has no delay, so rows that arrive in order can still have the watermark's own time.
+	Ties bool `json:"ties,omitempty"`
 	// Bounded promises that whatever row of the view still changes has the column plus Slack (microseconds) above the horizon.
 	Bounded bool  `json:"bounded,omitempty"`
 	Slack   int64 `json:"slack,omitempty"`

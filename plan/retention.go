@@ -126,3 +126,29 @@ func (w *Window) RangeBehind() (micros int64, ok bool) {
 	}
 	return micros, true
 }
+
+// Lookback returns what the functions need of the rows before a changed row: all rows within so many microseconds, and so many
+// rows before those. It returns false if there is no such limit.
+func (w *Window) Lookback() (micros, rows int64, ok bool) {
+	const mostRows = 1 << 20 // so that the sum cannot overflow
+	var behind, ahead int64
+	for i := range w.Funcs {
+		f := &w.Funcs[i]
+		interval, byRange := (&Window{Funcs: w.Funcs[i : i+1]}).RangeBehind()
+		switch {
+		case w.Reach(f) != ReachNear || !f.CanBeFinal() || f.RangeAhead():
+			return 0, 0, false
+		case !f.HasFrame() && len(f.Const) > 0: // lag or lead
+			behind = max(behind, max(f.Const[0].Int, -f.Const[0].Int)-f.RowsAhead())
+		case byRange:
+			micros = max(micros, interval, 1)
+		case f.HasFrame() && f.Frame.Mode == "rows" && !f.Frame.Start.Unbounded:
+			behind = max(behind, -f.Frame.Start.Offset)
+		default:
+			return 0, 0, false
+		}
+		ahead = max(ahead, f.RowsAhead())
+	}
+	// A row that looks ahead at the changed row is emitted again, so it needs its own frames. It can be arbitrarily old.
+	return micros, behind + ahead, max(behind, ahead) <= mostRows && (ahead == 0 || micros == 0)
+}

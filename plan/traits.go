@@ -49,7 +49,7 @@ var kinds = map[OpKind]kind{
 	OpMatch:        {least: 1, most: 1, appends: always, marks: always, gathers: true},
 	OpSetOp:        {least: 2, most: 2, gathers: true},
 	OpTopN:         {least: 1, most: 1, marks: func(op *Op) bool { return op.TopN.Expire != nil }, gathers: true},
-	OpWindow:       {least: 1, most: 1, appends: finalWindow, marks: func(op *Op) bool { return op.Window.Expire != nil || op.Window.Final }, gathers: true},
+	OpWindow:       {least: 1, most: 1, appends: finalWindow, marks: func(op *Op) bool { return op.Window.Expire != nil || op.Window.Trim != nil || op.Window.Final }, gathers: true},
 	OpUpsert:       {least: 1, most: 1},
 	OpAlert:        {least: 1, most: 1, gathers: true, timed: true},
 	OpRecursive:    {least: 1, gathers: true},

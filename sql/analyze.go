@@ -38,6 +38,9 @@ func newAnalyzer(src *syntax.Source, c Catalog, params *parameters) *analyzer {
 	a.Src = src
 	a.Folder, _ = c.(tree.Folder)
 	a.Client = localeOf(c)
+	if u, ok := c.(UpgradeCatalog); ok {
+		a.Unrevised = u.Upgrading()
+	}
 	return a
 }
 

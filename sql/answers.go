@@ -20,18 +20,20 @@ type sessionCatalog interface {
 	FunctionCatalog
 	Guard
 	Localized
+	UpgradeCatalog
 	tree.Folder // computes the same for everybody
 }
 
 // answers are what a catalog has said while something was planned.
 type answers struct {
-	objects []nameOf[*Object]
-	types   []nameOf[*syntax.UserType]
-	made    []nameOf[[]*syntax.Function]
-	allowed []allowed
-	calls   []answeredCall
-	locale  *record.Locale
-	others  bool // there were some that aren't kept
+	objects   []nameOf[*Object]
+	types     []nameOf[*syntax.UserType]
+	made      []nameOf[[]*syntax.Function]
+	allowed   []allowed
+	calls     []answeredCall
+	locale    *record.Locale
+	upgrading bool
+	others    bool // there were some that aren't kept
 }
 
 type nameOf[T any] struct {
@@ -54,6 +56,9 @@ type answeredCall struct {
 // hold tells whether c says the same now.
 func (a *answers) hold(c sessionCatalog) bool {
 	if now := c.Locale(); now != a.locale && (now == nil || a.locale == nil || *now != *a.locale) {
+		return false
+	}
+	if a.upgrading && !c.Upgrading() {
 		return false
 	}
 	for _, o := range a.objects {
@@ -103,6 +108,12 @@ func (a asking) Lookup(name string) (*Object, bool) {
 func (a asking) Names() []string {
 	a.said.others = true
 	return a.sessionCatalog.Names()
+}
+
+// Upgrading implements UpgradeCatalog.
+func (a asking) Upgrading() bool {
+	a.said.upgrading = a.sessionCatalog.Upgrading()
+	return a.said.upgrading
 }
 
 // RefusedBy implements SinkCatalog.

@@ -160,3 +160,9 @@ func (o *Object) At(tick uint64) *Object {
 	}
 	return o
 }
+
+// UpgradeCatalog is a Catalog that knows about rolling upgrades.
+type UpgradeCatalog interface {
+	// Upgrading reports whether a plan may have to run on a node of the previous release.
+	Upgrading() bool
+}

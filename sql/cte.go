@@ -231,7 +231,7 @@ func (a *analyzer) setOperation(s *syntax.Select, e *env) (*tree.Query, error) {
 			}
 		}
 		if l, m := a.Cols.Of(r.From[0][i]), a.Cols.Of(r.From[1][i]); l.Timed && m.Timed {
-			info.Timed, info.Lag = true, max(l.Lag, m.Lag)
+			info.Timed, info.Lag, info.Ties = true, max(l.Lag, m.Lag), l.Ties || m.Ties
 		}
 		id := a.Cols.Add(info)
 		a.setWidth(id, func(sure bool) record.DeclaredKind { return b.widest(pair, sure) })

@@ -20,7 +20,7 @@ func (a *analyzer) viewTimes(s *tree.ScanRel) {
 	}
 	for _, t := range s.Object.Plan.Times {
 		info := a.Cols.Of(s.Cols[t.Col])
-		info.Timed, info.Lag = true, t.Lag
+		info.Timed, info.Lag, info.Ties = true, t.Lag, t.Ties
 		if b := t.Window; b != nil {
 			info.Window = &tree.WindowColumn{End: b.End, Size: b.Size, Slide: b.Slide, Offset: b.Offset, Closes: b.Closes}
 			if b.Twin > 0 {

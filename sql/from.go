@@ -238,6 +238,7 @@ func (a *analyzer) streamTime(obj *Object, s *tree.ScanRel) {
 			s.Event, s.Mark = s.Cols[i], a.NewColumn(plan.ColWatermark, record.TimestampTZ)
 			info := a.Cols.Of(s.Event)
 			info.Event, info.Mark, info.Timed = true, s.Mark, true
+			info.Ties = obj.Stream.WatermarkDelayUs == 0 && !a.Unrevised
 			return // a column of the stream's own hides the hidden one
 		}
 	}

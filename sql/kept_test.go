@@ -25,6 +25,7 @@ type keptSession struct {
 func (s *keptSession) Fold(*plan.Expr) (record.Value, error) {
 	return record.Value{}, errors.New("nothing is computed")
 }
+func (s *keptSession) Upgrading() bool                            { return false }
 func (s *keptSession) Locale() *record.Locale                     { return s.locale }
 func (s *keptSession) RefusedBy(string) *Object                   { return nil }
 func (s *keptSession) UserType(name string) *syntax.UserType      { return s.types[name] }

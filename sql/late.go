@@ -126,6 +126,7 @@ func (a *analyzer) lateInputs(obj *Object) ([]*lateInput, error) {
 	// Its columns are numbered after this statement's, since its tree becomes a part of this one.
 	sub := newAnalyzer(obj.pinned(v.Src), obj.namesThen(a.catalog), nil)
 	sub.Live, sub.Cols, sub.rels, sub.through = true, a.Cols, a.rels, a.through
+	sub.Unrevised = obj.Plan != nil && obj.Plan.Revision < plan.RevisionIdleness
 	sub.sessionsFirst = obj.Plan != nil && !slices.Contains(obj.Plan.Notes, noteFilteredSessions)
 	q, err := sub.query(v.Query, &env{})
 	if err != nil {

@@ -63,7 +63,7 @@ func (m *matchBinder) ref(key refKey, pos int) *tree.Node {
 		info, p := m.a.Cols.Of(r.ID), &m.rel.Plan
 		// A match is emitted no later than WITHIN after its first row, so its rows' times remain event time.
 		if time := m.rel.Order[0].ID; key.from == time && key.prev == 0 && p.Within > 0 && m.a.Cols.Of(time).Timed {
-			info.Timed, info.Lag = true, tree.Saturated(p.Within, p.Lag)
+			info.Timed, info.Lag, info.Ties = true, tree.Saturated(p.Within, m.a.Cols.Of(time).Lag), m.a.Cols.Of(time).Ties
 		}
 		r.Type, m.known[key] = info.Type, r
 		m.add(r)

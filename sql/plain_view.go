@@ -115,6 +115,12 @@ func (c catalogThen) Lookup(name string) (*Object, bool) {
 	return &o, true
 }
 
+// Upgrading implements UpgradeCatalog.
+func (c catalogThen) Upgrading() bool {
+	u, ok := c.Catalog.(UpgradeCatalog)
+	return ok && u.Upgrading()
+}
+
 // namesThen returns the catalog for the text of a view.
 func (o *Object) namesThen(c Catalog) Catalog {
 	if then, nested := c.(catalogThen); nested {

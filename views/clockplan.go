@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -18,7 +19,7 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 	if len(t.marks) == 0 {
 		return nil
 	}
-	c := &progress.ClockPlan{Places: make([]progress.ClockPlace, len(in))}
+	c := &progress.ClockPlan{Places: make([]progress.ClockPlace, len(in)), Idleness: t.view.plan.Revision >= plan.RevisionIdleness}
 	// The lanes of a topic have one watermark: one without records must not hold back the others, as another stream would. A plan may read them
 	// several times.
 	type reading struct {
@@ -36,7 +37,7 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 			at = len(c.Streams)
 			streams[r] = at
 			c.Streams = append(c.Streams, progress.StreamTime{
-				ID: r.stream, Delay: def.WatermarkDelayUs, Idle: ids.Tick(def.IdleUs), Born: m.stream.born, Behind: def.MaxBehindUs,
+				ID: r.stream, Delay: def.WatermarkDelayUs, Idle: ids.Tick(def.IdleUs), Born: m.stream.born, Behind: def.MaxBehindUs, Awaited: m.versions,
 			})
 			w := &c.Streams[at].Initial
 			w.Value, w.Set = t.view.def.Widening.GetWatermarks()[r.stream]
@@ -49,6 +50,7 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 			s.Absent, s.AddedAfter = append(s.Absent, !present), append(s.AddedAfter, layout.AddedAfter(p, lane))
 		}
 	}
+	c.Initial.Value, c.Initial.Set = t.view.def.Widening.GetWatermarks()[c.WatermarkID(len(c.Streams))]
 	for i, f := range in {
 		c.Places[i] = progress.ClockPlace{Stream: -1}
 		for s, m := range t.marks {
@@ -58,4 +60,14 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 		}
 	}
 	return c
+}
+
+// versionStreams returns the streams on the right side of the stage's temporal joins, if one of these is by event time. Such a
+// join never corrects a row, so it must not start before the versions are loaded.
+func (t *targetPlan) versionStreams() []*logPlan {
+	if !slices.ContainsFunc(t.ops, func(op plan.Op) bool { return op.TemporalJoin != nil && op.TemporalJoin.LeftTime >= 0 }) {
+		return nil
+	}
+	left := slices.IndexFunc(t.inputs, func(in *inputPlan) bool { return in.level == t.inputs[len(t.inputs)-1].level })
+	return t.view.streamsOf(&targetPlan{inputs: t.inputs[:max(left, 0)]})
 }

@@ -102,8 +102,9 @@ type inputPlan struct {
 
 // markPlan says by which input a stage learns of a stream's event times.
 type markPlan struct {
-	stream *logPlan
-	input  int
+	stream   *logPlan
+	input    int
+	versions bool // see versionStreams
 }
 
 // grapher cuts a plan into sources and targets.
@@ -351,6 +352,7 @@ func (g *grapher) sourceOf(stage int) *sourcePlan {
 // addMarks gives a stage the event times of all streams that its rows come from: from the inputs that read their logs
 // in all partitions, else from sources that bring nothing else.
 func (g *grapher) addMarks(t *targetPlan) {
+	versions := t.versionStreams()
 	for _, stream := range g.v.streamsOf(t) {
 		if stream.stream.WatermarkColumn == "" {
 			continue
@@ -369,7 +371,7 @@ func (g *grapher) addMarks(t *targetPlan) {
 		}
 		l := t.inputs[found].source.log
 		l.events = true
-		t.marks = append(t.marks, markPlan{l, found})
+		t.marks = append(t.marks, markPlan{l, found, slices.ContainsFunc(versions, func(v *logPlan) bool { return v.id == l.id })})
 	}
 }
 

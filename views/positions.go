@@ -126,7 +126,7 @@ func (t *target) describeCut(m *internalv1.TargetProgress) {
 		return
 	}
 	for _, w := range t.cut.Watermarks {
-		m.Watermarks = append(m.Watermarks, &internalv1.StreamWatermark{Has: w.Set, Value: w.Value})
+		m.Watermarks = append(m.Watermarks, &internalv1.StreamWatermark{Has: w.Set, Value: w.Value, Resumed: uint64(w.Resumed)})
 	}
 }
 

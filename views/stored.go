@@ -165,7 +165,7 @@ func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 		t.cut.Watermarks = []progress.WatermarkValue{{Set: true, Value: m.Watermark}}
 	}
 	for _, w := range m.Watermarks {
-		t.cut.Watermarks = append(t.cut.Watermarks, progress.WatermarkValue{Set: w.Has, Value: w.Value})
+		t.cut.Watermarks = append(t.cut.Watermarks, progress.WatermarkValue{Set: w.Has, Value: w.Value, Resumed: ids.Tick(w.Resumed)})
 	}
 	t.cut.Positions = positions
 	copy(t.rowsIn, m.RowsIn)

@@ -17,7 +17,7 @@ const (
 type Counts struct {
 	Late      int64  // rows that came after their window was closed
 	Errors    int64  // failed calls, and rows without the time that their window needs
-	LastError string // the latest of Errors, "" if none
+	LastError string // the latest of Errors or of the reasons given to Overtaken, "" if none
 }
 
 // Faults is where the expressions and operators of one fragment tell what went wrong, and the budget for the texts that they make.
@@ -79,6 +79,14 @@ func (f *Faults) LeaveOut(err error, n int64) {
 
 // Late tells of n rows that came too late.
 func (f *Faults) Late(n int64) { f.sum.Late += n }
+
+// Overtaken counts n late rows that late_records cannot return, and reports the reason as the last error instead.
+func (f *Faults) Overtaken(reason error, n int64) {
+	if n > 0 {
+		f.sum.Late += n
+		f.last = reason
+	}
+}
 
 // Counts returns what was told since the beginning, or since Forget.
 func (f *Faults) Counts() Counts {

@@ -1413,6 +1413,7 @@ type StreamWatermark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Has           bool                   `protobuf:"varint,1,opt,name=has,proto3" json:"has,omitempty"`
 	Value         int64                  `protobuf:"varint,2,opt,name=value,proto3" json:"value,omitempty"`
+	Resumed       uint64                 `protobuf:"varint,3,opt,name=resumed,proto3" json:"resumed,omitempty"` // the last tick in which records arrived while all partitions were idle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1457,6 +1458,13 @@ func (x *StreamWatermark) GetHas() bool {
 func (x *StreamWatermark) GetValue() int64 {
 	if x != nil {
 		return x.Value
+	}
+	return 0
+}
+
+func (x *StreamWatermark) GetResumed() uint64 {
+	if x != nil {
+		return x.Resumed
 	}
 	return 0
 }
@@ -1592,10 +1600,11 @@ const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"\asources\x18\x01 \x01(\rR\asources\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
-	"partitions\"9\n" +
+	"partitions\"S\n" +
 	"\x0fStreamWatermark\x12\x10\n" +
 	"\x03has\x18\x01 \x01(\bR\x03has\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value*\x84\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value\x12\x18\n" +
+	"\aresumed\x18\x03 \x01(\x04R\aresumed*\x84\x01\n" +
 	"\rClosedReports\x12\x1e\n" +
 	"\x1aCLOSED_REPORTS_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CLOSED_REPORTS_DIRECT\x10\x01\x12\x1c\n" +

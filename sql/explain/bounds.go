@@ -13,6 +13,7 @@ import (
 var remedies = map[plan.Remedy]string{
 	plan.RemedyTTL:          "the view option state_ttl would bound it",
 	plan.RemedyFinal:        "the view option emit = 'final' would bound it, with an order by event time or _time",
+	plan.RemedyRetention:    "the view option retention would bound it, with sessions over event time or _time",
 	plan.RemedyTemporalJoin: "a join with FOR SYSTEM_TIME AS OF _time would not keep the stream's records",
 }
 

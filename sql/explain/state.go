@@ -362,7 +362,9 @@ func (x *explainer) dropLate(d *plan.DropLate, in record.Schema) {
 	if d.Event != 0 {
 		x.line(1, "drop: rows whose %s is NULL are dropped and counted among the errors", syntax.QuoteName(in[d.Event-1].Name))
 	}
-	if d.Watermark >= 0 {
+	if d.Ties {
+		x.line(1, "drop late: rows whose %s is below the watermark are dropped and counted", syntax.QuoteName(in[d.Time].Name))
+	} else if d.Watermark >= 0 {
 		x.line(1, "drop late: rows whose %s is at or below the watermark are dropped and counted", syntax.QuoteName(in[d.Time].Name))
 	}
 }
@@ -371,6 +373,8 @@ func (x *explainer) late(l *plan.Late, in record.Schema) {
 	time := syntax.QuoteName(in[l.Time].Name)
 	what := ""
 	switch {
+	case l.Ties:
+		what = "the watermark has passed their " + time
 	case l.Of == plan.LateOfDropLate:
 		what = "the watermark has reached their " + time
 	case l.Of == plan.LateOfSession:

@@ -34,7 +34,7 @@ func (a *rewriter) bounds(r *tree.Rel) []bound {
 		if r.Scan.Mark == 0 {
 			return viewBounds(r.Scan)
 		}
-		b := bound{col: r.Scan.Event, drop: r}
+		b := bound{col: r.Scan.Event, slack: a.Cols.Of(r.Scan.Event).OrderLag(), drop: r}
 		if r.Scan.Drop {
 			b.drop = nil
 		}
@@ -50,7 +50,7 @@ func (a *rewriter) bounds(r *tree.Rel) []bound {
 	case tree.RelTopN:
 		return keepBounds(a.bounds(r.In[0]), r.Top.Keys)
 	case tree.RelOver:
-		return keepBounds(a.bounds(r.In[0]), r.Over.Keys)
+		return keepBounds(a.bounds(r.In[0]), slices.Concat(r.Over.Keys, a.forwardOrder(r.Over)))
 	case tree.RelShared:
 		var out []bound
 		for _, b := range a.bounds(r.Shared.Def.Rel) {
@@ -63,6 +63,18 @@ func (a *rewriter) bounds(r *tree.Rel) []bound {
 		return a.joinBounds(r)
 	}
 	return nil
+}
+
+// forwardOrder returns the window bound by which window functions are ordered, if a change affects no row before it in that order.
+func (a *rewriter) forwardOrder(o *tree.OverRel) []int {
+	looksAhead := func(f *tree.OverCall) bool {
+		fn := windowFuncOf(f)
+		return !fn.CanBeFinal() || fn.RowsAhead() > 0 || fn.RangeAhead()
+	}
+	if a.Unrevised || len(o.Order) == 0 || o.Order[0].Desc || a.Cols.Of(o.Order[0].ID).Window == nil || slices.ContainsFunc(o.Funcs, looksAhead) {
+		return nil
+	}
+	return []int{o.Order[0].ID}
 }
 
 func keepBounds(in []bound, ids []int) []bound {
@@ -278,7 +290,7 @@ func (a *rewriter) timesOf(q *tree.Query) []plan.EventTime {
 		if !info.Timed {
 			continue
 		}
-		t := plan.EventTime{Col: i, Lag: info.Lag}
+		t := plan.EventTime{Col: i, Lag: info.Lag, Ties: info.Ties}
 		for _, b := range bounds {
 			if b.col == o.ID && b.drop == nil && (!t.Bounded || b.slack < t.Slack) {
 				t.Bounded, t.Slack = true, b.slack

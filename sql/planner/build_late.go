@@ -17,7 +17,7 @@ func (p *planner) late(r *tree.Rel, need tree.IDSet) *stream {
 	below[l.Time], below[l.Mark] = true, true
 	s := p.build(r.In[0], below)
 	p.settle(s, below, l.Time, l.Mark)
-	op := &plan.Late{Of: plan.LateOfDropLate, Time: s.pos[l.Time], Watermark: s.pos[l.Mark]}
+	op := &plan.Late{Of: plan.LateOfDropLate, Time: s.pos[l.Time], Watermark: s.pos[l.Mark], Ties: l.Kind == "" && p.a.Cols.Of(l.Time).Ties}
 	schema := slices.Clone(s.schema())
 	if l.Kind != "" {
 		s.pos[l.Start], s.pos[l.End] = len(schema), len(schema)+1

@@ -125,7 +125,7 @@ func (p *planner) matchInput(m *tree.MatchRel, in *tree.Rel, cols []int) *stream
 	s := p.build(in, below)
 	if time := m.Order[0].ID; m.Mark != 0 {
 		p.settle(s, below, time, m.Mark)
-		p.add(s, plan.Op{Kind: plan.OpDropLate, DropLate: &plan.DropLate{Time: s.at(time), Watermark: s.at(m.Mark)}})
+		p.add(s, plan.Op{Kind: plan.OpDropLate, DropLate: &plan.DropLate{Time: s.at(time), Watermark: s.at(m.Mark), Ties: p.a.Cols.Of(time).Ties}})
 	}
 	p.together(s, need, m.Keys)
 	p.project(s, cols, nil)

@@ -52,7 +52,7 @@ func (p *planner) scan(r *tree.Rel, need tree.IDSet, where []*tree.Node) *stream
 	}
 	st.ops = append(st.ops, plan.Op{Kind: plan.OpScan, Schema: schema, Scan: op})
 	if sc.Drop {
-		p.add(s, plan.Op{Kind: plan.OpDropLate, DropLate: &plan.DropLate{Time: s.pos[sc.Event], Watermark: s.pos[sc.Mark]}})
+		p.add(s, plan.Op{Kind: plan.OpDropLate, DropLate: &plan.DropLate{Time: s.pos[sc.Event], Watermark: s.pos[sc.Mark], Ties: p.a.Cols.Of(sc.Event).Ties}})
 	}
 	if key := sc.Object.Key; sc.Kind == plan.ScanView && key != nil {
 		ids := []int{}
@@ -557,7 +557,9 @@ func (p *planner) over(r *tree.Rel, need tree.IDSet) *stream {
 	p.together(s, below, o.Keys)
 	p.settle(s, below, slices.Concat(o.Keys, tree.OrderIDs(o.Order), args)...)
 	w := &plan.Window{Keys: s.positions(o.Keys), Order: s.sortKeys(o.Order), Final: o.Final && p.live}
-	if !w.Final {
+	if w.Final {
+		w.Lag, w.PerKey = p.a.Cols.Of(o.Order[0].ID).OrderLag(), !p.a.Unrevised
+	} else {
 		w.Expire = p.expire(s, bounds)
 	}
 	schema := slices.Clone(s.schema())
@@ -572,6 +574,10 @@ func (p *planner) over(r *tree.Rel, need tree.IDSet) *stream {
 		s.pos[f.ID] = len(schema)
 		schema = append(schema, record.Field{Name: p.a.Cols.Of(f.ID).Name, Type: f.Type})
 		w.Funcs = append(w.Funcs, fn)
+	}
+	ascending := len(o.Order) > 0 && o.Order[0] == tree.SortColumn{ID: o.Order[0].ID}
+	if _, _, limited := w.Lookback(); limited && ascending && !w.Final && w.Expire == nil && !p.a.Unrevised {
+		w.Trim = p.expire(s, keepBounds(p.a.bounds(r.In[0]), []int{o.Order[0].ID}))
 	}
 	p.add(s, plan.Op{Kind: plan.OpWindow, Schema: schema, Window: w})
 	s.appendOnly = !p.live || w.Final

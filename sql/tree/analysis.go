@@ -12,16 +12,18 @@ import (
 
 // Analysis is what all phases know of the statement that is planned.
 type Analysis struct {
-	Src    *syntax.Source
-	Live   bool // for a view
-	View   ViewOptions
-	ByTick bool // the view's windows are closed by the tick: see plan.Op's ByTick
-	Cols   ColumnTable
-	Shared []*SharedDef // in the order in which they must be built
-	Orders Ordered
-	Folder Folder         // nil: nothing is computed while it is planned
-	Notes  []string       // what was done to the query, for EXPLAIN
-	Client *record.Locale // of the client; nil: it has set nothing about times
+	Src  *syntax.Source
+	Live bool // for a view
+	// Unrevised plans without the rules of plan.RevisionIdleness: during a rolling upgrade, and for late_records of an older view.
+	Unrevised bool
+	View      ViewOptions
+	ByTick    bool // the view's windows are closed by the tick: see plan.Op's ByTick
+	Cols      ColumnTable
+	Shared    []*SharedDef // in the order in which they must be built
+	Orders    Ordered
+	Folder    Folder         // nil: nothing is computed while it is planned
+	Notes     []string       // what was done to the query, for EXPLAIN
+	Client    *record.Locale // of the client; nil: it has set nothing about times
 	// Changes says that it changes rows, and so reads its table even where no row can be found.
 	Changes bool
 	Shows   bool // the columns go to a client, and nowhere else: see widthOf of package sql

@@ -23,12 +23,21 @@ type ColumnInfo struct {
 	// (microseconds), no row in time changes rows with that value any more.
 	Timed bool
 	Lag   int64
+	Ties  bool // see plan.EventTime
 	// Mark is the column with the watermark that the rows of an event column are held against; 0: there is none.
 	Mark int
 	// Arrival is set for a stream's _time: the column plan.ColArrival of the same records, in views that need it.
 	Arrival int
 	// ByTick is set for plan.ColArrival and the bounds of windows over it. Their watermark is now().
 	ByTick bool
+}
+
+// OrderLag returns how far the watermark must be above a time until all rows with that time have arrived, in microseconds.
+func (c *ColumnInfo) OrderLag() int64 {
+	if c.Ties {
+		return Saturated(c.Lag, 1)
+	}
+	return c.Lag
 }
 
 // WindowColumn marks a column that is the bound of a window, through subqueries too.

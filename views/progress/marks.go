@@ -1,6 +1,8 @@
 package progress
 
 import (
+	"fmt"
+	"hash/fnv"
 	"math"
 	"slices"
 
@@ -9,7 +11,7 @@ import (
 	"github.com/millrace/millrace/plan"
 )
 
-// MarkStep says that a stage's watermark or horizon rises at a tick, and to what.
+// MarkStep says that a stage's marks change at a tick, and to what.
 type MarkStep struct {
 	Tick  ids.Tick
 	Marks dataflow.Marks
@@ -25,6 +27,7 @@ var NoStep = MarkStep{Marks: dataflow.NoMarks}
 type StreamMarks struct {
 	Marks  dataflow.Marks
 	Behind int64 // see StreamTime
+	Idle   bool  // it does not hold back the watermark of the other streams
 }
 
 // At returns the marks at a tick from this step up to the next one.
@@ -32,31 +35,55 @@ func (s *MarkStep) At(tick ids.Tick) dataflow.Marks {
 	if s.Streams == nil {
 		return s.Marks
 	}
-	least := dataflow.Marks{Watermark: math.MaxInt64, Horizon: math.MaxInt64}
+	var watermark combined
+	horizon := int64(math.MaxInt64)
 	for _, stream := range s.Streams {
 		floor := int64(dataflow.NoWatermark)
 		if stream.Behind > 0 {
 			floor = int64(tick) - stream.Behind
 		}
-		least.Watermark = min(least.Watermark, max(stream.Marks.Watermark, floor))
-		least.Horizon = min(least.Horizon, max(stream.Marks.Horizon, floor))
+		watermark.add(max(stream.Marks.Watermark, floor), stream.Idle)
+		horizon = min(horizon, max(stream.Marks.Horizon, floor))
 	}
-	least.Horizon = min(least.Horizon, least.Watermark)
-	return least
+	reached := max(watermark.value, s.Marks.Watermark)
+	return dataflow.Marks{Watermark: reached, Horizon: min(horizon, reached)}
+}
+
+// combined is the least time of the active streams, or the greatest time if all streams are idle.
+type combined struct {
+	value       int64
+	set, active bool
+}
+
+func (c *combined) add(at int64, idle bool) {
+	switch {
+	case !c.set, !idle && !c.active:
+		c.value = at
+	case !idle:
+		c.value = min(c.value, at)
+	case !c.active:
+		c.value = max(c.value, at)
+	}
+	c.set, c.active = true, c.active || !idle
 }
 
 // Reaches returns the tick after done at which time alone raises the watermark to due, unless another step comes first.
 // It returns MaxTick if there is no such tick. Ticks are rounded up to the steps of now(), so that nearby times share one.
 func (s *MarkStep) Reaches(due int64, done ids.Tick) ids.Tick {
-	at := int64(0)
+	var negated combined // the stream with the least watermark is the last one to reach due
 	for _, stream := range s.Streams {
 		switch {
 		case stream.Marks.Watermark >= due:
+			negated.add(0, stream.Idle)
 		case stream.Behind == 0 || due > math.MaxInt64-plan.NowStep-stream.Behind:
-			return MaxTick
+			negated.add(-math.MaxInt64, stream.Idle)
 		default:
-			at = max(at, due+stream.Behind)
+			negated.add(-max(0, due+stream.Behind), stream.Idle)
 		}
+	}
+	at := -negated.value
+	if at == math.MaxInt64 {
+		return MaxTick
 	}
 	if tick := ids.Tick(plan.NowAt(at + plan.NowStep - 1)); tick > max(done, s.Tick) {
 		return tick
@@ -64,16 +91,17 @@ func (s *MarkStep) Reaches(due int64, done ids.Tick) ids.Tick {
 	return MaxTick
 }
 
-// Clock computes the marks of a stage from the event times of the streams that its rows come from: the least of the
-// streams' watermarks, and of their horizons; none as long as one of them has none. It is a plain state machine, driven
+// Clock computes the marks of a stage from the event times of the streams that its rows come from. The horizon is the least of
+// the streams' horizons. The watermark is the running maximum of their combined watermarks. It is a plain state machine, driven
 // tick by tick.
 type Clock struct {
+	plan    *ClockPlan
 	streams []*watermark
-	places  []ClockPlace // by the group's source
 	now     ids.Tick
 	Current dataflow.Marks
-	lags    []int64       // by stream: see StreamTime.Behind; nil: all are 0
-	each    []StreamMarks // of the last step; immutable
+	byTime  bool          // some stream has StreamTime.Behind
+	each    []StreamMarks // of the last step, if byTime; immutable
+	scratch []StreamMarks
 }
 
 // ClockPlace says which stream's watermark a group's source belongs to, and as which of its sources.
@@ -90,6 +118,8 @@ type StreamTime struct {
 	Born  ids.Tick
 	// Behind is how far the watermark and the horizon lag behind the tick at most, in microseconds; 0: there is no limit.
 	Behind int64
+	// Awaited says that the stream holds back the others until its first record, even while it is idle.
+	Awaited bool
 	// Absent tells, by source, which partitions never get a record: a topic needn't have all of them.
 	Absent []bool
 	// AddedAfter is, by source, the last tick at which the stream did not have the partition. It may be nil.
@@ -102,10 +132,27 @@ type StreamTime struct {
 type ClockPlan struct {
 	Streams []StreamTime
 	Places  []ClockPlace // by the group's source
+	// Idleness selects the rules of plan.RevisionIdleness. The stage's watermark can then be ahead of a stream's, so it is stored
+	// after those of the streams. Initial is to it what StreamTime.Initial is to a stream.
+	Idleness bool
+	Initial  WatermarkValue
+}
+
+// WatermarkID identifies element i of Cut.Watermarks among the stages of a view. The ID of a stage's own watermark is derived from
+// its streams, and has the highest bit set, which no stream's ID has.
+func (p *ClockPlan) WatermarkID(i int) uint64 {
+	if i < len(p.Streams) {
+		return p.Streams[i].ID
+	}
+	h := fnv.New64a()
+	for _, s := range p.Streams {
+		fmt.Fprintln(h, s.ID, s.Awaited)
+	}
+	return h.Sum64() | 1<<63
 }
 
 func NewClock(p *ClockPlan) *Clock {
-	c := &Clock{places: p.Places, Current: dataflow.NoMarks}
+	c := &Clock{plan: p, Current: dataflow.Marks{Watermark: p.Initial.orNone(), Horizon: dataflow.NoWatermark}}
 	for i := range p.Streams {
 		s := &p.Streams[i]
 		w := newWatermark(len(s.Absent), s.Delay, s.Idle, s.Born)
@@ -116,10 +163,7 @@ func NewClock(p *ClockPlan) *Clock {
 			w.sources[n].addedAfter, w.sources[n].last = after, max(s.Born, after)
 		}
 		w.current = s.Initial
-		c.streams, c.lags = append(c.streams, w), append(c.lags, s.Behind)
-	}
-	if !slices.ContainsFunc(c.lags, func(lag int64) bool { return lag > 0 }) {
-		c.lags = nil
+		c.streams, c.byTime = append(c.streams, w), c.byTime || s.Behind > 0
 	}
 	return c
 }
@@ -132,28 +176,39 @@ func (c *Clock) Start(at Cut) {
 	c.now = at.Tick
 	for i, w := range c.streams {
 		w.now = at.Tick
-		if i < len(at.Watermarks) && at.Watermarks[i].Set {
+		if i < len(at.Watermarks) && at.Watermarks[i] != (WatermarkValue{}) {
 			w.current = at.Watermarks[i]
 		}
 		w.raise(at.Tick)
 	}
+	if own := len(c.streams); own < len(at.Watermarks) {
+		c.Current.Watermark = max(c.Current.Watermark, at.Watermarks[own].orNone())
+	}
 	c.update()
 }
 
-// update recomputes the marks and reports whether they have changed.
+// update recomputes the marks, and reports whether that needs a new step.
 func (c *Clock) update() bool {
-	was := c.Current
-	if c.Current = c.least(); c.lags == nil {
-		return c.Current != was
-	}
-	each := make([]StreamMarks, len(c.streams))
+	var slowest combined
+	c.scratch = c.scratch[:0]
 	for i, w := range c.streams {
-		each[i] = StreamMarks{dataflow.Marks{Watermark: w.current.orNone(), Horizon: w.horizon.orNone()}, c.lags[i]}
+		s := &c.plan.Streams[i]
+		idle := c.plan.Idleness && w.allIdle && (w.current.Set || !s.Awaited)
+		c.scratch = append(c.scratch, StreamMarks{dataflow.Marks{Watermark: w.current.orNone(), Horizon: w.horizon.orNone()}, s.Behind, idle})
+		slowest.add(w.slowest, idle)
 	}
-	if slices.Equal(each, c.each) {
+	last := c.step()
+	next := MarkStep{Marks: last.At(c.now - 1), Streams: c.scratch}
+	if c.Current = next.At(c.now); !c.byTime {
+		if c.plan.Idleness && slowest.value < c.Current.Watermark {
+			c.Current.Lagging, c.Current.Slowest = true, slowest.value
+		}
+		return c.Current != last.Marks
+	}
+	if slices.Equal(c.scratch, c.each) {
 		return false
 	}
-	c.each = each
+	c.each = slices.Clone(c.scratch)
 	return true
 }
 
@@ -162,8 +217,25 @@ func (c *Clock) step() MarkStep { return MarkStep{c.now, c.Current, c.each} }
 
 // Observe takes a source's position after its batches of the tick that step is called for next.
 func (c *Clock) Observe(source int, p Position) {
-	if at := c.places[source]; at.Stream >= 0 {
-		c.streams[at.Stream].observe(at.Source, p)
+	at := c.plan.Places[source]
+	if at.Stream < 0 {
+		return
+	}
+	w := c.streams[at.Stream]
+	if c.plan.Idleness && w.allIdle && p.LastTick > w.sources[at.Source].last {
+		c.resume(w, p.LastTick)
+	}
+	w.observe(at.Source, p)
+}
+
+// resume restarts the idle time of a stream's partitions after a pause, and that of all streams if all have paused. A producer's
+// backlog reaches them in different ticks, and the first one would otherwise carry the watermark past the records of the others.
+func (c *Clock) resume(first *watermark, tick ids.Tick) {
+	all := !slices.ContainsFunc(c.streams, func(w *watermark) bool { return !w.allIdle })
+	for _, w := range c.streams {
+		if all || w == first {
+			w.current.Resumed = max(w.current.Resumed, tick)
+		}
 	}
 }
 
@@ -193,25 +265,14 @@ func (c *Clock) nextIdle(limit ids.Tick) ids.Tick {
 	return limit
 }
 
-func (c *Clock) least() dataflow.Marks {
-	m := dataflow.NoMarks
-	for i, w := range c.streams {
-		watermark, horizon := w.current.orNone(), w.horizon.orNone()
-		if i == 0 {
-			m = dataflow.Marks{Watermark: watermark, Horizon: horizon}
-			continue
-		}
-		m.Watermark, m.Horizon = min(m.Watermark, watermark), min(m.Horizon, horizon)
-	}
-	m.Horizon = min(m.Horizon, m.Watermark)
-	return m
-}
-
-// Watermarks returns the streams' own, to be stored.
+// Watermarks returns what a Cut stores of the clock.
 func (c *Clock) Watermarks() []WatermarkValue {
-	out := make([]WatermarkValue, len(c.streams))
+	out := make([]WatermarkValue, len(c.streams), len(c.streams)+1)
 	for i, w := range c.streams {
 		out[i] = w.current
+	}
+	if own := c.Current.Watermark; c.plan.Idleness {
+		out = append(out, WatermarkValue{Set: own != dataflow.NoWatermark, Value: own})
 	}
 	return out
 }

@@ -11,6 +11,9 @@ import (
 type WatermarkValue struct {
 	Set   bool
 	Value int64
+	// Resumed is the last tick in which records arrived while all partitions were idle. The idle time of every partition starts
+	// again there. It is 0 without ClockPlan.Idleness.
+	Resumed ids.Tick
 }
 
 func (w WatermarkValue) orNone() int64 {
@@ -39,6 +42,9 @@ type watermark struct {
 	// horizon is the least of all partitions' highest event times less the delay, idle or not; none while a partition has no
 	// record with one.
 	horizon WatermarkValue
+	// slowest is what current would be if it could go back, and allIdle says that no partition is active. raise sets both.
+	slowest int64
+	allIdle bool
 }
 
 type sourceEvents struct {
@@ -77,12 +83,15 @@ func (w *watermark) observe(source int, p Position) {
 	s.hasEvent, s.maxEvent = p.HasEvent, p.MaxEvent
 }
 
+// idleAt returns the tick at which a source becomes idle.
+func (w *watermark) idleAt(s *sourceEvents) ids.Tick { return max(s.last, w.current.Resumed) + w.idle }
+
 // nextIdle returns the lowest tick above now and up to limit at which a source is added or becomes idle.
 func (w *watermark) nextIdle(limit ids.Tick) (ids.Tick, bool) {
 	next, ok := ids.Tick(0), false
 	for i := range w.sources {
 		s := &w.sources[i]
-		t := s.last + w.idle
+		t := w.idleAt(s)
 		if s.addedAfter != 0 && s.addedAfter >= w.now {
 			t = s.addedAfter + 1
 		} else if w.idle == 0 {
@@ -127,7 +136,7 @@ func (w *watermark) raise(tick ids.Tick) bool {
 			greatest = max(greatest, s.maxEvent)
 			lowest = min(lowest, s.maxEvent)
 		}
-		if w.idle != 0 && tick >= s.last+w.idle {
+		if w.idle != 0 && tick >= w.idleAt(s) {
 			continue
 		}
 		active++
@@ -139,6 +148,7 @@ func (w *watermark) raise(tick ids.Tick) bool {
 	if w.horizon = (WatermarkValue{}); events == present && present > 0 {
 		w.horizon = WatermarkValue{Set: true, Value: w.less(lowest)}
 	}
+	w.slowest, w.allIdle = dataflow.NoWatermark, active == 0
 	v := least
 	if active == 0 {
 		if events == 0 {
@@ -149,10 +159,10 @@ func (w *watermark) raise(tick ids.Tick) bool {
 		return false // an active partition without an event time holds the watermark back
 	}
 	v = w.less(v)
-	if w.current.Set && v <= w.current.Value {
+	if w.slowest = v; w.current.Set && v <= w.current.Value {
 		return false
 	}
-	w.current = WatermarkValue{Set: true, Value: v}
+	w.current.Set, w.current.Value = true, v
 	return true
 }
 
