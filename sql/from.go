@@ -299,7 +299,7 @@ func (a *analyzer) fromJoin(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColum
 		if err != nil {
 			return nil, nil, err
 		}
-		preds = tree.Conjuncts(n, nil)
+		preds = a.Conditions(n, nil)
 		if left, right, late, err = a.joinSubqueries(f, left, right, subs); err != nil {
 			return nil, nil, err
 		}

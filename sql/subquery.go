@@ -50,7 +50,7 @@ func (q *selection) where() error {
 		if err != nil {
 			return err
 		}
-		preds = tree.Conjuncts(n, preds)
+		preds = q.a.Conditions(n, preds)
 	}
 	var plain, after []*tree.Node
 	made := tree.IDSet{}

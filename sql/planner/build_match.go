@@ -82,7 +82,7 @@ func optionalExpr(n *tree.Node, pos map[int]int) *plan.Expr {
 func (p *planner) rowConditions(m *tree.MatchRel) (defines []*tree.Node, flags []tree.Item) {
 	defines, flags = slices.Clone(m.Defines), make([]tree.Item, len(m.Defines))
 	for v, n := range defines {
-		if n == nil || canFail(n) {
+		if n == nil || tree.CanFail(n) {
 			continue
 		}
 		var own []tree.Item

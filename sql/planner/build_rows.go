@@ -190,7 +190,7 @@ func (p *planner) filter(r *tree.Rel, need tree.IDSet) *stream {
 	for i, n := range r.Preds {
 		preds[i] = s.node(n)
 	}
-	safe, risky := tree.Split(preds, func(n *tree.Node) bool { return !canFail(n) })
+	safe, risky := tree.Split(preds, func(n *tree.Node) bool { return !tree.CanFail(n) })
 	if len(risky) > 0 && len(safe) > 0 && hasDivision(risky) {
 		p.keep(s, safe)
 		p.keep(s, risky)
@@ -200,26 +200,7 @@ func (p *planner) filter(r *tree.Rel, need tree.IDSet) *stream {
 	return s
 }
 
-// canFail tells whether n may fail for some row: all but comparisons and logic over columns and constants.
-func canFail(n *tree.Node) bool {
-	found := false
-	n.Walk(func(n *tree.Node) bool {
-		switch n.Kind {
-		case plan.ExprCall:
-			switch n.Func {
-			case "eq", "ne", "lt", "le", "gt", "ge", "distinct", "like", "ilike", "starts_with":
-			default:
-				found = true
-			}
-		case plan.ExprCast, plan.ExprJavaScript:
-			found = true
-		}
-		return !found
-	})
-	return found
-}
-
-func hasDivision(preds []*tree.Node) bool { return slices.ContainsFunc(preds, canFail) }
+func hasDivision(preds []*tree.Node) bool { return slices.ContainsFunc(preds, tree.CanFail) }
 
 func (p *planner) keep(s *stream, preds []*tree.Node) {
 	switch len(preds) {

@@ -78,7 +78,7 @@ func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	parts, all := j.parts, append(j.preds, a.implied(j)...)
 	for i, p := range parts {
 		down, rest := tree.Split(all, tree.SetOf(p.Outs()).Within)
-		all, parts[i] = rest, a.push(p, down)
+		all, parts[i] = rest, a.push(p, append(down, a.restrictions(rest, p)...))
 	}
 	var trees []*tree.Rel
 	for least := 2; len(parts) > 0; {
@@ -102,6 +102,20 @@ func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 		}
 	}
 	return tree.Filter(trees[0], all...)
+}
+
+// restrictions returns what the ORs among a join's conditions imply for one of its inputs alone.
+func (a *rewriter) restrictions(preds []*tree.Node, in *tree.Rel) (out []*tree.Node) {
+	for _, p := range preds {
+		if p.Kind != plan.ExprOr || a.Unrevised {
+			continue
+		}
+		if n := tree.Restriction(p, tree.SetOf(in.Outs())); n != nil {
+			out = append(out, n)
+			a.Note("an OR implies a condition on one input of a join: %s", a.Text(n))
+		}
+	}
+	return out
 }
 
 // nextJoin returns which of parts to join next, and why: 3 for one that has one row at most for each row that is there, 2

@@ -290,3 +290,22 @@ func WithWidth(n *Node, kind record.DeclaredKind) *Node {
 	out.Declared.Kind = kind
 	return &out
 }
+
+// CanFail reports whether n may fail for some row: all but comparisons and logic over columns and constants.
+func CanFail(n *Node) bool {
+	found := false
+	n.Walk(func(n *Node) bool {
+		switch n.Kind {
+		case plan.ExprCall:
+			switch n.Func {
+			case "eq", "ne", "lt", "le", "gt", "ge", "distinct", "like", "ilike", "starts_with":
+			default:
+				found = true
+			}
+		case plan.ExprCast, plan.ExprJavaScript:
+			found = true
+		}
+		return !found
+	})
+	return found
+}
