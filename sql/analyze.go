@@ -478,6 +478,9 @@ func (q *selection) finish() (*tree.Query, error) {
 	if len(out.Sort) == 0 && !q.grouped && !q.s.Distinct && len(q.on) == 0 && len(q.overs) == 0 {
 		out.Sort = q.order
 	}
+	if len(out.Sort) > 0 && (!q.s.Distinct || len(q.on) > 0) && !q.s.Ties {
+		out.Sort = tree.ThenBy(out.Sort, q.a.ElementOrder(out.Rel, out.Sort))
+	}
 	var err error
 	if !q.s.Distinct {
 		if out.Rel, out.Sort, err = q.a.inLabelOrder(out.Rel, out.Sort); err != nil {
@@ -510,6 +513,9 @@ func (a *analyzer) limit(q *tree.Query, s *syntax.Select) (err error) {
 	}
 	if q.Limit > math.MaxInt64-q.Offset {
 		q.Limit = -1
+	}
+	if q.Cut() && len(q.Sort) == 0 {
+		q.Sort = a.RowOrder(q.Rel)
 	}
 	if s.Ties && q.Limit >= 0 { // the rows that rank no lower than the last one; OFFSET is left to do
 		q.Rel = &tree.Rel{Kind: tree.RelTopN, In: []*tree.Rel{q.Rel}, Top: &tree.TopRel{Func: plan.RankRank, Order: q.Sort, Limit: q.Limit + q.Offset}}

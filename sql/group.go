@@ -324,16 +324,21 @@ func showsOrder(a *tree.Aggregate) bool {
 	return a != nil && len(a.Order) == 0 && !a.Distinct && (a.Func == plan.AggStringAgg || a.Func == plan.AggArrayAgg || a.Func == plan.AggJSONBAgg || a.Func == plan.AggUser)
 }
 
-// orderAggregates gives aggregates that show the order of rows, and have none of their own, that of the subquery they are over.
+// orderAggregates gives the order of the input to the aggregates that show an order and have none of their own.
 func (q *selection) orderAggregates() {
 	for _, a := range q.aggs {
-		if !showsOrder(a) {
-			continue
-		}
-		for _, k := range q.order {
-			a.Order = append(a.Order, tree.OrderNode{Node: q.a.ColumnNode(k.ID, 0), Desc: k.Desc, NullsFirst: k.NullsFirst})
+		if showsOrder(a) {
+			a.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
 		}
 	}
+}
+
+// sortNodes returns an order by columns as one by expressions.
+func (a *analyzer) sortNodes(order []tree.SortColumn) (out []tree.OrderNode) {
+	for _, k := range order {
+		out = append(out, tree.OrderNode{Node: a.ColumnNode(k.ID, 0), Desc: k.Desc, NullsFirst: k.NullsFirst})
+	}
+	return out
 }
 
 // expand adds GROUPING SETS: each row once for each set, with copies of the keys that are NULL where the set lacks them.

@@ -244,7 +244,9 @@ func (b *binder) bodyQuery(fn *syntax.Function, c *calling) (*tree.Node, error) 
 		return nil, fn.Body.Src.Fail(fn.Body.At, stateFunction, "return one column", "return type mismatch in function declared to return %s", fn.Result.TypeText())
 	}
 	if !q.Rel.AtMostOne(tree.IDSet{}) && (q.Limit < 0 || q.Limit > 1) {
-		q.Limit = 1
+		if q.Limit = 1; len(q.Sort) == 0 {
+			q.Sort = a.RowOrder(q.Rel)
+		}
 	}
 	order := q.Sort
 	a.ApplyCut(q)

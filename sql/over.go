@@ -334,8 +334,34 @@ func (b *binder) frameBound(o *tree.OverCall, f *syntax.FrameSpec, in syntax.Fra
 	return out, nil
 }
 
+// orderWindows gives the order of the input to the window functions that show an order and have none of their own.
+func (q *selection) orderWindows() {
+	for _, o := range q.overs {
+		if len(o.Order) > 0 {
+			continue
+		}
+		if showsOrder(o.Agg) {
+			o.Agg.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
+		}
+		// Without ORDER BY all rows are peers, and an order must not change that for ranks or for RANGE frames.
+		positional, whole := false, o.Frame.Start.Unbounded && o.Frame.End.Unbounded
+		switch o.Name {
+		case "row_number", "ntile", "lag", "lead":
+			positional = true
+		case "first_value", "last_value", "nth_value":
+			positional = o.Frame.Mode == "rows" || whole
+		case "agg":
+			positional = o.Frame.Mode == "rows" && !whole
+		}
+		if positional {
+			o.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
+		}
+	}
+}
+
 // applyOver adds the window functions, those over the same rows in the same order as one operator.
 func (q *selection) applyOver() error {
+	q.orderWindows()
 	for _, o := range q.overs {
 		var items []tree.Item
 		have := tree.SetOf(q.rel.Outs())

@@ -270,9 +270,10 @@ func (b *binder) arrayOfRows(s *syntax.Subquery) (*tree.Node, error) {
 		return nil, err
 	}
 	agg := &tree.Aggregate{Func: plan.AggArrayAgg, Arg: b.a.ColumnNode(p.Out, s.Pos())}
-	for _, k := range p.Order {
-		agg.Order = append(agg.Order, tree.OrderNode{Node: b.a.ColumnNode(k.ID, s.Pos()), Desc: k.Desc, NullsFirst: k.NullsFirst})
+	if len(p.Order) == 0 {
+		p.Order = b.a.RowOrder(p.Rel)
 	}
+	agg.Order = b.a.sortNodes(p.Order)
 	var ok bool
 	if agg.Type, ok = agg.Func.Result(agg.Arg.Type); !ok {
 		return nil, b.src.Unsupported(s.Pos(), "use jsonb_agg", "ARRAY(subquery) is not supported for %s", agg.Arg.Type)

@@ -76,7 +76,9 @@ func (d *domain) of(left *Rel) *Rel {
 	}
 	d.def = d.a.NewShared(&Rel{Kind: RelDistinct, In: []*Rel{Extend(again, items...)}, Cols: cols})
 	all.Uses++
-	return &Rel{Kind: RelShared, Shared: &SharedRel{Def: all, Cols: all.Cols}}
+	use := &SharedRel{Def: all, Cols: all.Cols}
+	all.bound = append(all.bound, use)
+	return &Rel{Kind: RelShared, Shared: use}
 }
 
 // distinguished is a column as the domain has it: as text where equal values may look different, and as bytes where it has rows, whose

@@ -195,7 +195,8 @@ type SharedDef struct {
 	Uses  int
 	Outer bool // an outer query that a domain is made of: see dependent.go
 	Need  map[int]bool
-	Size  int // relations of the tree, those of shared queries counted for each use
+	Size  int          // relations of the tree, those of shared queries counted for each use
+	bound []*SharedRel // the uses that binding has created
 }
 
 // Outs returns the columns that r gives.

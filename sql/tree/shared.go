@@ -47,6 +47,7 @@ func (a *Analysis) NewShared(r *Rel) *SharedDef {
 func (a *Analysis) Use(d *SharedDef) *Rel {
 	d.Uses++
 	use := &SharedRel{Def: d}
+	d.bound = append(d.bound, use)
 	number := map[int]int{}
 	for _, id := range d.Cols {
 		info := *a.Cols.Of(id)
