@@ -359,7 +359,8 @@ func (a *analyzer) joinSubqueries(f *syntax.FromItem, left, right *tree.Rel, sub
 		switch {
 		case p.Volatile != nil && joinKinds[f.Join] != plan.JoinInner:
 			return nil, nil, nil, a.Src.Unsupported(p.Pos, "move it to WHERE", "%s() in the condition of an outer join is not supported", p.Volatile.Func)
-		case p.Volatile != nil, named[0] && named[1] && joinKinds[f.Join] == plan.JoinInner:
+		case p.Volatile != nil, named[0] && named[1] && joinKinds[f.Join] == plan.JoinInner,
+			slices.ContainsFunc(late, func(o *tree.Subquery) bool { return p.Rel.NamesAny(tree.IDSet{o.ID: true}) }):
 			late = append(late, p)
 		case named[0] && named[1] && joinKinds[f.Join] == plan.JoinFull:
 			return nil, nil, nil, a.Src.Unsupported(p.Pos, "move it to WHERE, or join the subquery first", "a subquery that references both sides in a FULL JOIN condition is not supported")

@@ -216,6 +216,11 @@ func (q *selection) computed(id int) bool {
 
 // assemble puts the tree together: FROM, WHERE, grouping, HAVING, subqueries, window functions.
 func (q *selection) assemble() error {
+	for _, o := range q.overs {
+		if q.groupingInputs()[o.ID] {
+			return q.a.Src.Fail(o.Pos, syntax.StateGrouping, "", "window function is not allowed in GROUP BY")
+		}
+	}
 	if err := q.groupSetCalls(); err != nil {
 		return err
 	}
@@ -235,9 +240,8 @@ func (q *selection) assemble() error {
 			return q.a.Src.Fail(o.node.Pos, syntax.StateGrouping, "", "arguments of GROUPING must be expressions of GROUP BY")
 		}
 	}
-	last := q.volatileLast()
-	var err error
-	if q.rel, err = q.a.ApplySubqueries(q.rel, q.subs); err != nil {
+	late := q.lateColumns()
+	if err := q.applyReady(late); err != nil {
 		return err
 	}
 	if q.having != nil {
@@ -247,20 +251,21 @@ func (q *selection) assemble() error {
 	if err := q.applyOver(); err != nil {
 		return err
 	}
-	q.applySetCalls()
-	q.rel = tree.Volatile(q.rel, last...)
-	return nil
+	if err := q.applySetCalls(late); err != nil {
+		return err
+	}
+	return q.applyLast()
 }
 
 // subqueriesBelow joins the subqueries that the grouping needs: those of aggregates, of GROUP BY, and of the select list where that
 // is grouped by.
 func (q *selection) subqueriesBelow() (err error) {
+	keyed := q.groupingInputs()
 	q.subs = slices.DeleteFunc(q.subs, func(p *tree.Subquery) bool {
-		key := slices.ContainsFunc(q.keys, func(k groupKey) bool { return tree.IDSet{p.ID: true}.Touches(k.node) })
-		if key {
+		if keyed[p.ID] {
 			q.below = append(q.below, p)
 		}
-		return key
+		return keyed[p.ID]
 	})
 	q.rel, err = q.a.ApplySubqueries(q.rel, q.below)
 	return err

@@ -20,8 +20,15 @@ func (b *binder) setCall(e *syntax.Call) (*tree.Node, error) {
 		return nil, err
 	}
 	u := &tree.UnnestRel{Func: e.Name}
+	used := tree.IDSet{}
+	for _, arg := range args {
+		used.AddNode(arg)
+	}
+	if b.subs != nil {
+		addInputs(used, *b.subs)
+	}
 	for _, other := range *b.sets {
-		if slices.ContainsFunc(args, tree.SetOf(other.Outs).Touches) {
+		if slices.ContainsFunc(other.Outs, func(id int) bool { return used[id] }) {
 			u.Level = max(u.Level, other.Level+1)
 		}
 	}
@@ -73,8 +80,8 @@ func sideBySide(calls []*tree.UnnestRel) *tree.UnnestRel {
 func (q *selection) groupSetCalls() error {
 	var grouped, rest []*tree.UnnestRel
 	for _, u := range q.setCalls {
-		keyed := tree.SetOf(u.Outs)
-		if !slices.ContainsFunc(q.keys, func(k groupKey) bool { return keyed.Touches(k.node) }) {
+		keyed := q.groupingInputs()
+		if !slices.ContainsFunc(u.Outs, func(id int) bool { return keyed[id] }) {
 			rest = append(rest, u)
 			continue
 		}
@@ -113,8 +120,11 @@ func (q *selection) checkDistinctOn() error {
 }
 
 // applySetCalls makes the rows of the other ones: side by side those of a level, and above them those that they are arguments of.
-func (q *selection) applySetCalls() {
+func (q *selection) applySetCalls(late tree.IDSet) error {
 	for level, left := 0, len(q.setCalls); left > 0; level++ {
+		if err := q.applyReady(late); err != nil {
+			return err
+		}
 		var calls []*tree.UnnestRel
 		for _, u := range q.setCalls {
 			if u.Level == level {
@@ -125,6 +135,7 @@ func (q *selection) applySetCalls() {
 			q.rel = &tree.Rel{Kind: tree.RelUnnest, In: []*tree.Rel{q.rel}, Unnest: sideBySide(calls)}
 		}
 	}
+	return nil
 }
 
 // regroupSetCalls rewrites their arguments over the keys.

@@ -1,8 +1,6 @@
 package sql
 
 import (
-	"slices"
-
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -41,27 +39,4 @@ func (b *binder) volatile(e *syntax.Call) (*tree.Node, error) {
 	p := &tree.Subquery{Rel: &tree.Rel{Kind: tree.RelValues, Values: &tree.ValuesRel{Rows: [][]*tree.Node{{}}}}, ID: b.a.NewColumn(e.Name, t), Volatile: n, Pos: e.Pos()}
 	*b.subs = append(*b.subs, p)
 	return tree.Column(p.ID, t, e.Pos()), nil
-}
-
-// volatileLast takes out of the select list's subqueries the calls of volatile functions that nothing else needs: they are computed for each row of
-// the result, after functions that make several of one.
-func (q *selection) volatileLast() (last []tree.Item) {
-	q.subs = slices.DeleteFunc(q.subs, func(p *tree.Subquery) bool {
-		if p.Volatile == nil {
-			return false
-		}
-		own := tree.IDSet{p.ID: true}
-		needed := q.having != nil && own.Touches(q.having)
-		for _, u := range q.setCalls {
-			needed = needed || slices.ContainsFunc(u.Args, own.Touches)
-		}
-		for _, o := range q.overs {
-			o.Rewrite(func(n *tree.Node) (*tree.Node, error) { needed = needed || own.Touches(n); return n, nil }) //nolint:errcheck // it changes nothing
-		}
-		if !needed {
-			last = append(last, tree.Item{ID: p.ID, Node: p.Volatile})
-		}
-		return !needed
-	})
-	return last
 }
