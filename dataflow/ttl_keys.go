@@ -30,6 +30,8 @@ type expiringKeys struct {
 	sees  []int     // the input columns that inner reads
 	order rankCodec // of a deduplication
 	out   *link
+	// replaced collects the rows to retract. It is nil without plan.Deduplicate's Replaces; see takeEarliest.
+	replaced *record.Delta
 
 	table    *groupTable
 	slots    slotOrder
@@ -73,6 +75,9 @@ func newExpiringKeys(b *builder) (expiring, error) {
 func (e *expiringKeys) deduplicate(b *builder) error {
 	p := b.op.Deduplicate
 	e.keys, e.order = p.Keys, rankCodec{order: p.Order, cols: columnsOf(len(b.in.schema))}
+	if p.Replaces {
+		e.replaced = record.NewDelta(b.in.schema, 0)
+	}
 	err := b.sameSchema(0)
 	for _, k := range p.Keys {
 		err = cmp.Or(err, b.column(k, record.Unknown))
@@ -158,7 +163,7 @@ func (e *expiringKeys) take(tick ids.Tick, in *record.Delta, now int64) error {
 		}
 	}
 	// Lifetimes end before the rows of the next ones are pushed.
-	if err := e.flushEnded(); err != nil {
+	if err := cmp.Or(e.flushEnded(), e.flushReplaced()); err != nil {
 		return err
 	}
 	for rows := range slices.Chunk(e.picked, chunkRows) {
@@ -197,6 +202,9 @@ func (e *expiringKeys) takeKey(in *record.Delta, slot int, rows []int32, now int
 	slices.SortFunc(rows, func(a, b int32) int {
 		return cmp.Or(cmp.Compare(ticks[a], ticks[b]), cmp.Compare(times[a], times[b]))
 	})
+	if e.replaced != nil {
+		return e.takeEarliest(in, slot, rows, now)
+	}
 	stored, had, err := e.lastArrival(e.keyCols, slot)
 	if err != nil {
 		return err
@@ -246,12 +254,17 @@ func (e *expiringKeys) schedule(last int64, key []byte) {
 	}
 }
 
-// lastArrival reads the entry of key i of keys, and leaves its state key in e.key.
-func (e *expiringKeys) lastArrival(keys *record.Delta, i int) (last int64, found bool, err error) {
+// setKey sets e.key to the state key of key i of keys.
+func (e *expiringKeys) setKey(keys *record.Delta, i int) {
 	e.key = append(e.key[:0], e.index, spaceLastArrival)
 	for c := range keys.Cols {
 		e.key = record.AppendOrdered(e.key, &keys.Cols[c], i)
 	}
+}
+
+// lastArrival reads the entry of key i of keys, and leaves its state key in e.key.
+func (e *expiringKeys) lastArrival(keys *record.Delta, i int) (last int64, found bool, err error) {
+	e.setKey(keys, i)
 	found, err = loadInts(e.state, e.key, &last)
 	return last, found, err
 }

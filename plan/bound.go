@@ -69,6 +69,9 @@ func (p *Plan) analyzeState() (bounds [][]*Bound, last Growth) {
 			}
 			if !op.Stateless() && !op.Auxiliary && len(op.Inputs) > 0 {
 				b := op.bound(in, closesWindows(ops[j:]))
+				if b.Remedy == RemedyTTL && p.hasStateTTL() { // the planner has exempted this operator
+					b.Remedy = ""
+				}
 				bounds[i][j] = &b
 			}
 			growth[j] = op.growth(ops, in)
@@ -80,6 +83,12 @@ func (p *Plan) analyzeState() (bounds [][]*Bound, last Growth) {
 		stages[i] = last
 	}
 	return bounds, last
+}
+
+func (p *Plan) hasStateTTL() bool {
+	return slices.ContainsFunc(p.Stages, func(s Stage) bool {
+		return slices.ContainsFunc(s.Ops, func(op Op) bool { return op.TTL.Duration > 0 })
+	})
 }
 
 // closesWindows reports whether the first operator's rows are held or retained by window. No TTL applies to it then.
@@ -225,7 +234,7 @@ func (op *Op) growth(ops []Op, in []Growth) Growth {
 		return GrowthStamped
 	case op.Scan != nil:
 		return op.Scan.Growth
-	case len(in) == 0:
+	case len(in) == 0, !keepsFirst(op):
 		return GrowthUnknown
 	case op.Auxiliary && op.Kind == OpDistinct:
 		return GrowthBounded

@@ -32,10 +32,12 @@ type TTL struct {
 func (op *Op) HasTTL() bool { return len(op.TTL.Stamps) > 0 }
 
 // Deduplicate emits one row each time that a key starts afresh (see TTL): of the key's rows in that tick, the first in
-// Order. Ties are broken by the whole row. It never retracts a row, and it runs where equal keys meet.
+// Order. Ties are broken by the whole row. It runs where equal keys meet.
 type Deduplicate struct {
 	Keys  []int     `json:"keys"`
 	Order []SortKey `json:"order"`
+	// Replaces lets a row that comes earlier in Order replace the emitted one until the key expires. Otherwise no row is retracted.
+	Replaces bool `json:"replaces,omitempty"`
 }
 
 // Retain ends the plan of a view that has a retention and whose rows can change before they become final. The last column

@@ -24,7 +24,7 @@ type kind struct {
 var kinds = map[OpKind]kind{
 	OpScan:         {stateless: always, linear: always, appends: func(op *Op) bool { return op.Scan != nil && op.Scan.Kind == ScanStream }},
 	OpInput:        {relays: always, linear: always, appends: always},
-	OpDeduplicate:  {least: 1, most: 1, appends: always, gathers: true},
+	OpDeduplicate:  {least: 1, most: 1, appends: keepsFirst, gathers: true},
 	OpRetain:       {least: 1, most: 1, marks: always, gathers: true, timed: true},
 	OpValues:       {linear: always, appends: always},
 	OpSeries:       {appends: always, timed: true},
@@ -82,6 +82,8 @@ func (op *Op) HasInputs(n int) bool {
 }
 
 func partial(op *Op) bool { return op.Aggregate != nil && op.Aggregate.Phase == AggPartial }
+
+func keepsFirst(op *Op) bool { return op.Deduplicate == nil || !op.Deduplicate.Replaces }
 
 func finalWindow(op *Op) bool { return op.Window != nil && op.Window.Final }
 

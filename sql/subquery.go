@@ -328,7 +328,7 @@ func (b *binder) countOf(s *syntax.Subquery, keep func(p *tree.Subquery) (*tree.
 	}
 	p.Out = b.a.NewColumn("count(*)", record.BigInt)
 	agg := &tree.Aggregate{ID: p.Out, Name: "count(*)", Func: plan.AggCountStar, Type: record.BigInt}
-	p.Rel = &tree.Rel{Kind: tree.RelAggregate, In: []*tree.Rel{p.Rel}, Agg: &tree.AggregateRel{Aggs: []*tree.Aggregate{agg}, Global: true}}
+	p.Rel = &tree.Rel{Kind: tree.RelAggregate, In: []*tree.Rel{p.Rel}, Agg: &tree.AggregateRel{Aggs: []*tree.Aggregate{agg}, Global: true, Existence: true}}
 	return b.pendingColumn(p, "count", record.BigInt), nil
 }
 

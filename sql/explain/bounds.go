@@ -73,7 +73,11 @@ func (x *explainer) retention(p *plan.Plan) {
 }
 
 func (x *explainer) deduplicate(d *plan.Deduplicate, in record.Schema) {
-	x.line(1, "deduplicate: the first row to arrive for each %s, by %s", names(in, d.Keys), sortText(d.Order, in))
+	which := "first row to arrive"
+	if d.Replaces {
+		which = "earliest row"
+	}
+	x.line(1, "deduplicate: the %s for each %s, by %s", which, names(in, d.Keys), sortText(d.Order, in))
 }
 
 func (x *explainer) retain(op *plan.Op, in record.Schema) {

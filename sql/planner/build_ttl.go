@@ -80,7 +80,7 @@ func (p *planner) distinctWithTTL(r *tree.Rel) *stream {
 // topNWithTTL plans a top-N whose groups expire. below is what it needs of its input.
 func (p *planner) topNWithTTL(r *tree.Rel, need, below tree.IDSet) *stream {
 	t := r.Top
-	if r.TTL.Deduplicate {
+	if r.TTL.Deduplicate || r.TTL.Earliest {
 		return p.deduplicate(r, need, below)
 	}
 	s, st := p.withStamp(r, below)
@@ -100,7 +100,7 @@ func (p *planner) topNWithTTL(r *tree.Rel, need, below tree.IDSet) *stream {
 	return s
 }
 
-// deduplicate plans a top-N that keeps the first row of each key by arrival. A key can have several rows over time.
+// deduplicate plans a top-N that keeps the first row of each key by arrival or by event time. A key can have several rows over time.
 func (p *planner) deduplicate(r *tree.Rel, need, below tree.IDSet) *stream {
 	t, st := r.Top, r.TTL.Stamps[0]
 	below = maps.Clone(below)
@@ -110,7 +110,8 @@ func (p *planner) deduplicate(r *tree.Rel, need, below tree.IDSet) *stream {
 	p.together(s, below, t.Keys)
 	p.narrow(s, below)
 	p.add(s, plan.Op{Kind: plan.OpDeduplicate, TTL: p.ttlOf([]*stream{s}, r.TTL.Stamps),
-		Deduplicate: &plan.Deduplicate{Keys: s.positions(t.Keys), Order: s.sortKeys(t.Order)}})
+		Deduplicate: &plan.Deduplicate{Keys: s.positions(t.Keys), Order: s.sortKeys(t.Order), Replaces: r.TTL.Earliest}})
+	s.appendOnly = s.appendOnly && !r.TTL.Earliest
 	if need[t.Place] && t.Place != 0 {
 		s.virt[t.Place] = tree.BigInt(1, 0)
 	}

@@ -34,6 +34,7 @@ func (a *rewriter) prepare(q *tree.Query, extra ...int) (err error) {
 		return err
 	}
 	a.markDrops(q.Rel)
+	a.keepExistence(q)
 	a.share(q) // parts are equal only if the same conditions have moved into them
 	// A shared query must have the columns of all its uses, whichever is planned first. share adds uses.
 	a.narrow(q, extra)

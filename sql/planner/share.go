@@ -205,7 +205,7 @@ func (m matching) windows(w, v *tree.WindowRel) bool {
 }
 
 func (m matching) aggregates(x, y *tree.AggregateRel) bool {
-	if x.Global != y.Global || len(x.Aggs) != len(y.Aggs) || !m.ids(x.Keys, y.Keys) {
+	if x.Global != y.Global || x.Lasting != y.Lasting || len(x.Aggs) != len(y.Aggs) || !m.ids(x.Keys, y.Keys) {
 		return false
 	}
 	for i, g := range x.Aggs {

@@ -66,7 +66,9 @@ func (s *stamper) visit(r *tree.Rel) (*tree.Rel, tree.Stamp) {
 	case tree.RelJoin:
 		return s.join(r, stamps)
 	case tree.RelAggregate:
-		s.expireKeys(r, r.Agg.Keys, stamps)
+		if !r.Agg.Lasting {
+			s.expireKeys(r, r.Agg.Keys, stamps)
+		}
 	case tree.RelDistinct:
 		s.expireKeys(r, r.Cols, stamps)
 	case tree.RelTopN:
@@ -75,7 +77,10 @@ func (s *stamper) visit(r *tree.Rel) (*tree.Rel, tree.Stamp) {
 			s.applied = true
 			return r, stamps[0]
 		}
-		s.expireKeys(r, r.Top.Keys, stamps)
+		if s.expireKeys(r, r.Top.Keys, stamps); r.TTL != nil && !s.a.Unrevised {
+			id, ok := firstOf(r.Top)
+			r.TTL.Earliest = ok && s.a.Cols.Of(id).Timed
+		}
 	}
 	return r, tree.Stamp{}
 }
@@ -183,11 +188,17 @@ func (s *stamper) expireKeys(r *tree.Rel, keys []int, stamps []tree.Stamp) {
 
 // deduplicates reports whether a top-N keeps each key's first row by arrival.
 func (s *stamper) deduplicates(t *tree.TopRel, st tree.Stamp) bool {
+	id, ok := firstOf(t)
+	return ok && (id == st.Tick || s.a.Cols.Of(id).Arrival == st.Time)
+}
+
+// firstOf returns the column by which a top-N keeps each key's first row in ascending order, if it does so.
+func firstOf(t *tree.TopRel) (id int, ok bool) {
 	at := slices.IndexFunc(t.Order, func(k tree.SortColumn) bool { return !slices.Contains(t.Keys, k.ID) })
 	if t.Func != plan.RankRowNumber || t.Limit != 1 || t.Offset != 0 || at < 0 || t.Order[at].Desc {
-		return false
+		return 0, false
 	}
-	return t.Order[at].ID == st.Tick || s.a.Cols.Of(t.Order[at].ID).Arrival == st.Time
+	return t.Order[at].ID, true
 }
 
 // checkTTL rejects a state_ttl that changes nothing although some state grows.

@@ -75,6 +75,9 @@ type AggregateRel struct {
 	Aggs []*Aggregate
 	// Global says that there is one group, which is there without input too.
 	Global bool
+	// Existence says that it counts the rows of EXISTS, IN, ANY or ALL, for which only zero or not matters.
+	Existence bool
+	Lasting   bool // state_ttl does not apply to it
 }
 
 // ExpandRel repeats each row for each grouping set, with NULL for the keys that a set lacks.

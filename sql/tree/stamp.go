@@ -31,6 +31,7 @@ func (s Stamp) IDs() []int { return []int{s.Tick, s.Time} }
 type TTLRel struct {
 	Stamps      []Stamp // by input
 	Deduplicate bool    // of a top-N: it keeps the first row by arrival, and is planned as a plan.Deduplicate
+	Earliest    bool    // the same for the first row by event time, which a later arrival can replace
 }
 
 // Prompt reports whether each row of r appears in the tick of the record that column id is taken from.

@@ -49,6 +49,9 @@ func (a *Analysis) applySubquery(r *Rel, p *Subquery) (*Rel, error) {
 	if p.Rel.Free() && p.Rel.volatile() {
 		return nil, &NotDecorrelated{What: volatileDependent, Hint: "compute it in the outer query"}
 	}
+	if a.pairsByTTL(r, p) {
+		return a.splitByExistence(r, p)
+	}
 	scalar := p.Kind == plan.JoinInner
 	if single := singleRowOf(p.Rel); single != nil && (!scalar || single.filtered()) {
 		return a.applySingle(r, p, single)
