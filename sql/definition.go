@@ -196,6 +196,9 @@ func viewDefinition(o *Object) (string, error) {
 	if o.Kind == syntax.ObjectPlainView {
 		what = "CREATE VIEW "
 	}
+	if v.Recursive {
+		return what + o.written() + v.Src.Text[v.NameEnd:v.Query.Base.From] + v.QueryText(), nil
+	}
 	if text := v.Src.Text; v.Partitions != 0 && o.Width > v.Partitions { // it has been widened
 		return what + o.written() + text[v.NameEnd:v.PartitionsAt] + strconv.Itoa(o.Width) + text[v.PartitionsEnd:v.To], nil
 	}
@@ -222,7 +225,7 @@ func QueryOf(text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return strings.TrimSpace(v.Query.Text()), nil
+	return v.QueryText(), nil
 }
 
 // alertDefinition returns the statement that makes an alert as it is now.

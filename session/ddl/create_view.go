@@ -45,6 +45,9 @@ type viewPlan struct {
 }
 
 func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out result.Output) (string, error) {
+	if err := ex.requireSyntax(st.Src); err != nil {
+		return "", err
+	}
 	if err := ex.tx.BeginDDL("CREATE MATERIALIZED VIEW"); err != nil {
 		return "", err
 	}
@@ -186,6 +189,9 @@ type checkedView struct {
 }
 
 func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainView, out result.Output) (string, error) {
+	if err := ex.requireSyntax(st.Src); err != nil {
+		return "", err
+	}
 	if err := ex.tx.BeginDDL("CREATE VIEW"); err != nil {
 		return "", err
 	}

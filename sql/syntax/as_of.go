@@ -71,12 +71,12 @@ func (c *converter) takePast(pos int) *Past {
 	return p
 }
 
-// pastUsed refuses an AS OF that stands behind anything but a relation's name.
+// pastUsed refuses an AS OF that stands behind anything but a relation's name, and a misplaced ASOF.
 func (c *converter) pastUsed() error {
 	for _, p := range c.past {
 		if !p.used {
 			return c.src.Fail(p.Pos(), StateSyntax, "write FROM relation AS OF TICK n [AS alias]", "AS OF must follow the name of a relation")
 		}
 	}
-	return nil
+	return c.asofUsed()
 }

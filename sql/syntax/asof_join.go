@@ -16,22 +16,79 @@ func (c *cursor) asofJoin() bool {
 	return true
 }
 
-// joined returns the position of the relation behind the JOIN that comes next.
-func (c *cursor) joined() (int, error) {
-	for i := c.i; i < min(c.i+3, len(c.tokens)-1); i++ {
-		if c.word(i) == "join" && c.tokens[i+1].tok != tokenOpen {
-			return c.tokens[i+1].from, nil
+// asofMark identifies the join from whose text ASOF was removed.
+type asofMark struct {
+	at int // of the right side
+	// PostgreSQL's tree has no position for a subquery, so that is recognized by its alias and the position of the condition.
+	alias string
+	on    Span
+	used  bool
+}
+
+const asofUsage = "write FROM a ASOF JOIN b ON a.key = b.key AND a.time >= b.time"
+
+// joined describes the right side of the JOIN that comes next.
+func (c *cursor) joined() (asofMark, error) {
+	i := c.i
+	for i < c.i+3 && c.word(i) != "join" {
+		i++
+	}
+	if i++; i >= len(c.tokens) {
+		return asofMark{}, c.expect("JOIN and a relation")
+	}
+	mark := asofMark{at: c.tokens[i].from}
+	if c.tokens[i].tok != tokenOpen {
+		return mark, nil
+	}
+	if i = c.closing(i) + 1; c.word(i) == "as" {
+		i++
+	}
+	if i == 0 || i >= len(c.tokens) || c.word(i) == "on" {
+		return mark, c.src.Fail(mark.at, StateSyntax, "write ASOF JOIN (SELECT ...) AS b ON ...", "a subquery in ASOF JOIN must have an alias")
+	}
+	mark.alias, c.src.NewSyntax = identifier(c.src.Text[c.tokens[i].from:c.tokens[i].to]), "ASOF JOIN with a subquery"
+	for mark.on.From = c.tokens[i].to; i < len(c.tokens) && c.tokens[i].tok != tokenClose && c.word(i) != "join"; i++ {
+		if c.tokens[i].tok == tokenOpen {
+			i = max(i, c.closing(i))
+		}
+		mark.on.To = c.tokens[i].to
+	}
+	return mark, nil
+}
+
+// takeAsof reports whether a join was written with ASOF.
+func (c *converter) takeAsof(f *FromItem) bool {
+	i := slices.IndexFunc(c.asof, func(m asofMark) bool {
+		if f.Right.Kind != FromSubquery {
+			return f.Right.Kind != FromJoin && f.Right.NameAt == m.at
+		}
+		return f.On != nil && f.Right.Alias == m.alias && m.on.From <= f.On.Pos() && f.On.Pos() < m.on.To
+	})
+	if i >= 0 {
+		c.asof[i].used = true
+	}
+	return i >= 0
+}
+
+// asofUsed rejects an ASOF that no join has taken, and that would therefore be ignored.
+func (c *converter) asofUsed() error {
+	for _, m := range c.asof {
+		if !m.used {
+			return c.malformedAsof(m.at)
 		}
 	}
-	return 0, c.src.Unsupported(c.Pos(), "name the subquery in a WITH clause", "the right side of ASOF JOIN must be a named relation")
+	return nil
+}
+
+func (c *converter) malformedAsof(pos int) error {
+	return c.src.Fail(pos, StateSyntax, asofUsage, "ASOF JOIN must be an inner or left join to a relation or a subquery, with an ON clause")
 }
 
 // asofJoin makes the right side of f the subquery.
 func (c *converter) asofJoin(f *FromItem) error {
 	right := f.Right
-	const usage = "write FROM a ASOF JOIN b ON a.key = b.key AND a.time >= b.time"
-	if right.Kind != FromRelation || f.Join != SyntaxInner && f.Join != SyntaxLeft || f.On == nil {
-		return c.src.Fail(right.Pos(), StateSyntax, usage, "ASOF JOIN must be an inner or left join to a relation, with an ON clause")
+	if right.Kind != FromRelation && right.Kind != FromSubquery || f.Join != SyntaxInner && f.Join != SyntaxLeft || f.On == nil {
+		return c.malformedAsof(right.Pos())
 	}
 	conditions := []Expr{f.On}
 	if l, ok := f.On.(*Logic); ok && l.Op == LogicAnd {
@@ -60,7 +117,7 @@ func (c *converter) asofJoin(f *FromItem) error {
 		nearest = oneSided
 	}
 	if len(nearest) != 1 {
-		return c.src.Fail(f.On.Pos(), StateSyntax, usage, "ASOF JOIN requires exactly one <, <=, > or >= comparison with a qualified column of %q", TableName(right))
+		return c.src.Fail(f.On.Pos(), StateSyntax, asofUsage, "ASOF JOIN requires exactly one <, <=, > or >= comparison with a qualified column of %q", TableName(right))
 	}
 	pos := At(right.Pos())
 	sub := &Select{

@@ -10,11 +10,11 @@ import (
 // rights (role.go, grant.go) read that tree.
 type converter struct {
 	src        *Source
-	base       int                   // where in the source the parsed part begins
-	to         int                   // and ends
-	asOf       map[int]Expr          // FOR SYSTEM_TIME AS OF, by the position of the relation's name
-	past       map[int]*Past         // AS OF TICK and AS OF TIMESTAMP, by the position of the relation's name
-	asof       map[int]bool          // ASOF JOIN, by the position of the relation's name behind it
+	base       int           // where in the source the parsed part begins
+	to         int           // and ends
+	asOf       map[int]Expr  // FOR SYSTEM_TIME AS OF, by the position of the relation's name
+	past       map[int]*Past // AS OF TICK and AS OF TIMESTAMP, by the position of the relation's name
+	asof       []asofMark
 	rows       map[int]typeName      // types of rows in casts, by their position
 	full       map[int]bool          // calls with IGNORE NULLS, by their position
 	keys       map[int][]Expr        // keys of Flink's SESSION, by the position of the relation's name
@@ -39,10 +39,16 @@ func (c *converter) at(location int32) int {
 }
 
 // parseQuery parses bytes from..to of the source, which are to be one SELECT.
-func parseQuery(src *Source, from, to int) (*Select, error) {
+func parseQuery(src *Source, from, to int) (*Select, error) { return parseQueryOf(nil, src, from, to) }
+
+// parseQueryOf is parseQuery for the query of a recursive view, which can refer to self. self is nil for other queries.
+func parseQueryOf(self *CteDef, src *Source, from, to int) (*Select, error) {
 	c, node, err := parsePart(src, from, to)
 	if err != nil {
 		return nil, err
+	}
+	if self != nil {
+		c.selves, c.ctes = []*CteDef{self}, []string{self.Name}
 	}
 	s := node.GetSelectStmt()
 	if s == nil {

@@ -82,7 +82,7 @@ func (c *converter) join(j *pgquery.JoinExpr) (*FromItem, error) {
 		return nil, err
 	}
 	c.alias(f, j.Alias)
-	if c.asof[f.Right.NameAt] && f.Right.Kind != FromSubquery && f.Right.Kind != FromJoin {
+	if c.takeAsof(f) {
 		err = c.asofJoin(f)
 	}
 	return f, err

@@ -45,9 +45,9 @@ func (c *cursor) create() (Statement, error) {
 		return c.replaceView()
 	case c.word(1) == "index", c.word(1) == "unique" && c.word(2) == "index":
 		return c.createIndex()
-	case c.accept("create", "view"):
+	case c.accept("create", "view"), c.accept("create", "recursive", "view"):
 		return c.createPlainView(false)
-	case c.accept("create", "or", "replace", "view"):
+	case c.accept("create", "or", "replace", "view"), c.accept("create", "or", "replace", "recursive", "view"):
 		return c.createPlainView(true)
 	case c.accept("create", "alert"):
 		return c.createAlert(false)

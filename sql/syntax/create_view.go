@@ -24,6 +24,8 @@ type CreateView struct {
 	NoData  bool        // WITH NO DATA: a table is empty then; a view has its rows all the same
 	Columns []ColumnRef // names given to the query's columns; none: the query's own
 	Query   *Select
+	// Recursive says that Query has been wrapped in the WITH clause that CREATE RECURSIVE VIEW implies.
+	Recursive bool
 }
 
 var viewOptions = []string{"emit", "start", "history", OptionRetention, OptionStateTTL, OptionPartitions}
@@ -126,6 +128,9 @@ func (c *cursor) viewQuery(v *CreateView) (err error) {
 				v.EmitFinal, v.EmitAt = true, c.tokens[first].from
 			}
 		}
+	}
+	if c.isRecursiveView() {
+		return c.recursiveQuery(v, end)
 	}
 	v.Query, err = parseQuery(c.src, c.Pos(), end)
 	return err

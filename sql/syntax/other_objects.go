@@ -73,12 +73,18 @@ func (c *cursor) phrase(i int, of []otherKind) *otherKind {
 	return nil
 }
 
-// otherCreate refuses CREATE of what Millrace lacks; nil: the statement isn't that.
-func (c *cursor) otherCreate() error {
+// createdKind returns the index of the first token after CREATE and its modifiers.
+func (c *cursor) createdKind() int {
 	i := 1
 	for slices.Contains(createWords, c.word(i)) {
 		i++
 	}
+	return i
+}
+
+// otherCreate refuses CREATE of what Millrace lacks; nil: the statement isn't that.
+func (c *cursor) otherCreate() error {
+	i := c.createdKind()
 	if kind := c.otherKind(i); kind != nil {
 		return c.src.Unsupported(c.tokens[0].from, kind.advice, "CREATE %s is not supported", upper(kind.words))
 	}
@@ -86,7 +92,7 @@ func (c *cursor) otherCreate() error {
 	case c.word(1) == "unlogged":
 		return c.src.Unsupported(c.tokens[1].from, "omit UNLOGGED", "CREATE UNLOGGED %s is not supported", upper(what))
 	case c.word(i-1) == "recursive":
-		return c.src.Unsupported(c.tokens[1].from, "write CREATE VIEW", "CREATE RECURSIVE %s is not supported", upper(what))
+		return c.src.Unsupported(c.tokens[1].from, "use WITH RECURSIVE in its query", "CREATE RECURSIVE %s is not supported", upper(what))
 	case c.word(i-1) == "temp" || c.word(i-1) == "temporary":
 		return c.src.Unsupported(c.tokens[1].from, "create a temporary table", "CREATE %s %s is not supported", upper(c.word(i-1)), upper(what))
 	}

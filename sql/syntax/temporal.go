@@ -12,10 +12,10 @@ import (
 
 // extras is what was taken out of a part of the source.
 type extras struct {
-	text string           // the part, with blanks
-	asOf map[int]Span     // FOR SYSTEM_TIME AS OF expression, by the position of the relation's name
-	past map[int]*Past    // AS OF TICK n and AS OF TIMESTAMP '...', by the same
-	asof map[int]bool     // whether ASOF JOIN stands before a relation, by the same
+	text string        // the part, with blanks
+	asOf map[int]Span  // FOR SYSTEM_TIME AS OF expression, by the position of the relation's name
+	past map[int]*Past // AS OF TICK n and AS OF TIMESTAMP '...', by the same
+	asof []asofMark
 	rows map[int]typeName // types of rows in casts, by their position
 	full map[int]bool     // calls with IGNORE NULLS, by their position
 	keys map[int][]Span   // PARTITION BY of Flink's SESSION(TABLE x PARTITION BY key, ...), by the position of the relation's name
@@ -53,7 +53,7 @@ func takeExtras(src *Source, from, to int) (*extras, error) {
 		all[i].from += from
 		all[i].to += from
 	}
-	x.asOf, x.past, x.asof, x.rows, x.full = map[int]Span{}, map[int]*Past{}, map[int]bool{}, map[int]typeName{}, map[int]bool{}
+	x.asOf, x.past, x.rows, x.full = map[int]Span{}, map[int]*Past{}, map[int]typeName{}, map[int]bool{}
 	x.keys, x.changelogs = map[int][]Span{}, map[int]changelogText{}
 	c := newCursor(src, all)
 	blank := []byte(x.text)
@@ -127,8 +127,8 @@ func (c *cursor) extra(x *extras, begin int) (found bool, err error) {
 	case c.ofSession(begin) && c.accept("partition", "by"):
 		return true, c.sessionKeys(x.keys, begin)
 	case c.asofJoin():
-		relation, err := c.joined()
-		x.asof[relation] = true
+		mark, err := c.joined()
+		x.asof = append(x.asof, mark)
 		return true, err
 	}
 	return false, nil
