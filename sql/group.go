@@ -332,7 +332,9 @@ func showsOrder(a *tree.Aggregate) bool {
 // orderAggregates gives the order of the input to the aggregates that show an order and have none of their own.
 func (q *selection) orderAggregates() {
 	for _, a := range q.aggs {
-		if showsOrder(a) {
+		// jsonb_object_agg keeps the last value of a repeated key.
+		picks := a.Func == plan.AggJSONBObjectAgg || a.Func == plan.AggFirst || a.Func == plan.AggLast
+		if showsOrder(a) || picks && len(a.Order) == 0 && !a.Distinct {
 			a.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
 		}
 	}

@@ -18,6 +18,11 @@ import (
 )
 
 func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunction, out result.Output) (string, error) {
+	if st.Body != nil {
+		if err := ex.requireSyntax(st.Body.Src); err != nil {
+			return "", err
+		}
+	}
 	tag := st.Tag()
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err

@@ -40,7 +40,11 @@ func Select(a *tree.Analysis, q *tree.Query) (*plan.Plan, error) {
 	if a.Joins { // as it is written: who asks has put NULL for the parameters, for which hardly a join would be left
 		unmatched(q.Rel, missing)
 	}
-	p, err := planned(a, q)
+	var key, order []int
+	if a.ByKey && len(q.Sort) == 0 && !q.Cut() && !q.Rel.Stateful() {
+		key = elementKey(a, q.Rel)
+	}
+	p, err := planned(a, q, key...)
 	if err != nil {
 		return nil, err
 	}
@@ -53,13 +57,12 @@ func Select(a *tree.Analysis, q *tree.Query) (*plan.Plan, error) {
 	need := tree.SetOf(ids)
 	need.AddAll(tree.OrderIDs(q.Sort))
 	arranged := len(q.Sort) > 0 || q.Cut()
-	var key, order []int
-	if a.ByKey && !arranged {
+	if a.ByKey && !arranged && key == nil {
 		if key = tableKey(q.Rel); key == nil && a.Systems {
 			key = attributeOrder(q.Rel)
 		}
-		need.AddAll(key)
 	}
+	need.AddAll(key)
 	var out *plan.Plan
 	err = p.run(func() {
 		st := p.build(q.Rel, need)
@@ -105,6 +108,16 @@ func shown(r *tree.Rel) *tree.ScanRel {
 		return nil
 	}
 	return r.Scan
+}
+
+// elementKey returns the columns that number the rows of set-returning functions and VALUES, or nil. Without them, equal rows
+// would be returned together.
+func elementKey(a *tree.Analysis, r *tree.Rel) []int {
+	order := a.RowOrder(r)
+	if slices.ContainsFunc(order, func(k tree.SortColumn) bool { return k.Desc || k.NullsFirst }) {
+		return nil
+	}
+	return tree.OrderIDs(order)
 }
 
 // tableKey returns the key of the only table that a query shows rows of; nil: it is another query.

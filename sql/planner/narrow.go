@@ -37,8 +37,9 @@ func (a *rewriter) uses(q *tree.Query) tree.IDSet {
 }
 
 // trim leaves out of the scans of PostgreSQL's catalog, whose relations have many columns, what nothing uses, before all else has to go through them.
-func (a *rewriter) trim(q *tree.Query) {
+func (a *rewriter) trim(q *tree.Query, extra []int) {
 	used := a.uses(q)
+	used.AddAll(extra)
 	for _, d := range a.Shared {
 		used.AddAll(d.Cols)
 	}

@@ -19,7 +19,7 @@ func Rewrite(a *tree.Analysis, q *tree.Query) error { return newRewriter(a).prep
 // the query and in the shared ones that it uses. extra is the columns that the caller needs besides the query's result.
 func (a *rewriter) prepare(q *tree.Query, extra ...int) (err error) {
 	if a.Systems {
-		a.trim(q)
+		a.trim(q, extra)
 	}
 	if err := a.finalizeOver(q); err != nil {
 		return err

@@ -276,6 +276,10 @@ func (e *engine) run(scans map[*plan.Scan]*record.Delta, watermark int64) (*reco
 	if watermark != dataflow.NoWatermark {
 		marks = dataflow.Marks{Watermark: watermark * 1e6, Horizon: watermark * 1e6}
 	}
+	return e.runWith(scans, marks)
+}
+
+func (e *engine) runWith(scans map[*plan.Scan]*record.Delta, marks dataflow.Marks) (*record.Delta, error) {
 	e.ticks++
 	outputs := make([]*record.Delta, len(e.fragments))
 	for i, f := range e.fragments {
