@@ -27,11 +27,6 @@ func planAdHoc(a *analyzer, s *syntax.Select) (*plan.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Subqueries and window functions would shuffle the rows of a lone set-returning function.
-	lone := s.Set == nil && len(s.From) == 0 || len(s.From) == 1 && s.From[0].Kind == syntax.FromFunction
-	if lone && len(q.Sort) == 0 && q.Rel.Stateful() {
-		q.Sort = a.RowOrder(q.Rel)
-	}
 	origins := a.origins(q)
 	p, err := planner.Select(&a.Analysis, q)
 	if err == nil {

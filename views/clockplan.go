@@ -9,6 +9,10 @@ import (
 	"github.com/millrace/millrace/views/progress"
 )
 
+// minRestartedIdle is the shortest idle time that starts again after a pause, in microseconds. A shorter one asks not to wait for
+// other partitions at all. Restarting it would only hide a window from a read that follows the record that closes it.
+const minRestartedIdle = 100_000
+
 // marksRiseByTime reports whether the stage's marks can rise although no partition gets a record or becomes idle.
 func (t *targetPlan) marksRiseByTime() bool {
 	return slices.ContainsFunc(t.marks, func(m markPlan) bool { return m.stream.stream.MaxBehindUs > 0 })
@@ -37,7 +41,8 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 			at = len(c.Streams)
 			streams[r] = at
 			c.Streams = append(c.Streams, progress.StreamTime{
-				ID: r.stream, Delay: def.WatermarkDelayUs, Idle: ids.Tick(def.IdleUs), Born: m.stream.born, Behind: def.MaxBehindUs, Awaited: m.versions,
+				ID: r.stream, Delay: def.WatermarkDelayUs, Idle: ids.Tick(def.IdleUs), Born: m.stream.born, Behind: def.MaxBehindUs,
+				Restarts: def.IdleUs >= minRestartedIdle, Awaited: m.versions,
 			})
 			w := &c.Streams[at].Initial
 			w.Value, w.Set = t.view.def.Widening.GetWatermarks()[r.stream]

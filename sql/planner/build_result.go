@@ -41,7 +41,7 @@ func Select(a *tree.Analysis, q *tree.Query) (*plan.Plan, error) {
 		unmatched(q.Rel, missing)
 	}
 	var key, order []int
-	if a.ByKey && len(q.Sort) == 0 && !q.Cut() && !q.Rel.Stateful() {
+	if a.ByKey && len(q.Sort) == 0 && !q.Cut() {
 		key = elementKey(a, q.Rel)
 	}
 	p, err := planned(a, q, key...)
@@ -113,6 +113,17 @@ func shown(r *tree.Rel) *tree.ScanRel {
 // elementKey returns the columns that number the rows of set-returning functions and VALUES, or nil. Without them, equal rows
 // would be returned together.
 func elementKey(a *tree.Analysis, r *tree.Rel) []int {
+	first := r
+	for len(first.In) > 0 || first.Kind == tree.RelShared {
+		if first.Kind == tree.RelShared {
+			first = first.Shared.Def.Rel
+		} else {
+			first = first.In[0]
+		}
+	}
+	if first.Kind != tree.RelValues && r.Stateful() { // the keys of stored rows would enlarge joins and sorts
+		return nil
+	}
 	order := a.RowOrder(r)
 	if slices.ContainsFunc(order, func(k tree.SortColumn) bool { return k.Desc || k.NullsFirst }) {
 		return nil

@@ -308,7 +308,7 @@ func (e *engine) runWith(scans map[*plan.Scan]*record.Delta, marks dataflow.Mark
 func (e *engine) tryTick(in input, watermark int64) error {
 	out, err := e.run(e.scans(in), watermark)
 	if err == nil {
-		e.rows.addDelta(out)
+		e.rows.addDelta(&record.Delta{N: out.N, Cols: out.Cols[:len(e.plan.Output)], Weights: out.Weights})
 	}
 	return err
 }

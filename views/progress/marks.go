@@ -118,6 +118,8 @@ type StreamTime struct {
 	Born  ids.Tick
 	// Behind is how far the watermark and the horizon lag behind the tick at most, in microseconds; 0: there is no limit.
 	Behind int64
+	// Restarts says that the idle time of its partitions starts again after a pause, with ClockPlan.Idleness.
+	Restarts bool
 	// Awaited says that the stream holds back the others until its first record, even while it is idle.
 	Awaited bool
 	// Absent tells, by source, which partitions never get a record: a topic needn't have all of them.
@@ -232,8 +234,8 @@ func (c *Clock) Observe(source int, p Position) {
 // backlog reaches them in different ticks, and the first one would otherwise carry the watermark past the records of the others.
 func (c *Clock) resume(first *watermark, tick ids.Tick) {
 	all := !slices.ContainsFunc(c.streams, func(w *watermark) bool { return !w.allIdle })
-	for _, w := range c.streams {
-		if all || w == first {
+	for i, w := range c.streams {
+		if (all || w == first) && c.plan.Streams[i].Restarts {
 			w.current.Resumed = max(w.current.Resumed, tick)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // twoStreams has the sources 0 and 1 in one stream, and 2 and 3 in another.
 func twoStreams(idleness bool) *ClockPlan {
-	stream := StreamTime{Idle: 100, Born: 1000, Absent: make([]bool, 2)}
+	stream := StreamTime{Idle: 100, Restarts: true, Born: 1000, Absent: make([]bool, 2)}
 	return &ClockPlan{Streams: []StreamTime{stream, stream}, Places: []ClockPlace{{0, 0}, {0, 1}, {1, 0}, {1, 1}}, Idleness: idleness}
 }
 
