@@ -86,7 +86,11 @@ func (g *gen) finalFunctionsView() (query, string, bool) {
 		items = append(items, q.output(call))
 	})
 	alias := aliasOf(&s)
-	passed := fmt.Sprintf("(SELECT * FROM %s AS %s WHERE %s AND ts <= (SELECT wm FROM _wm WHERE stream = '%s')) AS %s", r.name, alias, onTime(alias), r.name, alias)
+	below := "<="
+	if r.delay == 0 { // more rows with the watermark's time can follow
+		below = "<"
+	}
+	passed := fmt.Sprintf("(SELECT * FROM %s AS %s WHERE %s AND ts %s (SELECT wm FROM _wm WHERE stream = '%s')) AS %s", r.name, alias, onTime(r, alias), below, r.name, alias)
 	q.text = format("SELECT %s FROM %s", join(items, ", "), text{s.ours, passed})
 	return q, " WITH (emit = 'final')", true
 }

@@ -111,7 +111,10 @@ func (s *session) again(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	out, err := run(ctx, s.conn, c, s.open, false)
+	for i := range c.Views {
+		c.Views[i].Expected = nil
+	}
+	out, err := run(ctx, s.conn, c, s.open, s.record != "")
 	if err != nil {
 		return err
 	}
@@ -128,7 +131,19 @@ func (s *session) again(ctx context.Context, path string) error {
 	if len(out.differences) > 0 {
 		return errors.New("the two differ")
 	}
-	return nil
+	return s.save(c)
+}
+
+// save writes a case to the corpus, if -record asks for that.
+func (s *session) save(c *Case) error {
+	if s.record == "" {
+		return nil
+	}
+	raw, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(s.record, fmt.Sprintf("%d.json", c.Seed)), append(raw, '\n'), 0o644)
 }
 
 // session is a run over many cases.
@@ -221,12 +236,8 @@ func (s *session) one(ctx context.Context, seed uint64) error {
 			fmt.Printf("refused by PostgreSQL: %s\n  %s\n", why, g.c.view(v).PG)
 		}
 	}
-	if s.record != "" && len(out.differences) == 0 {
-		raw, err := json.Marshal(g.c)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(s.record, fmt.Sprintf("%d.json", seed)), append(raw, '\n'), 0o644)
-		}
-		if err != nil {
+	if len(out.differences) == 0 {
+		if err := s.save(g.c); err != nil {
 			return err
 		}
 	}

@@ -150,8 +150,13 @@ func (g *gen) windowsOfWindows() (query, string, bool) {
 	return q, " WITH (emit = 'final')", true
 }
 
-func onTime(a string) string {
-	return fmt.Sprintf("(%[1]s.ts IS NULL OR %[1]s._wm IS NULL OR %[1]s.ts > %[1]s._wm)", a)
+// onTime is the condition that a row of r, under an alias, is not late. Without a delay, it may have the watermark's own time.
+func onTime(r *relation, alias string) string {
+	above := ">"
+	if r.delay == 0 {
+		above = ">="
+	}
+	return fmt.Sprintf("(%[1]s.ts IS NULL OR %[1]s._wm IS NULL OR %[1]s.ts %[2]s %[1]s._wm)", alias, above)
 }
 
 func aliasOf(s *source) string {
@@ -187,7 +192,7 @@ func (g *gen) intervalJoin() (query, bool) {
 	}
 	// Late rows of both sides are as if they weren't there.
 	inTime := func(s *source, rel *relation, alias string) text {
-		return text{s.ours, fmt.Sprintf("(SELECT * FROM %s AS %s WHERE %s) AS %s", rel.name, alias, onTime(alias), alias)}
+		return text{s.ours, fmt.Sprintf("(SELECT * FROM %s AS %s WHERE %s) AS %s", rel.name, alias, onTime(rel, alias), alias)}
 	}
 	lt, rt := inTime(&l, a, la), inTime(&r, b, ra)
 	s := source{cols: joined(&l, &r), unique: bothUnique(&l, &r), size: 800}

@@ -86,7 +86,9 @@ func TestNoticesAndDefinition(t *testing.T) {
 		{"AS SELECT a.v FROM s a ASOF JOIN s b ON a.id = b.id AND a.at > b.at", "for ASOF JOIN"},
 		{"AS SELECT a.v FROM s a ASOF JOIN s b ON a.id = b.id AND a.at > b.at AND b.at > now() - INTERVAL '2 hours' WHERE a.at > now() - INTERVAL '1 hour'", ""},
 		{"AS SELECT * FROM s MATCH_RECOGNIZE (PARTITION BY id ORDER BY at PATTERN (a+ b) DEFINE b AS v = 0)", "WITHIN"},
-		{"WITH (emit = 'final') AS SELECT window_start, lag(count(*)) OVER (ORDER BY window_start) FROM TUMBLE(s, at, INTERVAL '1 minute') GROUP BY window_start, window_end", "no option applies"},
+		{"WITH (emit = 'final') AS SELECT window_start, lag(count(*)) OVER (ORDER BY window_start) FROM TUMBLE(s, at, INTERVAL '1 minute') GROUP BY window_start, window_end", ""},
+		{"WITH (emit = 'final') AS SELECT window_start, rank() OVER (ORDER BY count(*)) FROM TUMBLE(s, at, INTERVAL '1 minute') GROUP BY window_start, window_end", "no option applies"},
+		{"AS SELECT id, count(*) FROM SESSION((TABLE s UNION ALL TABLE s), at, INTERVAL '1 minute') GROUP BY id, window_start, window_end", "retention"},
 		{"AS SELECT name, count(*) FROM d GROUP BY name", ""},
 		{"AS SELECT id FROM s WHERE v > 0", ""},
 	} {
