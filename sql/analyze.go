@@ -490,6 +490,9 @@ func (q *selection) finish() (*tree.Query, error) {
 	switch {
 	case len(q.on) > 0:
 		top := &tree.TopRel{Func: plan.RankRowNumber, Order: out.Sort, Limit: 1}
+		if len(top.Order) == 0 {
+			top.Order = q.a.RowOrder(out.Rel)
+		}
 		for _, i := range q.on {
 			top.Keys = append(top.Keys, ids[i])
 		}

@@ -332,6 +332,9 @@ func showsOrder(a *tree.Aggregate) bool {
 // orderAggregates gives the order of the input to the aggregates that show an order and have none of their own.
 func (q *selection) orderAggregates() {
 	for _, a := range q.aggs {
+		if a.Arg != nil && a.Arg.Kind == plan.ExprConst && len(a.More) == 0 { // equal values are stored once if they have no order
+			continue
+		}
 		// jsonb_object_agg keeps the last value of a repeated key.
 		picks := a.Func == plan.AggJSONBObjectAgg || a.Func == plan.AggFirst || a.Func == plan.AggLast
 		if showsOrder(a) || picks && len(a.Order) == 0 && !a.Distinct {
