@@ -49,7 +49,8 @@ type Capture interface {
 	// before the oldest position that is not empty. Confirm is called from another goroutine while Read runs, and must not block.
 	Confirm(positions []string)
 	// Scan passes each current upstream row of the only table to each, encoded exactly as Read would send it, for VERIFY TABLE. The records are valid during the
-	// call. The rows need not come from one snapshot. The returned function reports whether a table at the given position has received all transactions that
+	// call. Scan must not share the snapshot's paging, whose mistakes it has to reveal.
+	// The returned function reports whether a table at the given position has received all transactions that
 	// Scan may have seen. It must become true on an idle server too, and must work after Close.
 	Scan(ctx context.Context, each func(Record) error) (includes func(position string) bool, err error)
 	// Drop removes what the capture keeps upstream for the table with this index, which was dropped. If the capture has no other table, it also removes the

@@ -242,16 +242,8 @@ func (c *capture) Scan(ctx context.Context, each func(connect.Record) error) (fu
 	if _, err = s.run(ctx, "SET SESSION lock_wait_timeout = 60"); err != nil {
 		return nil, explain(err, "cannot read table %s", name)
 	}
-	chunks := newChunker(s, name, d, table.Key, newCodec(s, name, d, table))
-	for last := (&chunk{}); !last.final; {
-		if last, err = chunks.read(ctx, last.after); err != nil {
-			return nil, explain(err, "cannot read table %s", name)
-		}
-		for _, row := range last.rows {
-			if err = each(row.record()); err != nil {
-				return nil, err
-			}
-		}
+	if err = c.scanAll(ctx, name, newCodec(s, name, d, table), each); err != nil {
+		return nil, explain(err, "cannot read table %s", name)
 	}
 	end, err := s.logEnd(ctx)
 	identity := s.identity()

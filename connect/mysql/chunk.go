@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -41,12 +42,14 @@ func newChunker(s *server, table tableName, d *definition, key []string, c *code
 
 // read returns the rows after the given key, or the first rows.
 func (k *chunker) read(ctx context.Context, after []string) (*chunk, error) {
-	var list, order []string
-	for _, c := range k.codec.cells {
-		list = append(list, c.expression())
-	}
+	list := k.codec.selectList()
+	var order []string
 	for _, o := range k.key {
-		list, order = append(list, o.bound()), append(order, k.table.String()+"."+quote(o.Name))
+		sorted := k.table.String() + "." + quote(o.Name)
+		if o.byDigest() {
+			sorted = o.bound()
+		}
+		list, order = append(list, o.bound()), append(order, sorted)
 	}
 	rows, full, err := k.fetch(ctx, fmt.Sprintf("SELECT %s FROM %s%s ORDER BY %s LIMIT %d",
 		strings.Join(list, ", "), k.table, whereAfter(k.key, after), strings.Join(order, ", "), k.limit), len(list))
@@ -64,6 +67,7 @@ func (k *chunker) read(ctx context.Context, after []string) (*chunk, error) {
 		for i, value := range rows[len(rows)-1][len(k.codec.cells):] {
 			c.after = append(c.after, k.key[i].literal(value, k.key[i].Charset))
 		}
+		c.after = append(c.after, digestMark(k.key)...)
 	}
 	return c, nil
 }
@@ -95,8 +99,26 @@ func (k *chunker) fetch(ctx context.Context, query string, columns int) (out [][
 	return out, false, rows.Err()
 }
 
+// byDigest reports whether a key column is ordered by a digest of its values. The server sorts by a prefix of a TEXT or BLOB but compares whole values, so
+// paging by the values would skip rows. No index provides the order of such a column anyway.
+func (o *origin) byDigest() bool {
+	return o.Type == "text" || o.Type == "blob" || o.Type == "json" || o.Type == "geometry"
+}
+
+// digestMark returns the extra element of a last key that contains digests. Earlier releases page by the values. All releases restart a snapshot whose last key
+// has an unexpected length, so none continues in the order of another.
+func digestMark(key []*origin) []string {
+	if slices.ContainsFunc(key, (*origin).byDigest) {
+		return []string{"sha256"}
+	}
+	return nil
+}
+
 // bound selects a key column in the form in which it is ordered. ENUM and SET are ordered by number, but compared as text.
 func (o *origin) bound() string {
+	if o.byDigest() {
+		return "UNHEX(SHA2(" + quote(o.Name) + ", 256))"
+	}
 	if o.Labels != nil {
 		return "CAST(" + quote(o.Name) + " AS UNSIGNED)"
 	}
@@ -108,9 +130,9 @@ func (o *origin) literal(value []byte, charset string) string {
 	switch o.Type {
 	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "year", "bit", "enum", "set":
 		return string(value)
-	case "binary", "varbinary", "blob", "geometry":
+	case "binary", "varbinary", "blob", "geometry", "text", "json":
 		return fmt.Sprintf("X'%X'", value)
-	case "char", "varchar", "text", "json":
+	case "char", "varchar":
 		return fmt.Sprintf("_%s X'%X'", charset, value)
 	}
 	return "'" + string(value) + "'" // dates, times, UUIDs and addresses contain no quotes
@@ -133,11 +155,11 @@ func legacyBounds(key []*origin, values []string) (literals []string) {
 
 // whereAfter returns the condition for the rows after a key. The servers use no index for (a, b) > (1, 2).
 func whereAfter(key []*origin, after []string) string {
-	if len(after) != len(key) {
+	if len(after) != len(key)+len(digestMark(key)) {
 		return ""
 	}
 	compare := func(i int, operator string) string {
-		if key[i].Labels != nil {
+		if key[i].Labels != nil || key[i].byDigest() {
 			return key[i].bound() + operator + after[i]
 		}
 		return quote(key[i].Name) + operator + after[i]

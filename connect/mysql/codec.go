@@ -54,6 +54,14 @@ func newCodec(s *server, name tableName, d *definition, table *connect.CapturedT
 	return c
 }
 
+// selectList returns the expressions of the cells.
+func (c *codec) selectList() (list []string) {
+	for _, cell := range c.cells {
+		list = append(list, cell.expression())
+	}
+	return list
+}
+
 // selectedRow encodes the values of the cells' expressions.
 func (c *codec) selectedRow(ctx context.Context, values [][]byte) (change, error) {
 	return c.encode(func(i int) ([]byte, error) { return c.cells[i].selected(ctx, values[i]) })

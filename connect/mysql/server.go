@@ -23,6 +23,9 @@ var captureSession = map[string]string{
 	"character_set_results": "NULL",                  // text arrives unconverted, as it does in the binary log
 	"sql_quote_show_create": "1",
 	"lock_wait_timeout":     "1", // a locked table must not stall the other tables
+	// By default, a sort compares only the first 1,024 bytes of a key. The buffer must hold several of the longest keys.
+	"max_sort_length":  "1048576",
+	"sort_buffer_size": "16777216",
 }
 
 // server is a capture's SQL session, together with the server's settings.
