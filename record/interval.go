@@ -176,7 +176,7 @@ func parseInterval(s string) (Interval, error) {
 	}
 	switch t {
 	case "infinity", "+infinity", "-infinity":
-		return Interval{}, intervalSyntax(s) // as in PostgreSQL 15
+		return Interval{}, fault.SQL(fault.Invalid, "22007", "the interval %s is not supported, because intervals are finite; declare the column as TEXT to keep it", quote(s))
 	}
 	p := intervalParser{text: s, rest: t, sum: intervalSum{ok: true}}
 	var err error
