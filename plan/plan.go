@@ -303,6 +303,9 @@ type Scan struct {
 	Index *IndexRead `json:"index,omitempty"`
 	// AsOf, if not 0, is the tick as of which rows are read, whatever the statement's is (ad-hoc only).
 	AsOf uint64 `json:"as_of,omitempty"`
+	// Arrivals adds two BIGINT columns after Columns, which order the rows of an append-only view: the tick at which a row appeared, and its place among the
+	// rows of all partitions (ad-hoc only).
+	Arrivals bool `json:"arrivals,omitempty"`
 	// Table says that Object is a table's: its rows, or its log. For EXPLAIN.
 	Table bool `json:"table,omitempty"`
 	// Growth describes the rows of a view that another view reads. For EXPLAIN.

@@ -164,6 +164,9 @@ func (rt *Runtime) Appended(view ids.StreamID) bool {
 // ReadScan is Read for a scan, whose key prefix or index says which rows are wanted at least. backwards: rows that come in an order (see Order) come
 // the other way round.
 func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, scan *plan.Scan, backwards bool, fn func(*record.Delta) error) error {
+	if scan.Arrivals {
+		return rt.readArrivals(ctx, view, p, tick, fn)
+	}
 	if t, err := rt.find(view, p); err == nil && scan.Index != nil && tick >= t.view.created {
 		if _, err := t.await(ctx, tick); err != nil {
 			return err

@@ -57,6 +57,7 @@ type Layout struct {
 	maxStaleness time.Duration // of the tick, when it was picked
 
 	Measure *Measured // nil: nobody asked
+	InOrder bool      // the partitions are read one after another, so that a repeated scan returns its rows in the same order
 
 	Placement string // for a read within a zone, describes where the partitions are read
 	followers bool   // nodes includes followers
@@ -471,7 +472,7 @@ func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func
 		}
 		nodes := l.nodesOf(gw.n.catalog(), &p.Stages[stage])
 		start := func(f func() error) { g.Go(gw.n.guarded(f)) }
-		if len(p.Stages) == 2 && onePartition(nodes) { // a row is looked for, which costs less than a goroutine whose stack has to grow
+		if l.InOrder || len(p.Stages) == 2 && onePartition(nodes) { // a row is looked for, which costs less than a goroutine whose stack has to grow
 			start = func(f func() error) {
 				if failed == nil {
 					failed = f()
@@ -482,7 +483,7 @@ func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func
 			start(func() error { return gw.scanOwn(ctx, p, stage, l, locked) })
 		}
 		scan := &stageScan{stage: stage, schema: schema, encode: encode, left: left[stage], take: locked}
-		for node, parts := range nodes {
+		for node, parts := range l.scanOrder(nodes) {
 			start(func() error {
 				return gw.whereverTheyAre(ctx, p, l, node, parts, func(node ids.NodeID, parts []ids.PartitionID, l *Layout) error {
 					if node == gw.n.id {

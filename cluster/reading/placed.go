@@ -1,6 +1,8 @@
 package reading
 
 import (
+	"iter"
+	"maps"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -96,4 +98,24 @@ func placeOf(c *catalogcache.Snapshot, o *sql.Object, by [][]int, key []record.V
 		values = append(values, key[k])
 	}
 	return ids.PartitionID(ring.Partition(record.AppendPartitionValues(make([]byte, 0, 32), values), c.ViewWidth(o.ID))), true
+}
+
+// scanOrder returns each node with its partitions. With InOrder, it returns one partition at a time, in ascending order.
+func (l *Layout) scanOrder(nodes map[ids.NodeID][]ids.PartitionID) iter.Seq2[ids.NodeID, []ids.PartitionID] {
+	if !l.InOrder {
+		return maps.All(nodes)
+	}
+	nodeOf := map[ids.PartitionID]ids.NodeID{}
+	for node, parts := range nodes {
+		for _, p := range parts {
+			nodeOf[p] = node
+		}
+	}
+	return func(yield func(ids.NodeID, []ids.PartitionID) bool) {
+		for _, p := range slices.Sorted(maps.Keys(nodeOf)) {
+			if !yield(nodeOf[p], []ids.PartitionID{p}) {
+				return
+			}
+		}
+	}
 }

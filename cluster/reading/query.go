@@ -383,6 +383,9 @@ func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, op *plan.Op
 		for i, c := range pick {
 			cols[i] = d.Cols[c]
 		}
+		if op.Scan.Arrivals {
+			cols = append(cols, d.Cols[len(d.Cols)-2:]...)
+		}
 		return s.Push(&record.Delta{N: d.N, Cols: cols, Weights: d.Weights})
 	})
 	return notServedYet(err)

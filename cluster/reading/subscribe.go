@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -223,7 +224,8 @@ func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, gap ids.
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	var inputs []<-chan change
-	for node, parts := range nodes {
+	for _, node := range slices.Sorted(maps.Keys(nodes)) {
+		parts := nodes[node]
 		ch, req := make(chan change, changeQueue), req(parts)
 		inputs = append(inputs, ch)
 		g.Go(fo.n.guarded(func() error {
@@ -343,6 +345,8 @@ func merge(ctx context.Context, inputs []<-chan change, after ids.Tick, take fun
 		done[i] = after
 	}
 	waiting := map[ids.Tick][]*record.Delta{}
+	// Within a tick, the changes are ordered by input, so that a sink that resumes a commit reads them in the same order.
+	origins := map[ids.Tick][]int{}
 	told := after
 	for {
 		behind := 0
@@ -359,6 +363,7 @@ func merge(ctx context.Context, inputs []<-chan change, after ids.Tick, take fun
 					}
 				}
 				delete(waiting, t)
+				delete(origins, t)
 			}
 			if err := take(change{tick: low}); err != nil {
 				return err
@@ -368,7 +373,8 @@ func merge(ctx context.Context, inputs []<-chan change, after ids.Tick, take fun
 		select {
 		case c := <-inputs[behind]:
 			if c.rows != nil {
-				waiting[c.tick] = append(waiting[c.tick], c.rows)
+				at, _ := slices.BinarySearch(origins[c.tick], behind+1)
+				waiting[c.tick], origins[c.tick] = slices.Insert(waiting[c.tick], at, c.rows), slices.Insert(origins[c.tick], at, behind)
 				done[behind] = max(done[behind], c.tick-1)
 			} else {
 				done[behind] = max(done[behind], c.tick)
