@@ -24,7 +24,7 @@ const CompareRows = 1000
 // Comparison is the state of one row in the target.
 type Comparison struct {
 	Found bool   // the target has a row with this key
-	Equal bool   // that row has the values that Write would store
+	Equal bool   // that row has the same values; decide this with package readback, not with the encoder of Write
 	Key   string // identifies the row that was found, readably; see Comparer.Keys
 }
 

@@ -1,14 +1,11 @@
 package elasticsearch
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"maps"
-	"math/big"
-	"slices"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/connect/readback"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -124,40 +121,10 @@ func (s *sink) Compare(ctx context.Context, rows []connect.Change) ([]connect.Co
 		case doc.Found && doc.Source == nil:
 			return nil, fault.New(fault.Unsupported, "VERIFY is not supported for sink %q: the index does not store _source", s.spec.Name)
 		case doc.Found:
-			results[places[i]] = connect.Comparison{Found: true, Key: ids[i], Equal: sameJSON(connect.AppendJSON(nil, s.spec.Columns, rows[places[i]].Row), doc.Source)}
+			row := rows[places[i]].Row
+			equal := readback.JSONDocument(s.spec.Columns, row, doc.Source) && readback.Key(s.spec.Columns, s.spec.Key, row, ids[i])
+			results[places[i]] = connect.Comparison{Found: true, Key: ids[i], Equal: equal}
 		}
 	}
 	return results, nil
-}
-
-// sameJSON compares two JSON texts by value. The server rewrites _source when a pipeline or a partial update touches a document.
-func sameJSON(a, b []byte) bool {
-	if bytes.Equal(a, b) {
-		return true
-	}
-	var values [2]any
-	for i, text := range [][]byte{a, b} {
-		d := json.NewDecoder(bytes.NewReader(text))
-		if d.UseNumber(); d.Decode(&values[i]) != nil {
-			return false
-		}
-	}
-	return sameValue(values[0], values[1])
-}
-
-func sameValue(a, b any) bool {
-	switch a := a.(type) {
-	case map[string]any:
-		b, ok := b.(map[string]any)
-		return ok && maps.EqualFunc(a, b, sameValue)
-	case []any:
-		b, ok := b.([]any)
-		return ok && slices.EqualFunc(a, b, sameValue)
-	case json.Number:
-		b, _ := b.(json.Number)
-		x, ok := new(big.Rat).SetString(string(a))
-		y, also := new(big.Rat).SetString(string(b))
-		return ok && also && x.Cmp(y) == 0
-	}
-	return a == b
 }

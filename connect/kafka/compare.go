@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/connect/readback"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -65,7 +66,9 @@ func (w *writer) Compare(ctx context.Context, rows []connect.Change) ([]connect.
 	for i := range rows {
 		m := w.encoder.Encode(&rows[i])
 		value, found := w.index.values[string(m.Key)]
-		out[i] = connect.Comparison{Found: found, Equal: found && value == digest(m.Value), Key: string(m.Key)}
+		// The digest shows that the topic has these bytes, and decoding them shows that they mean the row.
+		equal := found && value == digest(m.Value) && readback.JSONDocument(w.Columns, rows[i].Row, m.Value) && readback.Key(w.Columns, w.Key, rows[i].Row, string(m.Key))
+		out[i] = connect.Comparison{Found: found, Equal: equal, Key: string(m.Key)}
 	}
 	return out, nil
 }
@@ -160,6 +163,7 @@ func (t *topic) readAll(ctx context.Context, fn func(*kgo.Record) error) error {
 		} else if err != nil {
 			return explain(err, t.options)
 		}
+		connect.Advanced(ctx)
 		for r := range fetches.RecordsAll() {
 			if err := fn(r); err != nil {
 				return err

@@ -2,8 +2,10 @@ package mongodb
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -11,6 +13,8 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/connect/readback"
+	"github.com/millrace/millrace/record"
 )
 
 // Compare implements connect.Comparer.
@@ -18,13 +22,8 @@ func (s *sink) Compare(ctx context.Context, rows []connect.Change) ([]connect.Co
 	var ops []operation
 	var places []int
 	for i := range rows {
-		// A row that cannot be encoded has no document, so it is different from any document with its key.
-		op, err := s.encode(&rows[i], 0)
-		if err != nil {
-			op.document = nil
-		}
-		if !op.id.IsZero() {
-			ops, places = append(ops, op), append(places, i)
+		if id, err := s.id(&rows[i]); err == nil {
+			ops, places = append(ops, operation{id: id}), append(places, i)
 		}
 	}
 	stored, err := s.find(ctx, ops, nil)
@@ -34,23 +33,71 @@ func (s *sink) Compare(ctx context.Context, rows []connect.Change) ([]connect.Co
 	results := make([]connect.Comparison, len(rows))
 	for i, document := range stored {
 		if document != nil {
-			results[places[i]] = connect.Comparison{Found: true, Equal: sameFields(ops[i].document, document), Key: idText(document)}
+			results[places[i]] = connect.Comparison{Found: true, Equal: s.holds(document, rows[places[i]].Row), Key: idText(document)}
 		}
 	}
 	return results, nil
 }
 
-// sameFields reports whether a stored document has exactly the wanted fields, apart from its ID and its tick.
-func sameFields(want, stored bson.Raw) bool {
-	if want == nil {
-		return false
+// holds reports whether a stored document, apart from its tick, means a row.
+func (s *sink) holds(stored bson.Raw, row []record.Value) bool {
+	fields := decodeDocument(stored)
+	id := fields["_id"]
+	if delete(fields, tickField); s.spec.Columns.Index("_id") < 0 {
+		delete(fields, "_id")
 	}
-	// The driver has validated both documents.
-	wanted, _ := want.Elements()
-	has, _ := stored.Elements()
-	internal := func(e bson.RawElement) bool { return e.Key() == "_id" || e.Key() == tickField }
-	wanted, has = slices.DeleteFunc(wanted, internal), slices.DeleteFunc(has, internal)
-	return len(wanted) == len(has) && !slices.ContainsFunc(wanted, func(e bson.RawElement) bool { return !e.Value().Equal(stored.Lookup(e.Key())) })
+	for _, c := range s.spec.Key {
+		f, got := s.spec.Columns[c], id
+		if parts, _ := id.(map[string]any); len(s.spec.Key) > 1 {
+			got = parts[f.Name]
+		}
+		if !readback.Field(f, row[c], got) {
+			return false
+		}
+	}
+	return readback.Document(s.spec.Columns, row, fields)
+}
+
+func decodeDocument(document bson.Raw) map[string]any {
+	elements, _ := document.Elements() // the driver has validated it
+	fields := make(map[string]any, len(elements))
+	for _, e := range elements {
+		fields[e.Key()] = decode(e.Value())
+	}
+	return fields
+}
+
+// decode returns a stored value for package readback. A type that the sink never writes matches nothing.
+func decode(v bson.RawValue) any {
+	switch v.Type {
+	case bson.TypeNull:
+		return nil
+	case bson.TypeBoolean:
+		return v.Boolean()
+	case bson.TypeString:
+		return v.StringValue()
+	case bson.TypeInt32, bson.TypeInt64:
+		return json.Number(strconv.FormatInt(v.AsInt64(), 10))
+	case bson.TypeDouble:
+		return json.Number(strings.Replace(strconv.FormatFloat(v.Double(), 'f', -1, 64), "Inf", "Infinity", 1))
+	case bson.TypeDecimal128:
+		return json.Number(v.Decimal128().String())
+	case bson.TypeDateTime:
+		return readback.Millis(v.DateTime())
+	case bson.TypeBinary:
+		_, data := v.Binary()
+		return data
+	case bson.TypeEmbeddedDocument:
+		return decodeDocument(v.Document())
+	case bson.TypeArray:
+		values, _ := v.Array().Values() // the driver has validated it
+		list := make([]any, len(values))
+		for i, element := range values {
+			list[i] = decode(element)
+		}
+		return list
+	}
+	return v
 }
 
 // idText returns the _id of a document as extended JSON.

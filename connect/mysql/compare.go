@@ -3,11 +3,12 @@ package mysql
 import (
 	"context"
 	"database/sql"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/connect/readback"
+	"github.com/millrace/millrace/record"
 )
 
 // Compare implements connect.Comparer.
@@ -17,32 +18,56 @@ func (s *sink) Compare(ctx context.Context, rows []connect.Change) ([]connect.Co
 		return results, err
 	}
 	var conditions []string
-	wanted, byKey := make([][]targetValue, len(rows)), map[string]int{}
+	byKey := map[string]int{}
 	for i := range rows {
 		condition, ok := s.where(&rows[i])
 		if !ok {
 			continue
 		}
-		storable := true
-		values := make([]targetValue, len(s.bindings))
-		for n, b := range s.bindings {
-			v, err := b.convert(rows[i].Row[n])
-			values[n], storable = targetValue{v.null, b.canonical(v.text)}, storable && err == nil
+		key := make([]targetValue, len(s.bindings))
+		for _, k := range s.spec.Key {
+			key[k], _ = s.bindings[k].convert(rows[i].Row[k]) // where has checked it
 		}
-		if conditions, byKey[s.keyText(values)] = append(conditions, condition), i; storable {
-			wanted[i] = values
-		}
+		conditions, byKey[s.keyText(key)] = append(conditions, condition), i
 	}
 	err := s.withKeys(conditions, func(condition string) error {
 		return s.selectRows(ctx, false, " WHERE "+condition, func(values []targetValue) error {
 			key := s.keyText(values)
 			if i, ok := byKey[key]; ok {
-				results[i] = connect.Comparison{Found: true, Equal: slices.Equal(values, wanted[i]), Key: key}
+				results[i] = connect.Comparison{Found: true, Equal: s.holds(values, rows[i].Row), Key: key}
 			}
 			return nil
 		})
 	})
 	return results, explain(err, "cannot read table %s", s.to.sql())
+}
+
+// holds reports whether stored values mean a row.
+func (s *sink) holds(stored []targetValue, row []record.Value) bool {
+	for i, b := range s.bindings {
+		if stored[i].null != row[i].Null || !row[i].Null && !b.holds(stored[i].text, row[i]) {
+			return false
+		}
+	}
+	return true
+}
+
+func (b *binding) holds(stored string, want record.Value) bool {
+	switch t := b.from.Type; {
+	case t.IsArray():
+		return readback.JSON(b.from, want, []byte(stored))
+	case t == record.Text: // the server has interpreted it as the column's type
+		return b.canonical(stored) == b.canonical(string(want.Bytes))
+	case t == record.Bytea, t == record.UUID && b.isBinary():
+		return readback.Matches(b.from, want, []byte(stored))
+	case b.Type == "float" && t == record.BigInt, b.Type == "double" && t == record.BigInt:
+		return b.canonical(stored) == strconv.FormatFloat(float64(want.Int), 'g', -1, 64)
+	case b.isNumber():
+		stored = b.canonical(stored)
+	case t == record.Date && b.isInstant() && strings.Contains(b.canonical(stored), ":"): // parsing would drop the time
+		return false
+	}
+	return readback.Matches(b.from, want, stored)
 }
 
 // Keys implements connect.Comparer.
@@ -54,7 +79,7 @@ func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
 	return explain(err, "cannot read table %s", s.to.sql())
 }
 
-// selectRows passes the canonical values of the sink's columns to fn. With keyOnly, the other columns are NULL.
+// selectRows passes the stored values of the sink's columns to fn. With keyOnly, the other columns are NULL.
 func (s *sink) selectRows(ctx context.Context, keyOnly bool, where string, fn func([]targetValue) error) error {
 	list, texts, targets := make([]string, len(s.bindings)), make([]sql.NullString, len(s.bindings)), make([]any, len(s.bindings))
 	for i, b := range s.bindings {
@@ -72,8 +97,8 @@ func (s *sink) selectRows(ctx context.Context, keyOnly bool, where string, fn fu
 		if err = rows.Scan(targets...); err != nil {
 			return err
 		}
-		for i, b := range s.bindings {
-			values[i] = targetValue{!texts[i].Valid, b.canonical(texts[i].String)}
+		for i, text := range texts {
+			values[i] = targetValue{!text.Valid, text.String}
 		}
 		if err = fn(values); err != nil {
 			return err
@@ -86,7 +111,7 @@ func (s *sink) selectRows(ctx context.Context, keyOnly bool, where string, fn fu
 func (s *sink) keyText(values []targetValue) string {
 	parts := make([]string, len(s.spec.Key))
 	for i, k := range s.spec.Key {
-		switch v := values[k]; {
+		switch v := (targetValue{values[k].null, s.bindings[k].canonical(values[k].text)}); {
 		case v.null:
 			parts[i] = "NULL"
 		case v.text == "" || v.text == "NULL" || strings.ContainsAny(v.text, `,"`) || strings.TrimSpace(v.text) != v.text:

@@ -8,11 +8,12 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/connect/readback"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 )
 
-// comparedTable is a temporary table like that of a batch, with the number of each row instead of gone.
+// comparedTable is a temporary table like that of a batch. Instead of gone, it has the text of each value as it was sent, and the number of the row.
 const comparedTable = "pg_temp._millrace_compared"
 
 // read runs fn in a transaction that is rolled back, unless the target does not exist.
@@ -63,14 +64,16 @@ func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
 	return err
 }
 
-// Compare implements connect.Comparer. The server converts the rows to the target's types, as it does for Write.
+// Compare implements connect.Comparer. The server converts the rows to the target's types, as it does for Write. That alone would repeat a mistake
+// of the encoder, so each value is also read back.
 func (s *sink) Compare(ctx context.Context, rows []connect.Change) ([]connect.Comparison, error) {
 	results := make([]connect.Comparison, len(rows))
 	if len(rows) == 0 {
 		return results, nil
 	}
 	return results, s.read(ctx, func(to *statements) error {
-		if err := s.conn.run(ctx, fmt.Sprintf("CREATE TEMPORARY TABLE %s AS SELECT %s, 0 AS n FROM %s WITH NO DATA", comparedTable, to.staged(), to.table)); err != nil {
+		sent, read := to.readbackColumns()
+		if err := s.conn.run(ctx, fmt.Sprintf("CREATE TEMPORARY TABLE %s AS SELECT %s, 0 AS n FROM %s WITH NO DATA", comparedTable, to.staged()+sent, to.table)); err != nil {
 			return err
 		}
 		refused := make([]bool, len(rows))
@@ -83,25 +86,61 @@ func (s *sink) Compare(ctx context.Context, rows []connect.Change) ([]connect.Co
 				equal = append(equal, fmt.Sprintf(sameText, quote(f.Name), fmt.Sprint("c", i)))
 			}
 		}
-		query := fmt.Sprintf("SELECT s.n, %s, %s FROM %s s, %s t WHERE ", strings.Join(equal, " AND "), to.keyText(), comparedTable, to.target.rows())
+		query := fmt.Sprintf("SELECT s.n, %s, %s FROM %s s, %s t WHERE ", strings.Join(equal, " AND "), to.keyText()+read, comparedTable, to.target.rows())
 		found, err := s.conn.query(ctx, query+to.sameKey()+" UNION ALL "+query+to.sameNullKey())
 		for _, row := range found {
 			n, ok := parseUint32(row[0])
 			if !ok || int(n) >= len(rows) {
 				return fault.New(fault.Internal, "the server returned the invalid row number %q", row[0])
 			}
-			results[n] = connect.Comparison{Found: true, Equal: string(row[1]) == "t" && !refused[n], Key: string(row[2])}
+			results[n] = connect.Comparison{Found: true, Equal: string(row[1]) == "t" && !refused[n] && to.means(row[3:], rows[n].Row), Key: string(row[2])}
 		}
 		return err
 	})
+}
+
+// readbackColumns returns the additional columns of comparedTable, and the expressions that are read back. A column that stores its values unchanged is read
+// from the target. For a column that converts or rounds them, the text is read from which the server has computed the expected value.
+func (s *statements) readbackColumns() (sent, read string) {
+	for i, f := range s.columns {
+		c := s.target.column(f.Name)
+		to := (&attribute{Type: c.typ, Array: c.category == 'A'}).field()
+		sent += fmt.Sprintf(", NULL::text AS sent%d", i)
+		// Unknown types are mapped to TEXT, and the stored key may be another spelling of an equal value.
+		if to.Type == f.Type && holds(to, f) && (f.Type.Elem() != record.Text || c.typ == "text") && !slices.Contains(s.key, i) {
+			read += ", t." + quote(f.Name)
+		} else {
+			read += fmt.Sprint(", s.sent", i)
+		}
+	}
+	return sent, read
+}
+
+// means reports whether the texts of readbackColumns mean a row.
+func (s *statements) means(texts [][]byte, row []record.Value) bool {
+	for i, f := range s.columns {
+		var same bool
+		switch {
+		case texts[i] == nil:
+			same = row[i].Null
+		case s.asJSON[i]:
+			same = readback.JSON(f, row[i], texts[i])
+		default:
+			same = readback.Matches(f, row[i], string(texts[i]))
+		}
+		if !same {
+			return false
+		}
+	}
+	return true
 }
 
 // stage copies rows into comparedTable, numbered from first. Of a row that the target's types reject, it copies the key if possible.
 func (s *sink) stage(ctx context.Context, to *statements, rows []connect.Change, first int, refused []bool) error {
 	var text []byte
 	for i := range rows {
-		text = appendCopy(text, rows[i:i+1], to.columns, to.asJSON, false)
-		text = fmt.Appendf(text[:len(text)-1], "\t%d\n", first+i)
+		line := appendCopy(nil, rows[i:i+1], to.columns, to.asJSON, false)
+		text = fmt.Appendf(text, "%[1]s\t%[1]s\t%[2]d\n", line[:len(line)-1], first+i)
 	}
 	if err := s.conn.run(ctx, "SAVEPOINT batch"); err != nil {
 		return err

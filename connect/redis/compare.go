@@ -6,7 +6,9 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/connect/readback"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record"
 )
 
 var errNotComparable = fault.New(fault.Unsupported, "a Redis stream cannot be read by key; only a sink that writes a key for each row can be compared")
@@ -35,9 +37,28 @@ func (s *sink) Compare(ctx context.Context, changes []connect.Change) ([]connect
 	out := make([]connect.Comparison, len(rows))
 	for i, r := range rows {
 		found := r.exists && r.conflict == nil
-		out[i] = connect.Comparison{Found: found, Equal: found && contents[i].equal(r.content), Key: r.name}
+		out[i] = connect.Comparison{Found: found, Equal: found && s.holds(contents[i], changes[i].Row), Key: r.name}
 	}
 	return out, nil
+}
+
+// holds reports whether the content of a key means a row.
+func (s *sink) holds(c content, row []record.Value) bool {
+	if s.text {
+		return readback.JSONDocument(s.spec.Columns, row, c.text)
+	}
+	fields := 0
+	for i, f := range s.spec.Columns {
+		var got any
+		if text, ok := c.fields[f.Name]; ok {
+			got = string(text)
+			fields++
+		}
+		if !readback.Matches(f, row[i], got) {
+			return false
+		}
+	}
+	return c.kind == "hash" && fields == len(c.fields)
 }
 
 // Keys implements connect.Comparer. It lists the keys that the sink has written or would adopt.

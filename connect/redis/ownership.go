@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -28,10 +27,6 @@ type content struct {
 	kind   string            // as TYPE returns it
 	text   []byte            // of a string
 	fields map[string][]byte // of a hash
-}
-
-func (c content) equal(other content) bool {
-	return c.kind == other.kind && bytes.Equal(c.text, other.text) && maps.EqualFunc(c.fields, other.fields, bytes.Equal)
 }
 
 // row is a change in the form in which it is written.
