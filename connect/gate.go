@@ -14,10 +14,9 @@ type Gate struct {
 	mu          sync.Mutex
 	room        sync.Cond
 	read, taken int64
-	closed      bool
 }
 
-// NewGate returns a gate for one connection.
+// NewGate returns a gate for one connection at a time.
 func NewGate() *Gate {
 	g := &Gate{}
 	g.room.L = &g.mu
@@ -25,7 +24,7 @@ func NewGate() *Gate {
 }
 
 // Conn returns the connection with the gate before its reader.
-func (g *Gate) Conn(c net.Conn) net.Conn { return &gatedConn{c, g} }
+func (g *Gate) Conn(c net.Conn) net.Conn { return &gatedConn{Conn: c, gate: g} }
 
 // Took says that a message of n bytes has left the library.
 func (g *Gate) Took(n int) {
@@ -45,13 +44,14 @@ func (g *Gate) Idle() {
 
 type gatedConn struct {
 	net.Conn
-	gate *Gate
+	gate   *Gate
+	closed bool // guarded by gate.mu
 }
 
 func (c *gatedConn) Read(b []byte) (int, error) {
 	g := c.gate
 	g.mu.Lock()
-	for g.read-g.taken > readAhead && !g.closed {
+	for g.read-g.taken > readAhead && !c.closed {
 		g.room.Wait()
 	}
 	g.mu.Unlock()
@@ -64,7 +64,7 @@ func (c *gatedConn) Read(b []byte) (int, error) {
 
 func (c *gatedConn) Close() error {
 	c.gate.mu.Lock()
-	c.gate.closed = true
+	c.closed = true
 	c.gate.room.Broadcast()
 	c.gate.mu.Unlock()
 	return c.Conn.Close()

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -35,13 +36,19 @@ const (
 type Health struct {
 	mu      sync.Mutex
 	state   string
-	err     string
-	at      time.Time
+	last    timedError // the last error, other than an outage
+	outage  timedError // the last outage, until the task has recovered from it
+	running time.Time  // when the task last entered the state Running or Snapshot
 	retries uint64
 	moved   bool // see Progress
 	log     *slog.Logger
 	since   time.Time     // of the first error after which the task hasn't run yet; zero: it runs
 	waits   chan struct{} // closed by Retry; nil: the task runs
+}
+
+type timedError struct {
+	text string
+	at   time.Time
 }
 
 // Set notes a state of the running task. The log tells that an outage has ended, for those who read it from behind.
@@ -52,21 +59,23 @@ func (h *Health) Set(state string) {
 		h.log.Info("a connector has recovered", "after", time.Since(h.since).Round(time.Millisecond), "retries", h.retries)
 		h.since = time.Time{}
 	}
-	h.state = state
+	if h.state != state {
+		h.state, h.running = state, time.Now()
+	}
 }
 
 // Progress notes that the running task has got something done: what comes next is a new outage, after which the first try is soon.
 func (h *Health) Progress() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.moved = true
+	h.moved, h.outage = true, timedError{}
 }
 
 // Note has Report tell an error that the task goes on after.
 func (h *Health) Note(err string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.err, h.at = err, time.Now()
+	h.last = timedError{err, time.Now()}
 }
 
 // begin notes that the task begins. One that was away or had failed stays so until it says that it runs.
@@ -85,14 +94,23 @@ func (h *Health) progressed() bool {
 	return h.moved
 }
 
-// Report returns the state, the last error (empty: there was none) with its time, and how often the task was begun anew.
+// Report returns the state, the last error with its time, and the number of restarts. An outage is no longer reported once the task has made progress
+// or has run steadily.
 func (h *Health) Report() (state, err string, at time.Time, retries uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.state == "" {
-		return Starting, h.err, h.at, h.retries
+	shown := h.latest()
+	if h.state == Running && time.Since(h.running) > steady {
+		shown = h.last
 	}
-	return h.state, h.err, h.at, h.retries
+	return cmp.Or(h.state, Starting), shown.text, shown.at, h.retries
+}
+
+func (h *Health) latest() timedError {
+	if h.last.at.After(h.outage.at) {
+		return h.last
+	}
+	return h.outage
 }
 
 // Keep runs a task until ctx ends, again after each of its ends. secrets returns what must not stand in an error's text.
@@ -146,15 +164,18 @@ func (h *Health) ended(err error, secrets []string, log *slog.Logger) string {
 	text := Scrub(err.Error(), secrets)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.state = Failed; IsOutage(err) {
-		h.state = Away
+	known, now := text == h.latest().text, time.Now()
+	if IsOutage(err) {
+		h.state, h.outage = Away, timedError{text, now}
+	} else {
+		h.state, h.last, h.outage = Failed, timedError{text, now}, timedError{}
 	}
-	if text != h.err {
+	if !known {
 		log.Warn("a connector must restart", "state", h.state, "error", text)
 	}
-	h.err, h.at, h.log = text, time.Now(), log
+	h.log = log
 	if h.since.IsZero() {
-		h.since = h.at
+		h.since = now
 	}
 	h.retries++
 	return h.state

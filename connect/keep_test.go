@@ -55,3 +55,20 @@ func TestHealthTells(t *testing.T) {
 		t.Errorf("the log says\n%s", said)
 	}
 }
+
+// An outage is reported until the task recovers, and does not erase an earlier report of lost records.
+func TestRecoveryClearsOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, recovery := range []func(*Health){(*Health).Progress, func(*Health) { time.Sleep(2 * steady) }} {
+			h := &Health{}
+			h.Note("lost")
+			h.ended(nil, nil, slog.New(slog.DiscardHandler))
+			h.Set(Running)
+			_, before, _, _ := h.Report()
+			recovery(h)
+			if _, after, _, _ := h.Report(); before != "the connection ended" || after != "lost" {
+				t.Errorf("the last error is %q, and then %q", before, after)
+			}
+		}
+	})
+}

@@ -2,7 +2,6 @@ package connect
 
 import (
 	"fmt"
-	"iter"
 	"strconv"
 
 	"github.com/millrace/millrace/record"
@@ -84,15 +83,6 @@ func (e *Encoder) key(row []record.Value) []byte {
 		}
 	}
 	return append(out, ']')
-}
-
-// Due returns the changes of a commit, or ErrCantReplace for all rows where the target has some already: a message can't be taken back, nor is it known
-// which rows were sent.
-func (e *Encoder) Due(c *Commit) (iter.Seq2[*Change, error], error) {
-	if c.Whole && c.Previous != 0 {
-		return nil, ErrCantReplace
-	}
-	return c.Changes, nil
 }
 
 // change is {"op": "upsert", "tick": 1, "row": {...}}, or "delete" with the key's columns.

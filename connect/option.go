@@ -34,6 +34,8 @@ type Option struct {
 	Required bool
 	Secret   bool   // only taken as SECRET name, and shown nowhere
 	Help     string // what it is, in a few words
+	// Unused, if set, returns why the option has no effect together with the others, or an empty string. CREATE shows that as a warning.
+	Unused func(Options) string
 }
 
 // Options are the values of a connector's options, with the defaults of those that weren't given.
@@ -203,6 +205,34 @@ func (o Options) List(name string) []string {
 func (o Options) Has(name string) bool {
 	s := OptionNamed(o.specs, name)
 	return s != nil && o.values[s.Name] != ""
+}
+
+// Warning returns the warning for an option that was given but has no effect, or an empty string.
+func (o Options) Warning(name string) string {
+	if s := OptionNamed(o.specs, name); s != nil && s.Unused != nil && s.Unused(o) != "" {
+		return fmt.Sprintf("option %s has no effect: %s", s.Name, s.Unused(o))
+	}
+	return ""
+}
+
+// UnusedWith returns an Option.Unused for an option that does not apply if another one is set.
+func UnusedWith(other string) func(Options) string {
+	return func(o Options) string {
+		if o.Has(other) {
+			return "it does not apply together with option " + other
+		}
+		return ""
+	}
+}
+
+// UnusedWithout returns an Option.Unused for an option that applies only if another one is set.
+func UnusedWithout(other string) func(Options) string {
+	return func(o Options) string {
+		if !o.Has(other) {
+			return "it applies only together with option " + other
+		}
+		return ""
+	}
 }
 
 // Hiding returns the options with a value that is a secret, whatever option has it.

@@ -9,6 +9,9 @@ import (
 // maxRefusals is how many rows of one commit may be refused: where it is more, what is wrong isn't the rows.
 const maxRefusals = 100_000
 
+// ReportEvery is the number of refusals after which a sink calls Report if it knows that the rows are the cause, so that maxRefusals does not stop it.
+const ReportEvery = maxRefusals / 2
+
 // ChangeID names a change among those of a sink, see Change.
 type ChangeID struct{ Tick, Number uint64 }
 
@@ -34,6 +37,13 @@ func (r *Refusals) Add(id ChangeID, reason error) {
 	}
 }
 
+// Has reports whether a change is refused.
+func (r *Refusals) Has(id ChangeID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.reasons[id] != nil || len(r.reasons) > maxRefusals // further ones are not listed
+}
+
 // Any tells whether there are some.
 func (r *Refusals) Any() bool {
 	r.mu.Lock()
@@ -41,7 +51,7 @@ func (r *Refusals) Any() bool {
 	return len(r.reasons) > 0
 }
 
-// Report hands the refused changes to the commit's Refuse. It is called at the end of a Write.
+// Report hands the refused changes to the commit's Refuse. It is called at the end of a Write, and may also be called earlier.
 func (r *Refusals) Report(c *Commit) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,5 +75,6 @@ func (r *Refusals) Report(c *Commit) error {
 			return err
 		}
 	}
+	clear(r.reasons)
 	return nil
 }

@@ -1,11 +1,13 @@
 package connect
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -28,7 +30,23 @@ func ServerOptions(example string) []Option {
 		{Name: "url", Aliases: []string{"uri"}, Required: true, Help: "write url = '" + example + "'"},
 		{Name: "user", Aliases: []string{"username"}, Help: "the name to log in with"},
 		{Name: "password", Secret: true, Help: "the password of the user"},
-	}, TLSOptions...)
+	}, TLSOptionsIf(func(o Options) bool { return o.Bool("tls") || encryptedScheme.MatchString(o.Text("url")) })...)
+}
+
+var encryptedScheme = regexp.MustCompile(`(?i)(https|amqps|mqtts|rediss|ssl|tls)://`)
+
+// TLSOptionsIf returns TLSOptions for a connector that ignores certificates unless encrypted returns true.
+func TLSOptionsIf(encrypted func(Options) bool) []Option {
+	options := slices.Clone(TLSOptions)
+	for _, name := range []string{"ca", "certificate"} {
+		OptionNamed(options, name).Unused = func(o Options) string {
+			if encrypted(o) {
+				return ""
+			}
+			return "the connection is not encrypted; write tls = true"
+		}
+	}
+	return options
 }
 
 // TLSOptions are those of an encrypted connection.
@@ -48,7 +66,23 @@ type Server struct {
 
 // ParseServer reads the ServerOptions. The first scheme stands for a URL without one. The error is an *OptionError.
 func ParseServer(o Options, schemes ...Scheme) (*Server, error) {
-	text := o.Text("url")
+	return parseAddress(o, o.Text("url"), schemes)
+}
+
+// Dial opens a TCP connection to an address of the server, with TLS if the server uses it.
+func (s *Server) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if s.TLS != nil {
+		return (&tls.Dialer{Config: s.TLS}).DialContext(ctx, "tcp", address)
+	}
+	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+}
+
+// CertificateLogin reports whether the client certificate is the only proof of identity, as in the SASL mechanism EXTERNAL.
+func (s *Server) CertificateLogin() bool {
+	return s.TLS != nil && len(s.TLS.Certificates) > 0 && s.Password == ""
+}
+
+func parseAddress(o Options, text string, schemes []Scheme) (*Server, error) {
 	if !strings.Contains(text, "://") {
 		text = schemes[0].Name + "://" + text
 	}
@@ -57,7 +91,7 @@ func ParseServer(o Options, schemes ...Scheme) (*Server, error) {
 		return nil, &OptionError{Option: "url", Message: "the url is invalid", Hint: o.help("url")}
 	}
 	i := slices.IndexFunc(schemes, func(s Scheme) bool { return s.Name == strings.ToLower(u.Scheme) })
-	if i < 0 || u.Hostname() == "" {
+	if i < 0 || u.Hostname() == "" || strings.Contains(u.Host, ",") {
 		return nil, &OptionError{Option: "url", Message: fmt.Sprintf("%q is not a valid url for this connector", u.Redacted()), Hint: o.help("url")}
 	}
 	s := &Server{URL: u, User: o.Text("user"), Password: o.Text("password")}

@@ -36,6 +36,7 @@ type Sink interface {
 	Position(ctx context.Context) (tick uint64, kept bool, err error)
 	// Write brings the target to a commit's tick, durably when it returns. After an error the same or later changes come again, on a new Sink.
 	// Errors: fault.Unavailable for an outage; others are shown to the user, and tried again more seldom. Rows that the target refuses are no error: see Commit.Refuse.
+	// Write may take any time while the target makes progress: see Advanced.
 	Write(ctx context.Context, c *Commit) error
 	Close() error
 }
@@ -88,7 +89,13 @@ type Commit struct {
 	Changes iter.Seq2[*Change, error]
 	// Refuse notes a row that the target doesn't take, with the reason; the others go on. An error says that the sink must not: return it.
 	Refuse func(c *Change, reason error) error
+	// Ledger, if set, has the progress of earlier attempts. A sink whose target stores changes one by one ranges over Pending instead of Changes, and calls
+	// Confirm. After an interruption, it then receives the same commit again, and repeats only what was not confirmed.
+	Ledger *Ledger
 }
+
+// Replaces reports whether the commit has all rows for a target that already has some. A sink that cannot take rows back returns ErrCantReplace for it.
+func (c *Commit) Replaces() bool { return c.Whole && c.Previous != 0 }
 
 // Change is what became of a row.
 type Change struct {
@@ -96,6 +103,8 @@ type Change struct {
 	Row    []record.Value // by SinkSpec.Columns; of a deletion only the key's are set, others are NULL
 	Tick   uint64         // at which it changed last
 	Number uint64         // among those of its tick: with the sink's ID it names the change, always the same one
+
+	Confirmed bool // see Commit.Marked
 }
 
 // ErrCantReplace is returned by Write for a Commit that would need to delete rows which the sink can't find.

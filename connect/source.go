@@ -102,6 +102,19 @@ type Record struct {
 	OldKey []byte
 	// Invalid makes the record a dead letter with this reason. Value may hold whatever identifies the record for the user.
 	Invalid error
+	// Consumed says that the other system deletes the record once it is confirmed. If it is too large, its dead letters keep all of it, in parts.
+	Consumed bool
+}
+
+// Limiter is an Intake that limits the size of records.
+type Limiter interface {
+	Fits(r *Record) bool
+}
+
+// Oversized reports whether a record becomes a dead letter because of its size.
+func Oversized(to Intake, r *Record) bool {
+	l, ok := to.(Limiter)
+	return ok && !l.Fits(r)
 }
 
 // Sender receives records.

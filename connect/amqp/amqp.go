@@ -3,8 +3,10 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"time"
@@ -69,25 +71,46 @@ func target(c *amqp.Conn, name, kind string) string {
 
 // dial logs in. A client with a name is there once at a time, and keeps subscriptions of topics.
 func dial(ctx context.Context, o connect.Options, client string) (*amqp.Conn, error) {
-	server, err := connect.ParseServer(o, connect.Scheme{Name: "amqp", Port: "5672"}, connect.Scheme{Name: "amqps", Port: "5671", TLS: true}, connect.Scheme{Name: "amqp+ssl", Port: "5671", TLS: true})
+	servers, err := connect.ParseServers(o, connect.Scheme{Name: "amqp", Port: "5672"}, connect.Scheme{Name: "amqps", Port: "5671", TLS: true}, connect.Scheme{Name: "amqp+ssl", Port: "5671", TLS: true})
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	options := &amqp.ConnOptions{ContainerID: client, HostName: server.URL.Hostname(), TLSConfig: server.TLS, SASLType: amqp.SASLTypeAnonymous()}
-	if server.User != "" {
-		options.SASLType = amqp.SASLTypePlain(server.User, server.Password)
+	return connect.DialAny(ctx, servers, patience, func(ctx context.Context, server *connect.Server) (*amqp.Conn, error) {
+		var rejected error
+		if server.CertificateLogin() {
+			c, err := dialServer(ctx, server, client, amqp.SASLTypeExternal(""), "with the certificate")
+			if rejected = err; err == nil {
+				return c, nil
+			}
+		}
+		// A broker may require a certificate for TLS without accepting it as a login.
+		login := amqp.SASLTypeAnonymous()
+		if server.User != "" {
+			login = amqp.SASLTypePlain(server.User, server.Password)
+		}
+		c, err := dialServer(ctx, server, client, login, fmt.Sprintf("of user %q", server.User))
+		if err != nil && !connect.IsOutage(err) {
+			err = cmp.Or(rejected, err)
+		}
+		return c, err
+	})
+}
+
+func dialServer(ctx context.Context, server *connect.Server, client string, login amqp.SASLType, identity string) (*amqp.Conn, error) {
+	what := "the broker at " + server.URL.Host
+	conn, err := server.Dial(ctx, server.URL.Host)
+	if err != nil {
+		return nil, explain(err, what)
 	}
-	scheme := "amqp://"
-	if server.TLS != nil {
-		scheme = "amqps://"
+	c, err := amqp.NewConn(ctx, newRawConn(conn), &amqp.ConnOptions{ContainerID: client, HostName: server.URL.Hostname(), SASLType: login})
+	if err == nil {
+		return c, nil
 	}
-	c, err := amqp.Dial(ctx, scheme+server.URL.Host, options)
-	if err != nil && strings.Contains(err.Error(), "auth failed") {
-		return nil, fault.New(fault.Invalid, "the broker at %s rejected the login of user %q", server.URL.Host, server.User)
+	_ = conn.Close()
+	if strings.Contains(err.Error(), "auth failed") || strings.Contains(err.Error(), "no supported auth mechanism") {
+		return nil, fault.New(fault.Invalid, "%s rejected the login %s: %v", what, identity, err)
 	}
-	return c, explain(err, "the broker at "+server.URL.Host)
+	return nil, explain(err, what)
 }
 
 // explain makes the error of what went wrong: an outage, unless the broker says that it won't do it.

@@ -3,6 +3,7 @@ package amqp
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -49,48 +50,22 @@ func (s *sink) Check(context.Context) error { return nil }
 // Position implements connect.Sink.
 func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }
 
-// message is one that is on its way.
-type message struct {
-	change connect.ChangeID
-	amqp.SendReceipt
-}
-
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	changes, err := s.encoder.Due(c)
-	if err != nil {
-		return err
-	}
-	var refused connect.Refusals
-	var sent []message // not accepted yet, in their order
-	for change, err := range changes {
-		if err != nil {
-			return err
-		}
-		receipt, err := s.sender.SendWithReceipt(ctx, s.message(change), nil)
-		switch large := new(amqp.Error); {
-		case err == nil:
-			sent = append(sent, message{change.ID(), receipt})
-		case errors.As(err, &large) && large.Condition == amqp.ErrCondMessageSizeExceeded:
-			refused.Add(change.ID(), fault.New(fault.TooLarge, "%s", large.Description))
-		default:
-			return explain(err, "the broker")
-		}
-		if len(sent) == window {
-			if err := accepted(ctx, sent[:window/2], &refused); err != nil {
-				return err
-			}
-			sent = append(sent[:0], sent[window/2:]...)
-		}
-	}
-	if err := accepted(ctx, sent, &refused); err != nil {
-		return err
-	}
-	return refused.Report(c)
+	return connect.Publish(ctx, c, s, window)
 }
 
-// message has the row as a text, which JMS takes for a TextMessage.
-func (s *sink) message(c *connect.Change) *amqp.Message {
+// Send implements connect.Broker.
+func (s *sink) Send(ctx context.Context, m *amqp.Message) (func(context.Context) error, error) {
+	receipt, err := s.sender.SendWithReceipt(ctx, m, nil)
+	if large := new(amqp.Error); errors.As(err, &large) && large.Condition == amqp.ErrCondMessageSizeExceeded {
+		return nil, connect.Rejected{Reason: errors.New(large.Description)}
+	}
+	return func(ctx context.Context) error { return accepted(ctx, receipt) }, explain(err, "the broker")
+}
+
+// Encode implements connect.Broker. The row is a text, which JMS reads as a TextMessage.
+func (s *sink) Encode(c *connect.Change) (*amqp.Message, int, error) {
 	m := s.encoder.Encode(c)
 	properties := map[string]any{}
 	for _, h := range m.Headers {
@@ -103,28 +78,28 @@ func (s *sink) message(c *connect.Change) *amqp.Message {
 	return &amqp.Message{
 		Header: &amqp.MessageHeader{Durable: true}, Properties: &amqp.MessageProperties{MessageID: m.ID, ContentType: &kind, CreationTime: &at},
 		ApplicationProperties: properties, Value: string(m.Value),
-	}
+	}, len(m.Key) + len(m.Value), nil
 }
 
-// accepted waits until the broker has these messages, and notes those that it refuses.
-func accepted(ctx context.Context, sent []message, refused *connect.Refusals) error {
-	for _, m := range sent {
-		state, err := m.Wait(ctx)
-		if err != nil {
-			return explain(err, "the broker")
-		}
-		switch state := state.(type) {
-		case *amqp.StateAccepted:
-		case *amqp.StateRejected:
-			if !blamesMessage(state.Error) {
-				return rejection(state.Error)
-			}
-			refused.Add(m.change, fault.New(fault.Invalid, "the broker rejects the message (%s): %s", state.Error.Condition, state.Error.Description))
-		default:
-			return fault.New(fault.Unavailable, "the broker did not accept a message; check that the queue exists and is not full")
-		}
+// accepted waits until the broker has a message.
+func accepted(ctx context.Context, receipt amqp.SendReceipt) error {
+	state, err := receipt.Wait(ctx)
+	if err != nil {
+		return explain(err, "the broker")
 	}
-	return nil
+	switch state := state.(type) {
+	case *amqp.StateAccepted:
+		return nil
+	case *amqp.StateRejected:
+		if blamesMessage(state.Error) {
+			return connect.Rejected{Reason: fmt.Errorf("the broker rejects the message (%s): %s", state.Error.Condition, state.Error.Description)}
+		}
+		if err = rejection(state.Error); connect.IsOutage(err) {
+			return connect.Full{Reason: err}
+		}
+		return err
+	}
+	return fault.New(fault.Unavailable, "the broker did not accept a message; check that the queue exists and is not full")
 }
 
 // blamesMessage reports whether a rejection is about the message itself. Brokers also reject messages when a queue is full or their store fails, and those

@@ -30,8 +30,14 @@ type source struct {
 	session    string // in positions: a message's number means nothing on another connection
 
 	mu      sync.Mutex
-	pending []*amqp.Message // sent to the stream and not accepted, in their order
-	first   uint64          // number of the first of them
+	pending []delivery // sent to the stream and not accepted, in their order
+	first   uint64     // number of the first of them
+}
+
+// delivery is a message that the broker keeps until it is settled.
+type delivery struct {
+	*amqp.Message
+	oversized bool
 }
 
 func openSource(ctx context.Context, spec connect.SourceSpec) (connect.Source, error) {
@@ -97,11 +103,12 @@ func (s *source) Read(ctx context.Context, _ connect.Positions, to connect.Intak
 		var batch []connect.Record
 		size := 1
 		for ; m != nil; m = s.receiver.Prefetched() {
-			r := s.record(m)
-			m.Data, m.Value, m.Sequence = nil, nil, nil // it is kept until it is accepted
+			r := Record(&s.spec, bytes.Join(m.Data, nil), nil) // see rawConn
+			r.Consumed = true
+			m.Data = nil // it is kept until it is accepted
 			batch, size = append(batch, r), size+len(r.Value)
 			s.mu.Lock()
-			s.pending = append(s.pending, m)
+			s.pending = append(s.pending, delivery{m, connect.Oversized(to, &r)})
 			s.mu.Unlock()
 			if len(batch) == batchSize || size > readAhead/4 {
 				break
@@ -135,7 +142,12 @@ func (s *source) Confirm(ctx context.Context, done connect.Positions) error {
 	s.pending, s.first = s.pending[n:], s.first+n
 	s.mu.Unlock()
 	for _, m := range accept {
-		if err := s.receiver.AcceptMessage(ctx, m); err != nil {
+		if m.oversized { // the broker moves it to its dead letter queue
+			err = s.receiver.RejectMessage(ctx, m.Message, &amqp.Error{Condition: amqp.ErrCondMessageSizeExceeded, Description: "the message exceeds Millrace's limit for a record"})
+		} else {
+			err = s.receiver.AcceptMessage(ctx, m.Message)
+		}
+		if err != nil {
 			return explain(err, "the broker")
 		}
 	}
@@ -163,12 +175,22 @@ func (s *source) Drop(ctx context.Context) error {
 	return explain(s.receiver.Close(ctx), "the broker")
 }
 
-// record makes the record of a message: what it says of itself are headers.
-func (s *source) record(m *amqp.Message) connect.Record {
+// Record returns the record for an encoded AMQP 1.0 message. Its properties become headers, as do the annotations for which a header's name is given. A message
+// that cannot be decoded becomes a dead letter.
+func Record(spec *connect.SourceSpec, encoded []byte, annotations map[string]string) connect.Record {
+	m, err := decode(encoded)
+	if err != nil {
+		return connect.Record{Value: encoded, Invalid: err}
+	}
 	var headers []connect.Header
 	add := func(name string, value any) {
 		if text := connect.HeaderText(value); text != nil {
 			headers = append(headers, connect.Header{Name: name, Value: text})
+		}
+	}
+	for annotation, header := range annotations {
+		if value := m.Annotations[annotation]; value != "" {
+			add(header, value)
 		}
 	}
 	var at time.Time
@@ -204,5 +226,5 @@ func (s *source) record(m *amqp.Message) connect.Record {
 	case len(m.Sequence) > 1:
 		body = connect.HeaderText(m.Sequence)
 	}
-	return s.spec.Received(key, body, headers, at)
+	return spec.Received(key, body, headers, at)
 }

@@ -97,7 +97,7 @@ func TestSystemOracle(t *testing.T) {
 			return rows, err
 		},
 		Keys: [][]string{{"text", "numeric"}, {"timestamptz"}}, NullKeys: true, Rounding: map[string]string{"timestamptz": milliseconds, "timestamp": milliseconds},
-		Restart: server.Restart,
+		Restart: server.Restart, Fill: server.Freeze,
 		AddColumn: func(table *sinkcheck.Table, c sinkcheck.Column) error {
 			return execute(fmt.Sprintf("ALTER TABLE oracle.%s ADD %s %s", table.Name, c.Name, c.Type))
 		},

@@ -3,11 +3,9 @@ package cassandra
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/big"
-	"slices"
 	"strings"
 
 	gocql "github.com/apache/cassandra-gocql-driver/v2"
@@ -19,6 +17,9 @@ import (
 
 // lookups is the number of rows that Compare reads at the same time.
 const lookups = 32
+
+// pageCells bounds the cells of a page. Each NULL is a tombstone, even in a column that is not selected, and by default a read fails at 100,000 of them.
+const pageCells = 20_000
 
 // cell is a value in the encoding of the native protocol, which compares exactly and needs no Go type.
 type cell struct {
@@ -34,38 +35,6 @@ func (c *cell) UnmarshalCQL(info gocql.TypeInfo, data []byte) error {
 
 // MarshalCQL implements gocql.Marshaler.
 func (c cell) MarshalCQL(gocql.TypeInfo) ([]byte, error) { return c.data, nil }
-
-// holds reports whether the cell is what writing a value would store.
-func (c *cell) holds(value any) bool {
-	if value == gocql.UnsetValue {
-		return true
-	}
-	if value == nil {
-		return c.data == nil
-	}
-	want, err := gocql.Marshal(c.info, value)
-	switch kind := c.info.Type(); {
-	case err != nil:
-		return false
-	case kind == gocql.TypeSet || kind == gocql.TypeList:
-		// An empty collection that is not frozen is stored as NULL.
-		return slices.Equal(elementsOf(want, kind), elementsOf(c.data, kind))
-	}
-	return c.data != nil && bytes.Equal(want, c.data)
-}
-
-// elementsOf splits a list or set: a count, then each element after its length. The elements of a set are returned sorted and distinct.
-func elementsOf(data []byte, kind gocql.Type) (all []string) {
-	for data = data[min(4, len(data)):]; len(data) >= 4; {
-		end := 4 + min(int(binary.BigEndian.Uint32(data)), len(data)-4)
-		all, data = append(all, string(data[4:end])), data[end:]
-	}
-	if kind == gocql.TypeSet {
-		slices.Sort(all)
-		return slices.Compact(all)
-	}
-	return all
-}
 
 // newCells returns cells and the arguments that make Scan fill them.
 func newCells(n int) (cells []cell, targets []any) {
@@ -148,11 +117,9 @@ func (s *sink) compare(ctx context.Context, statement string, row *connect.Chang
 	} else if err != nil {
 		return connect.Comparison{}, explain(err, "cannot read %s", t.name)
 	}
-	values, err := t.values(row, t.all)
-	result := connect.Comparison{Found: true, Equal: err == nil, Key: t.keyText(cells[len(t.all):])}
-	for i := range values {
-		// The server has matched the key, whose stored spelling may differ, as in 1.0 and 1.00.
-		result.Equal = result.Equal && (slices.Contains(t.key, i) || cells[i].holds(values[i]))
+	result := connect.Comparison{Found: true, Equal: true, Key: t.keyText(cells[len(t.all):])}
+	for i, v := range row.Row {
+		result.Equal = result.Equal && (v.Null && t.unset || cells[i].holds(t.columns[i].Field, v))
 	}
 	return result, nil
 }
@@ -167,12 +134,25 @@ func (s *sink) Keys(ctx context.Context, fn func(key string) error) error {
 
 // scanKeys calls fn for each row, with one selected cell for each key column. The slice is reused.
 func (s *sink) scanKeys(ctx context.Context, selected string, fn func([]cell) error) error {
-	rows := s.query(fmt.Sprintf("SELECT %s FROM %s", selected, s.table.name)).IterContext(ctx)
+	statement := fmt.Sprintf("SELECT %s FROM %s", selected, s.table.name)
 	cells, targets := newCells(len(s.table.key))
-	for rows.Scan(targets...) {
-		if err := fn(cells); err != nil {
-			return errors.Join(err, rows.Close())
+	var state []byte
+	for size := max(pageCells/max(len(s.table.columns), 4), 1); ; {
+		page := s.query(statement).PageSize(size).PageState(state).IterContext(ctx)
+		next := bytes.Clone(page.PageState())
+		for page.Scan(targets...) {
+			if err := fn(cells); err != nil {
+				return errors.Join(err, page.Close())
+			}
+		}
+		connect.Advanced(ctx)
+		switch err := page.Close(); {
+		case tooManyTombstones(err) && size > 1: // deleted rows and the columns of other applications count too
+			size = max(size/8, 1)
+		case err != nil || len(next) == 0:
+			return explain(err, "cannot read %s", s.table.name)
+		default:
+			state = next
 		}
 	}
-	return explain(rows.Close(), "cannot read %s", s.table.name)
 }

@@ -131,6 +131,11 @@ func classify(err error) answer {
 	return away
 }
 
+func tooManyTombstones(err error) bool {
+	var request gocql.RequestError
+	return errors.As(err, &request) && request.Code() == gocql.ErrCodeReadFailure && strings.Contains(strings.ToLower(request.Message()), "tombstones")
+}
+
 // explain makes an error of the library one of ours; nil stays nil.
 func explain(err error, format string, args ...any) error {
 	switch {
@@ -138,6 +143,9 @@ func explain(err error, format string, args ...any) error {
 		return nil
 	case errors.Is(err, context.Canceled):
 		return err
+	case tooManyTombstones(err):
+		return fault.New(fault.Invalid, "%s: %v; too many adjacent rows were deleted: raise tombstone_failure_threshold in cassandra.yaml, "+
+			"or run nodetool compact once the table's gc_grace_seconds have passed", fmt.Sprintf(format, args...), err)
 	case classify(err) == away:
 		return connect.Outage(err, format, args...)
 	}

@@ -14,7 +14,9 @@ import (
 type sink struct {
 	spec    connect.SinkSpec
 	session *gocql.Session
-	table   *table // nil until it was looked at
+	table   *table       // nil until it was looked at
+	pace    connect.Pace // of concurrent requests
+	notice  string       // set by Check
 }
 
 func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) {
@@ -36,7 +38,10 @@ func (s *sink) Check(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.describe(ctx); err != nil || s.spec.Options.Bool("replace") {
+	if err := s.describe(ctx); err != nil {
+		return err
+	}
+	if err := s.checkExpiry(ctx); err != nil || s.spec.Options.Bool("replace") {
 		return err
 	}
 	first := s.query(fmt.Sprintf("SELECT %s FROM %s LIMIT 1", s.table.names(s.table.partition, "", ", "), s.table.name)).IterContext(ctx)
@@ -50,6 +55,24 @@ func (s *sink) Check(ctx context.Context) error {
 	}
 	return nil
 }
+
+// checkExpiry sets the notice if the table's rows expire. The sink does not override that, because it may be intended.
+func (s *sink) checkExpiry(ctx context.Context) error {
+	keyspace, name, err := names(s.spec.Options)
+	if err != nil {
+		return err
+	}
+	var seconds int
+	err = s.query("SELECT default_time_to_live FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?", keyspace, name).Consistency(gocql.One).ScanContext(ctx, &seconds)
+	if seconds > 0 {
+		s.notice = fmt.Sprintf("table %[1]s has a default time to live, so each row expires %[2]d seconds after its last change; to keep all rows, "+
+			"run ALTER TABLE %[1]s WITH default_time_to_live = 0 in Cassandra", s.table.name, seconds)
+	}
+	return explain(err, "cannot look up the table %s", s.table.name)
+}
+
+// Notice implements connect.Noticer.
+func (s *sink) Notice() string { return s.notice }
 
 func (s *sink) describe(ctx context.Context) (err error) {
 	s.table, err = describe(ctx, s.session, s.spec)
@@ -124,8 +147,8 @@ func (s *sink) timestamp(c *connect.Commit) int64 {
 
 // write writes either the deletions or the other changes of a commit, and returns their number.
 func (s *sink) write(ctx context.Context, c *connect.Commit, deletions bool, timestamp int64) (int, error) {
-	w := newWriter(ctx, s, timestamp)
-	n, err := w.writeAll(c, deletions)
+	w := newWriter(ctx, s, c, timestamp)
+	n, err := w.writeAll(deletions)
 	if w.refusals.Any() && err == nil {
 		// If the table has changed, the rows are not the cause.
 		err = s.describe(ctx)

@@ -72,7 +72,7 @@ func hashKey(seed maphash.Seed, key []cell) uint64 {
 
 // deleteWhere deletes the rows whose keys match. The deletions are older than the commit's rows, so a key that is stored in another spelling keeps its row.
 func (s *sink) deleteWhere(ctx context.Context, c *connect.Commit, match func(key []cell) bool) error {
-	w := newWriter(ctx, s, int64(c.Tick)-1)
+	w := newWriter(ctx, s, c, int64(c.Tick)-1)
 	err := s.scanKeys(ctx, s.table.names(s.table.key, "", ", "), func(key []cell) error {
 		if !match(key) {
 			return nil

@@ -3,6 +3,7 @@ package cassandra
 import (
 	"context"
 	"sync"
+	"time"
 
 	gocql "github.com/apache/cassandra-gocql-driver/v2"
 
@@ -20,7 +21,7 @@ const (
 	// more than the row in it.
 	mixedParts = 10
 	mixedBytes = 4000
-	// atOnce is how many requests are on their way.
+	// atOnce bounds the concurrent requests.
 	atOnce = 128
 )
 
@@ -35,12 +36,14 @@ type bound struct {
 // writer writes many statements at once, all with one timestamp: so their order doesn't matter.
 type writer struct {
 	*sink
-	ctx       context.Context
-	cancel    context.CancelFunc
-	timestamp int64
-	places    chan struct{}
-	all       sync.WaitGroup
-	refusals  connect.Refusals
+	ctx         context.Context
+	cancel      context.CancelFunc
+	timestamp   int64
+	commit      *connect.Commit
+	outstanding int           // requests whose end was not received yet
+	ended       chan struct{} // buffered: a request has ended
+	all         sync.WaitGroup
+	refusals    connect.Refusals
 
 	mixed []bound // the next batch of several partitions
 	parts int     // in it
@@ -50,17 +53,17 @@ type writer struct {
 	failed error // the first one that isn't of a row
 }
 
-func newWriter(ctx context.Context, s *sink, timestamp int64) *writer {
-	w := &writer{sink: s, timestamp: timestamp, places: make(chan struct{}, atOnce)}
+func newWriter(ctx context.Context, s *sink, c *connect.Commit, timestamp int64) *writer {
+	w := &writer{sink: s, commit: c, timestamp: timestamp, ended: make(chan struct{}, atOnce)}
 	w.ctx, w.cancel = context.WithCancel(ctx)
 	return w
 }
 
 // writeAll writes a commit's deletions or its other changes, and returns their number. Nearby changes of one partition are sent together.
-func (w *writer) writeAll(c *connect.Commit, deletions bool) (n int, _ error) {
+func (w *writer) writeAll(deletions bool) (n int, _ error) {
 	wide := len(w.table.partition) < len(w.table.key)
 	groups, gathering := map[string][]bound{}, 0
-	for change, err := range c.Changes {
+	for change, err := range w.commit.Marked() {
 		if err != nil {
 			w.fail(err)
 			break
@@ -68,7 +71,9 @@ func (w *writer) writeAll(c *connect.Commit, deletions bool) (n int, _ error) {
 		if change.Delete != deletions {
 			continue
 		}
-		n++
+		if n++; change.Confirmed {
+			continue
+		}
 		b, err := w.bind(change)
 		if err != nil {
 			w.refusals.Add(change.ID(), err)
@@ -158,16 +163,22 @@ func (w *writer) send(group []bound) bool {
 	if len(group) == 0 {
 		return true
 	}
-	select {
-	case w.places <- struct{}{}:
-	case <-w.ctx.Done():
+	for ; w.outstanding >= w.pace.Limit(atOnce); w.outstanding-- {
+		<-w.ended
+	}
+	if w.ctx.Err() != nil {
 		return false
 	}
+	w.outstanding++
+	concurrent, began := w.outstanding-len(w.ended), time.Now()
 	w.all.Go(func() {
-		defer func() { <-w.places }()
+		defer func() { w.ended <- struct{}{} }()
 		if err := w.write(group); err != nil {
 			w.fail(err)
+			return
 		}
+		w.pace.Observe(concurrent, time.Since(began))
+		connect.Advanced(w.ctx)
 	})
 	return true
 }
@@ -187,6 +198,9 @@ func (w *writer) write(group []bound) error {
 	}
 	switch {
 	case err == nil:
+		for _, b := range group {
+			w.commit.Confirm(b.id)
+		}
 		return nil
 	case w.ctx.Err() != nil:
 		return w.ctx.Err()

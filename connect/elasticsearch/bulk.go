@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 // A request has up to requestRows documents and about requestBytes bytes, or one document that is larger.
@@ -25,21 +26,30 @@ const (
 // bulk collects operations and sends them with the bulk API.
 type bulk struct {
 	*sink
-	refusals connect.Refusals
+	delivery web.Delivery
 	items    []web.Item
 	size     int
 }
 
+// busyAttempts is the number of consecutive responses without a stored document after which the index counts as unavailable.
+const busyAttempts = 6
+
+func (s *sink) newBulk(ctx context.Context, c *connect.Commit) *bulk {
+	b := &bulk{sink: s}
+	b.delivery = web.Delivery{Confirm: c.Confirm, Pace: &s.pace, Probes: true, Post: func(items []web.Item) error { return b.post(ctx, items) }}
+	return b
+}
+
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	b := &bulk{sink: s}
-	for change, err := range c.Changes {
+	b := s.newBulk(ctx, c)
+	for change, err := range c.Pending() {
 		if err != nil {
 			return err
 		}
 		id, err := s.documentID(change)
 		if err != nil {
-			b.refusals.Add(change.ID(), err)
+			b.delivery.Add(change.ID(), err)
 			continue
 		}
 		// The lower version lets a row win against the deletion of another spelling of its key, in any order.
@@ -60,7 +70,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 			return err
 		}
 	}
-	return b.refusals.Report(c)
+	return b.delivery.Report(c)
 }
 
 // deleteOthers deletes the sink's documents that a Whole commit did not write.
@@ -79,7 +89,7 @@ func (s *sink) deleteOthers(ctx context.Context, c *connect.Commit) (err error) 
 			return err
 		}
 	}
-	b := &bulk{sink: s}
+	b := s.newBulk(ctx, c)
 	err = s.scan(ctx, func(h hit) error {
 		if h.Version >= c.Tick || !ours(h) {
 			return nil
@@ -89,7 +99,7 @@ func (s *sink) deleteOthers(ctx context.Context, c *connect.Commit) (err error) 
 	if err == nil {
 		err = b.send(ctx)
 	}
-	if err == nil && b.refusals.Any() {
+	if err == nil && b.delivery.Any() {
 		return fault.New(fault.Invalid, "the index %s rejected the deletion of old documents", s.path[1:])
 	}
 	return err
@@ -119,22 +129,32 @@ func (b *bulk) send(ctx context.Context) error {
 		}
 		b.ready = true
 	}
-	err := web.SendAll(b.items, &b.refusals, func(items []web.Item) error {
-		var body []byte
-		for _, item := range items {
-			body = append(body, item.Body...)
-		}
-		data, err := b.client.Send(ctx, "POST", b.path+"/_bulk", http.Header{"Content-Type": {"application/x-ndjson"}}, body)
+	err := b.delivery.Send(b.items)
+	b.items, b.size = b.items[:0], 0
+	return err
+}
+
+// post makes one request, and repeats the operations for which the index had no capacity.
+func (b *bulk) post(ctx context.Context, items []web.Item) error {
+	for attempt := 1; ; attempt++ {
+		data, err := b.client.Send(ctx, "POST", b.path+"/_bulk", http.Header{"Content-Type": {"application/x-ndjson"}}, web.Join(items))
 		if refusal := new(web.Refusal); errors.As(err, &refusal) && concernsIndex(string(refusal.Body)) {
 			return fault.New(fault.Invalid, "the index accepts no documents: %v", err)
 		}
 		if err != nil {
 			return err
 		}
-		return b.read(data, items)
-	})
-	b.items, b.size = b.items[:0], 0
-	return err
+		busy, err := b.read(data, items)
+		if len(busy) < len(items) {
+			attempt = 1
+		}
+		if items = busy; len(busy) == 0 || attempt == busyAttempts {
+			return err
+		}
+		if err := retry.Pause(ctx, retry.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}.Delay(attempt)); err != nil {
+			return err
+		}
+	}
 }
 
 // answer is the response of the bulk API.
@@ -169,14 +189,14 @@ func concernsIndex(text string) bool {
 	return slices.ContainsFunc(indexErrors, func(part string) bool { return strings.Contains(text, part) })
 }
 
-// read records the documents that a response refuses.
-func (b *bulk) read(data []byte, items []web.Item) error {
+// read records the documents that a response confirms or refuses. It returns those for which the index had no capacity, with the reason.
+func (b *bulk) read(data []byte, items []web.Item) (busy []web.Item, err error) {
 	var a answer
 	if err := json.Unmarshal(data, &a); err != nil {
-		return fault.Wrap(fault.Invalid, err, "the response is not from Elasticsearch or OpenSearch")
+		return nil, fault.Wrap(fault.Invalid, err, "the response is not from Elasticsearch or OpenSearch")
 	}
 	if len(a.Items) != len(items) {
-		return fault.New(fault.Invalid, "the server returned %d results for %d documents", len(a.Items), len(items))
+		return nil, fault.New(fault.Invalid, "the server returned %d results for %d documents", len(a.Items), len(items))
 	}
 	for i, item := range a.Items {
 		for kind, result := range item {
@@ -187,15 +207,17 @@ func (b *bulk) read(data []byte, items []web.Item) error {
 			case status == http.StatusConflict && !foreignVersion(result.Error.Reason): // a later commit has written it
 			case status == http.StatusNotFound && kind == "delete" && result.Error.Type == "":
 			case status == http.StatusTooManyRequests, status >= 500 && !parsing:
-				return fault.New(fault.Unavailable, "the index is temporarily unavailable: %s", &result.Error)
+				busy, err = append(busy, items[i]), fault.New(fault.Unavailable, "the index is temporarily unavailable: %s", &result.Error)
+				continue
 			case status == http.StatusNotFound, status == http.StatusForbidden, status == http.StatusUnauthorized, !parsing && concernsIndex(result.Error.String()):
-				return fault.New(fault.Invalid, "the index accepts no documents: %s", &result.Error)
+				return nil, fault.New(fault.Invalid, "the index accepts no documents: %s", &result.Error)
 			default:
-				b.refusals.Add(items[i].ID, fault.New(fault.Invalid, "%s", &result.Error))
+				b.delivery.Add(items[i].ID, fault.New(fault.Invalid, "%s", &result.Error))
 			}
+			b.delivery.Stored(items[i])
 		}
 	}
-	return nil
+	return busy, err
 }
 
 var currentVersion = regexp.MustCompile(`current version \[(\d+)\] is higher[^\[]*\[\d+\]$`)

@@ -69,6 +69,10 @@ func TestSystemOracle(t *testing.T) {
 		},
 		Keys: [][]string{{"text", "text"}, {"numeric"}, {"timestamptz"}}, NullKeys: true,
 		Proxy: p, Restart: server.Restart, AddColumn: func(*sinkcheck.Table, sinkcheck.Column) error { return nil },
+		Fill: func(full bool) error { // the server sets this block when its disk is full
+			ask(t, client, "PUT", "/t0/_settings", fmt.Sprintf(`{"index.blocks.read_only_allow_delete": %t}`, full))
+			return nil
+		},
 		Tamper: func(table *sinkcheck.Table) error {
 			ask(t, client, "DELETE", "/"+table.Name+"/_doc/a", "")
 			ask(t, client, "POST", "/"+table.Name+"/_update/b", `{"doc": {"version": -1}}`)

@@ -22,6 +22,7 @@ type sink struct {
 	path    string   // of the index
 	ready   bool     // see prepare
 	notices []string // set by Check
+	pace    connect.Pace
 }
 
 func (s *sink) Close() error {
@@ -56,8 +57,9 @@ func (s *sink) Check(ctx context.Context) error {
 type settings struct {
 	Settings struct {
 		Index struct {
-			UUID     string
-			Translog struct{ Durability string }
+			UUID      string
+			Lifecycle struct{ Name string }
+			Translog  struct{ Durability string }
 		}
 	}
 }
@@ -71,6 +73,9 @@ func (s *sink) checkSettings(ctx context.Context) error {
 	for name, index := range indices {
 		if strings.HasPrefix(name, ".ds-") {
 			return &connect.OptionError{Option: "index", Message: s.path[1:] + " is a data stream, which does not accept the versioned writes of a sink", Hint: "specify an index"}
+		}
+		if policy := index.Settings.Index.Lifecycle.Name; policy != "" && s.spec.Mirrors() && len(indices) == 1 {
+			s.notices = append(s.notices, fmt.Sprintf("the index has the lifecycle policy %q, which may delete rows that the view still has", policy))
 		}
 		async = async || strings.EqualFold(index.Settings.Index.Translog.Durability, "async")
 	}

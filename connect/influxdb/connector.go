@@ -9,6 +9,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,9 +27,9 @@ func Connector() *connect.Connector {
 		Example: "url = 'http://influx:8086', bucket = 'metrics', org = 'shop', token = SECRET name",
 		Connection: append(web.Options("http://host:8086", "gzip"),
 			connect.Option{Name: "database", Aliases: []string{"db"}, Help: "the database, for InfluxDB 1"},
-			connect.Option{Name: "retention_policy", Aliases: []string{"rp"}, Help: "the retention policy, for InfluxDB 1; by default, the database's default policy"},
+			connect.Option{Name: "retention_policy", Aliases: []string{"rp"}, Unused: connect.UnusedWith("bucket"), Help: "the retention policy, for InfluxDB 1; by default, the database's default policy"},
 			connect.Option{Name: "bucket", Help: "the bucket, for InfluxDB 2 and 3, instead of database"},
-			connect.Option{Name: "org", Aliases: []string{"organization"}, Help: "the organization that owns the bucket"},
+			connect.Option{Name: "org", Aliases: []string{"organization"}, Unused: connect.UnusedWith("database"), Help: "the organization that owns the bucket"},
 		),
 		Sink: []connect.Option{
 			{Name: "measurement", Aliases: []string{"table"}, Help: "the measurement; by default, the sink's name"},
@@ -64,6 +65,7 @@ type sink struct {
 	path   string // that is written to
 	lines  lines
 	keyed  bool // rows may go
+	pace   connect.Pace
 }
 
 func newSink(spec connect.SinkSpec) (*sink, error) {
@@ -98,6 +100,9 @@ func (s *sink) Close() error {
 	return nil
 }
 
+// namesOption matches an answer that concerns the parameters of a request.
+var namesOption = regexp.MustCompile(`(?i)\b(org|orgID|organization|bucket|database|retention policy|precision)\b`)
+
 // Check writes no points: the server looks for the database or bucket first.
 func (s *sink) Check(ctx context.Context) error {
 	if err := s.lines.checkNames(); err != nil {
@@ -106,7 +111,10 @@ func (s *sink) Check(ctx context.Context) error {
 	_, err := s.client.Send(ctx, "POST", s.path, nil, nil)
 	var refusal *web.Refusal
 	if errors.As(err, &refusal) && refusal.Status == http.StatusBadRequest {
-		return nil // version 2 wants points
+		if namesOption.Match(refusal.Body) {
+			return fault.Wrap(fault.Invalid, err, "InfluxDB rejects the connection's options; version 2 requires org and bucket, and version 1 requires database")
+		}
+		return nil // version 2 rejects a request without points
 	}
 	return explain(err)
 }
@@ -134,38 +142,41 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if err != nil {
 		return err
 	}
-	var refusals connect.Refusals
 	var items []web.Item
-	size := 0
+	size, expired := 0, 0
+	d := &web.Delivery{Confirm: c.Confirm, Pace: &s.pace, Probes: true, Post: func(items []web.Item) error {
+		_, err := s.client.Send(ctx, "POST", s.path, http.Header{"Content-Type": {"text/plain; charset=utf-8"}}, web.Join(items))
+		expired += readPartialWrite(err, items)
+		return err
+	}}
 	flush := func() error {
-		err := web.SendAll(items, &refusals, func(items []web.Item) error {
-			var body []byte
-			for _, item := range items {
-				body = append(body, item.Body...)
-			}
-			_, err := s.client.Send(ctx, "POST", s.path, http.Header{"Content-Type": {"text/plain; charset=utf-8"}}, body)
-			return err
-		})
-		items, size = items[:0], 0
-		return explain(err)
+		err := explain(d.Send(items))
+		if items, size = items[:0], 0; err == nil && expired >= connect.ReportEvery {
+			expired, err = 0, d.Report(c)
+		}
+		return err
 	}
 	n, points := -1, pointSet{}
-	for change, err := range c.Changes {
+	for change, err := range c.Marked() {
 		if err != nil {
 			return err
 		}
 		if n++; change.Delete {
+			c.Confirm(change.ID())
 			continue
 		}
 		line, err := s.lines.append(nil, change, later(n))
-		if err != nil {
-			refusals.Add(change.ID(), err)
+		if err != nil && !change.Confirmed {
+			d.Add(change.ID(), err)
 		}
 		if len(line) == 0 {
 			continue
 		}
 		if earlier, same := points.add(s.lines.identity(change, later(n)), change.ID()); same {
-			refusals.Add(earlier, errOverwritten)
+			d.Add(earlier, errOverwritten)
+		}
+		if change.Confirmed {
+			continue
 		}
 		items = append(items, web.Item{ID: change.ID(), Body: line})
 		if size += len(line); size >= requestBytes {
@@ -177,7 +188,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if err := flush(); err != nil {
 		return err
 	}
-	return refusals.Report(c)
+	return d.Report(c)
 }
 
 var errOverwritten = errors.New("a later row has the same tags and time, so it overwrites this point; add a column that distinguishes the rows to the option tags")

@@ -40,7 +40,11 @@ var connection = slices.Concat([]connect.Option{
 	{Name: "registry", Aliases: []string{"schema.registry.url", "properties.schema.registry.url", "schema.registry"}, Help: "the schema registry for Avro records: registry = 'http://127.0.0.1:7080'"},
 	{Name: "registry_user", Aliases: []string{"schema.registry.username"}, Help: "the user name for the schema registry"},
 	{Name: "registry_password", Aliases: []string{"schema.registry.password"}, Secret: true, Help: "the password for the schema registry"},
-}, oauthOptions, connect.TLSOptions)
+}, oauthOptions, connect.TLSOptionsIf(encrypted))
+
+func encrypted(o connect.Options) bool {
+	return o.Bool("tls") || strings.HasSuffix(o.Text("security_protocol"), "ssl")
+}
 
 // names returns names, and each as it stands in Flink's and RisingWave's statements.
 func names(all ...string) (out []string) {
@@ -71,7 +75,7 @@ func dial(o connect.Options, more ...kgo.Opt) (*kgo.Client, error) {
 		kgo.MetadataMinAge(250 * time.Millisecond),
 	}, more...)
 	protocol := o.Text("security_protocol")
-	if o.Bool("tls") || strings.HasSuffix(protocol, "ssl") {
+	if encrypted(o) {
 		c, err := connect.TLSConfig(o, "") // each broker has its own name
 		if err != nil {
 			return nil, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"strconv"
 	"strings"
@@ -43,6 +44,7 @@ type writer struct {
 
 	producer    *kgo.Client // nil until the first transaction
 	recordBytes int         // the limit for one record
+	notice      string      // set by Check
 	index       *index      // nil outside a comparison
 }
 
@@ -110,7 +112,11 @@ func (w *writer) Close() error {
 
 // Check implements connect.Sink.
 func (w *writer) Check(ctx context.Context) error {
-	if len(w.Key) == 0 && strings.Contains(w.topic.configs(ctx)["cleanup.policy"], "compact") {
+	configs := w.topic.configs(ctx)
+	if w.Mirrors() && w.settings() != nil && strings.Contains(configs["cleanup.policy"], "delete") && configs["retention.ms"] != "-1" {
+		w.notice = fmt.Sprintf("topic %q deletes old records, so it loses the rows that do not change; cleanup.policy = compact keeps them", w.topic.name)
+	}
+	if len(w.Key) == 0 && strings.Contains(configs["cleanup.policy"], "compact") {
 		return &connect.OptionError{Option: "topic", Message: "topic \"" + w.topic.name + "\" is compacted, but the rows have no key", Hint: "name another topic, or set the option key"}
 	}
 	if err := w.make(ctx, true, w.topic.name, int32(w.Options.Int("partitions")), w.settings()); err != nil {
@@ -118,6 +124,9 @@ func (w *writer) Check(ctx context.Context) error {
 	}
 	return w.make(ctx, true, w.notes, 1, noteSettings)
 }
+
+// Notice implements connect.Noticer.
+func (w *writer) Notice() string { return w.notice }
 
 // settings are those of the topic if it is made: where records have keys the newest of each counts.
 func (w *writer) settings() map[string]*string {
@@ -239,8 +248,8 @@ func (w *writer) Write(ctx context.Context, c *connect.Commit) error {
 	var err error
 	if w.index = nil; c.Resync {
 		extra, err = w.extraKeys(ctx, c)
-	} else {
-		_, err = w.encoder.Due(c)
+	} else if c.Replaces() {
+		err = connect.ErrCantReplace
 	}
 	if err != nil {
 		return err
@@ -299,6 +308,7 @@ func (w *writer) commit(ctx context.Context, produce func(send func(*kgo.Record)
 	var failed error
 	err := produce(func(r *kgo.Record) {
 		w.producer.Produce(ctx, r, func(_ *kgo.Record, err error) {
+			connect.Advanced(ctx)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil && failed == nil {

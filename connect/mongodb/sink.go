@@ -22,9 +22,10 @@ type sink struct {
 	client  *mongo.Client
 	target  *mongo.Collection
 	owners  *mongo.Collection
-	columns []int  // those that become fields: all except _id
-	claimed bool   // see claim
-	notice  string // set by Check
+	columns []int    // those that become fields: all except _id
+	claimed bool     // see claim
+	notices []string // set by Check
+	pace    connect.Pace
 }
 
 // names returns the database and the collection that the options name. The database is empty if they name none.
@@ -85,12 +86,18 @@ func (s *sink) Check(ctx context.Context) error {
 			return err
 		}
 	}
+	indexes, _ := s.target.Indexes().ListSpecifications(ctx) // a missing privilege only costs the notice
+	for _, index := range indexes {
+		if index.ExpireAfterSeconds != nil && s.spec.Mirrors() {
+			s.notices = append(s.notices, fmt.Sprintf("the TTL index %s deletes expired documents, and the sink does not write them again; drop the index to keep all rows", index.Name))
+		}
+	}
 	if n, err := s.target.EstimatedDocumentCount(ctx); err != nil || n == 0 {
 		return nil // a user without the privilege to count fails at the first write
 	}
 	if s.spec.Mirrors() {
-		s.notice = fmt.Sprintf("the collection %s is not empty; the sink overwrites the documents that have the key of a row and leaves the others. "+
-			"ALTER SINK ... RESYNC deletes documents that an earlier sink wrote", s.target.Name())
+		s.notices = append(s.notices, fmt.Sprintf("the collection %s is not empty; the sink overwrites the documents that have the key of a row and leaves the others. "+
+			"ALTER SINK ... RESYNC deletes documents that an earlier sink wrote", s.target.Name()))
 	}
 	return s.exclusive(ctx)
 }
@@ -123,7 +130,7 @@ func (s *sink) checkOptions(raw bson.Raw) error {
 }
 
 // Notice implements connect.Noticer.
-func (s *sink) Notice() string { return s.notice }
+func (s *sink) Notice() string { return strings.Join(s.notices, "; ") }
 
 // NewDefaults implements connect.Defaulter.
 func (s *sink) NewDefaults() map[string]string {

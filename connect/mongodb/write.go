@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -31,9 +32,10 @@ type writer struct {
 	tick     int64
 	refusals connect.Refusals
 
-	mu      sync.Mutex
-	blocked []operation // rejected by a unique index, possibly because of a document that the commit also changes
-	bytes   int         // of blocked
+	mu       sync.Mutex
+	blocked  []operation               // rejected by a unique index, possibly because of a document that the commit also changes
+	bytes    int                       // of blocked
+	deferred map[connect.ChangeID]bool // the changes that have been in blocked
 }
 
 // Write implements connect.Sink.
@@ -41,7 +43,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if err := s.claim(ctx); err != nil {
 		return err
 	}
-	w := &writer{sink: s, commit: c, tick: int64(c.Tick)}
+	w := &writer{sink: s, commit: c, tick: int64(c.Tick), deferred: map[connect.ChangeID]bool{}}
 	// Deletions finish first, because new rows may need their unique values.
 	if !c.Whole {
 		if err := w.writeAll(ctx, true); err != nil {
@@ -74,9 +76,9 @@ func (w *writer) writeAll(ctx context.Context, deletions bool) error {
 	flush := func() {
 		full := next
 		next, size = nil, 0
-		all.Go(func() error { return w.send(ctx, full) })
+		all.Go(func() error { return w.sendAndConfirm(ctx, full) })
 	}
-	for change, err := range w.commit.Changes {
+	for change, err := range w.commit.Pending() {
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -92,7 +94,7 @@ func (w *writer) writeAll(ctx context.Context, deletions bool) error {
 			w.refusals.Add(change.ID(), err)
 			continue
 		}
-		if next, size = append(next, op), size+op.size(); len(next) == w.batch() || size >= requestBytes {
+		if next, size = append(next, op), size+op.size(); len(next) >= w.pace.Limit(w.batch()) || size >= requestBytes {
 			flush()
 		}
 	}
@@ -104,6 +106,23 @@ func (w *writer) writeAll(ctx context.Context, deletions bool) error {
 
 // batch returns the largest number of documents in a request. MongoDB accepts 100,000.
 func (w *writer) batch() int { return min(max(w.spec.Options.Int("batch"), 1), 100_000) }
+
+// sendAndConfirm writes one request, and confirms the changes that were neither refused nor deferred.
+func (w *writer) sendAndConfirm(ctx context.Context, ops []operation) error {
+	began := time.Now()
+	if err := w.send(ctx, ops); err != nil {
+		return err
+	}
+	w.pace.Observe(len(ops), time.Since(began))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, op := range ops {
+		if !w.deferred[op.change] && !w.refusals.Has(op.change) {
+			w.commit.Confirm(op.change)
+		}
+	}
+	return nil
+}
 
 // send writes one request, and defers the writes that a unique index rejects.
 func (w *writer) send(ctx context.Context, ops []operation) error {
@@ -127,6 +146,7 @@ func (w *writer) send(ctx context.Context, ops []operation) error {
 			w.refusals.Add(op.change, op.reason)
 		default:
 			w.blocked, w.bytes = append(w.blocked, op), w.bytes+op.size()
+			w.deferred[op.change] = true
 		}
 	}
 	return nil
@@ -139,6 +159,7 @@ func (w *writer) bulk(ctx context.Context, ops []operation) (duplicates []operat
 		models[i] = ops[i].model(w.tick, w.commit.Resync)
 	}
 	result, err := w.target.BulkWrite(ctx, models, options.BulkWrite().SetOrdered(false))
+	connect.Advanced(ctx)
 	var failed mongo.BulkWriteException
 	switch {
 	case err == nil:

@@ -76,14 +76,18 @@ func (s session) Acknowledge(m *packets.Publish) error { return s.State.Ack(m) }
 
 // dial connects and logs in. gate may be nil.
 func dial(ctx context.Context, o connect.Options, config paho.ClientConfig, hello *paho.Connect, gate *connect.Gate) (*client, error) {
-	server, err := connect.ParseServer(o, connect.Scheme{Name: "mqtt", Port: "1883"}, connect.Scheme{Name: "mqtts", Port: "8883", TLS: true},
+	servers, err := connect.ParseServers(o, connect.Scheme{Name: "mqtt", Port: "1883"}, connect.Scheme{Name: "mqtts", Port: "8883", TLS: true},
 		connect.Scheme{Name: "tcp", Port: "1883"}, connect.Scheme{Name: "ssl", Port: "8883", TLS: true})
 	if err != nil {
 		return nil, err
 	}
+	return connect.DialAny(ctx, servers, patience, func(ctx context.Context, server *connect.Server) (*client, error) {
+		return dialServer(ctx, server, config, hello, gate)
+	})
+}
+
+func dialServer(ctx context.Context, server *connect.Server, config paho.ClientConfig, hello *paho.Connect, gate *connect.Gate) (*client, error) {
 	what := "the MQTT broker at " + server.URL.Host
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", server.URL.Host)
 	if err == nil && gate != nil {
 		conn = gate.Conn(conn)

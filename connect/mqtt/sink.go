@@ -92,62 +92,37 @@ func (s *sink) checkRow(row []record.Value, topic string) error {
 // Position implements connect.Sink.
 func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }
 
-// message is one that is on its way.
-type message struct {
-	change connect.ChangeID
-	answer <-chan packets.ControlPacket
-}
-
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	changes, err := s.encoder.Due(c)
-	if err != nil {
-		return err
-	}
 	defer context.AfterFunc(ctx, func() { _ = s.client.conn.Close() })() // a write blocks while the broker does not read
-	var refused connect.Refusals
-	var sent []message // not acknowledged yet, in their order
-	for change, err := range changes {
-		if err != nil {
-			return err
-		}
-		packet, reason := s.message(change)
-		if reason != nil {
-			refused.Add(change.ID(), reason)
-			continue
-		}
-		answer, err := s.client.session.AddToSession(ctx, packet) // waits while the broker takes no more at once
-		if err == nil {
-			_, err = packet.WriteTo(s.client.conn)
-		}
-		if err != nil {
-			return s.lost(ctx, err)
-		}
-		if sent = append(sent, message{change.ID(), answer}); len(sent) == window {
-			if err := s.acknowledged(ctx, sent[:window/2], &refused); err != nil {
-				return err
-			}
-			sent = append(sent[:0], sent[window/2:]...)
-		}
-	}
-	if err := s.acknowledged(ctx, sent, &refused); err != nil {
-		return err
-	}
-	return refused.Report(c)
+	return connect.Publish(ctx, c, s, window)
 }
 
-// message returns the packet for a change, or the reason why it cannot be published.
-func (s *sink) message(change *connect.Change) (*packets.Publish, error) {
+// Send implements connect.Broker.
+func (s *sink) Send(ctx context.Context, m *paho.Publish) (func(context.Context) error, error) {
+	packet := m.Packet()
+	answer, err := s.client.session.AddToSession(ctx, packet) // waits while the broker's receive maximum is reached
+	if err == nil {
+		_, err = packet.WriteTo(s.client.conn)
+	}
+	if err != nil {
+		return nil, s.lost(ctx, err)
+	}
+	return func(ctx context.Context) error { return s.acknowledged(ctx, answer) }, nil
+}
+
+// Encode implements connect.Broker.
+func (s *sink) Encode(change *connect.Change) (*paho.Publish, int, error) {
 	m, topic := s.encoder.Encode(change), s.topic.Of(change.Row)
 	if err := s.checkRow(change.Row, topic); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	property, key := connect.KeyHeader, string(m.Key)
 	if !allowedText(key) {
 		property, key = escapedKey, url.PathEscape(key)
 	}
 	if size := len(m.Value) + len(key) + len(topic) + packetRoom; len(key) > maxTopic || s.client.largest > 0 && size > int(s.client.largest) {
-		return nil, fmt.Errorf("a message of %d bytes with a key of %d bytes is too large for the broker", len(m.Value), len(key))
+		return nil, 0, fmt.Errorf("a message of %d bytes with a key of %d bytes is too large for the broker", len(m.Value), len(key))
 	}
 	about := &paho.PublishProperties{ContentType: "application/json"}
 	about.User.Add("id", m.ID)
@@ -157,7 +132,7 @@ func (s *sink) message(change *connect.Change) (*packets.Publish, error) {
 	for _, h := range m.Headers {
 		about.User.Add(h.Name, string(h.Value))
 	}
-	return (&paho.Publish{QoS: 1, Retain: s.retain, Topic: topic, Payload: m.Value, Properties: about}).Packet(), nil
+	return &paho.Publish{QoS: 1, Retain: s.retain, Topic: topic, Payload: m.Value, Properties: about}, len(key) + len(m.Value), nil
 }
 
 // lost returns why the connection has ended.
@@ -172,25 +147,26 @@ func (s *sink) lost(ctx context.Context, err error) error {
 	}
 }
 
-// acknowledged waits until the broker has these messages, and notes those that it refuses.
-func (s *sink) acknowledged(ctx context.Context, sent []message, refused *connect.Refusals) error {
-	for _, m := range sent {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case reason := <-s.client.ended:
-			return reason
-		case answer := <-m.answer:
-			ack, ok := answer.Content.(*packets.Puback)
-			switch {
-			case !ok:
-				return s.lost(ctx, fault.New(fault.Unavailable, "a message was not acknowledged"))
-			case ack.ReasonCode == packets.PubackQuotaExceeded || ack.ReasonCode == packets.PubackUnspecifiedError:
-				return fault.New(fault.Unavailable, "the MQTT broker is temporarily not accepting messages: %s", reason(ack.ReasonCode))
-			case ack.ReasonCode >= 0x80:
-				refused.Add(m.change, fault.New(fault.Invalid, "the MQTT broker rejected the message: %s", reason(ack.ReasonCode)))
-			}
-		}
+// acknowledged waits until the broker has a message.
+func (s *sink) acknowledged(ctx context.Context, answers <-chan packets.ControlPacket) error {
+	var answer packets.ControlPacket
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case reason := <-s.client.ended:
+		return reason
+	case answer = <-answers:
+	}
+	topic, fixed := s.topic.Fixed()
+	switch ack, ok := answer.Content.(*packets.Puback); {
+	case !ok:
+		return s.lost(ctx, fault.New(fault.Unavailable, "a message was not acknowledged"))
+	case ack.ReasonCode == packets.PubackQuotaExceeded || ack.ReasonCode == packets.PubackUnspecifiedError:
+		return connect.Full{Reason: fmt.Errorf("the MQTT broker is temporarily not accepting messages: %s", reason(ack.ReasonCode))}
+	case ack.ReasonCode == packets.PubackNotAuthorized && fixed: // every row would be rejected
+		return fault.New(fault.Invalid, "the user is not authorized to publish to topic %q; allow it in the MQTT broker", topic)
+	case ack.ReasonCode >= 0x80:
+		return connect.Rejected{Reason: fmt.Errorf("the MQTT broker rejected the message: %s", reason(ack.ReasonCode))}
 	}
 	return nil
 }

@@ -276,5 +276,7 @@ func (s *source) record(m *paho.Publish) connect.Record {
 			}
 		}
 	}
-	return s.spec.Received(key, m.Payload, headers, time.Time{})
+	r := s.spec.Received(key, m.Payload, headers, time.Time{})
+	r.Consumed = true
+	return r
 }

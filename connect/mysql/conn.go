@@ -125,6 +125,7 @@ func (c *conn) run(ctx context.Context, query string, args ...any) (rows int64, 
 	if err != nil {
 		return 0, err
 	}
+	connect.Advanced(ctx)
 	return r.RowsAffected()
 }
 

@@ -50,12 +50,30 @@ func Connector() *connect.Connector {
 }
 
 func dial(ctx context.Context, o connect.Options, name string) (*nats.Conn, jetstream.JetStream, error) {
-	server, err := connect.ParseServer(o, connect.Scheme{Name: "nats", Port: "4222"}, connect.Scheme{Name: "tls", Port: "4222", TLS: true})
+	servers, err := connect.ParseServers(o, connect.Scheme{Name: "nats", Port: "4222"}, connect.Scheme{Name: "tls", Port: "4222", TLS: true})
 	if err != nil {
 		return nil, nil, err
 	}
+	conn, err := connect.DialAny(ctx, servers, patience, func(ctx context.Context, server *connect.Server) (*nats.Conn, error) {
+		return dialServer(ctx, server, o, name)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(window), jetstream.WithPublishAsyncTimeout(patience))
+	if err == nil {
+		err = ctx.Err()
+	}
+	if err != nil {
+		conn.Close()
+	}
+	return conn, js, err
+}
+
+func dialServer(ctx context.Context, server *connect.Server, o connect.Options, name string) (*nats.Conn, error) {
+	deadline, _ := ctx.Deadline()
 	// After a failure the source or sink begins anew, from what is known to be done.
-	options := []nats.Option{nats.Name("millrace " + name), nats.Timeout(patience), nats.NoReconnect(), nats.UserInfo(server.User, server.Password)}
+	options := []nats.Option{nats.Name("millrace " + name), nats.Timeout(time.Until(deadline)), nats.NoReconnect(), nats.UserInfo(server.User, server.Password)}
 	if server.TLS != nil {
 		options = append(options, nats.Secure(server.TLS))
 	}
@@ -67,19 +85,12 @@ func dial(ctx context.Context, o connect.Options, name string) (*nats.Conn, jets
 	}
 	conn, err := nats.Connect("nats://"+server.URL.Host, options...)
 	if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
-		return nil, nil, fault.New(fault.Invalid, "NATS at %s rejected the login", server.URL.Host)
+		return nil, fault.New(fault.Invalid, "NATS at %s rejected the login", server.URL.Host)
 	}
 	if err != nil {
-		return nil, nil, connect.Outage(err, "NATS at %s cannot be reached", server.URL.Host)
+		return nil, connect.Outage(err, "NATS at %s cannot be reached", server.URL.Host)
 	}
-	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(window), jetstream.WithPublishAsyncTimeout(patience))
-	if err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		conn.Close()
-	}
-	return conn, js, err
+	return conn, nil
 }
 
 // explain makes the error of what went wrong: an outage, unless the server says that it won't do it.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -23,6 +24,8 @@ const (
 	maxSubject = 3900
 	// maxKey leaves room in JetStream's 64 KiB for headers.
 	maxKey = 63 << 10
+	// storeFailed is the error code of a stream that is at a limit and discards new messages.
+	storeFailed jetstream.ErrorCode = 10077
 )
 
 type sink struct {
@@ -110,54 +113,23 @@ func checkSubject(subject string) error {
 // Position implements connect.Sink.
 func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }
 
-// message is one that is on its way.
-type message struct {
-	change connect.ChangeID
-	jetstream.PubAckFuture
-}
-
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	changes, err := s.encoder.Due(c)
-	if err != nil {
-		return err
-	}
-	var sent []message // not stored yet, in their order
-	var refused connect.Refusals
-	for change, err := range changes {
-		if err != nil {
-			return err
-		}
-		out, reason := s.message(change)
-		if reason == nil {
-			future, err := s.js.PublishMsgAsync(out, jetstream.WithRetryAttempts(0))
-			if sent = append(sent, message{change.ID(), future}); err != nil {
-				sent = sent[:len(sent)-1]
-				if reason = err; !errors.Is(err, nats.ErrMaxPayload) {
-					return explain(err)
-				}
-			}
-		}
-		if reason != nil {
-			if err := c.Refuse(change, reason); err != nil {
-				return err
-			}
-		}
-		if len(sent) == window {
-			if err := s.stored(ctx, sent[:window/2], &refused); err != nil {
-				return err
-			}
-			sent = append(sent[:0], sent[window/2:]...)
-		}
-	}
-	if err := s.stored(ctx, sent, &refused); err != nil {
-		return err
-	}
-	return refused.Report(c)
+	return connect.Publish(ctx, c, s, window)
 }
 
-// message returns the message for a change, or the reason why it cannot be published.
-func (s *sink) message(change *connect.Change) (*nats.Msg, error) {
+// Send implements connect.Broker.
+func (s *sink) Send(_ context.Context, m *nats.Msg) (func(context.Context) error, error) {
+	// The library sets the reply subject, and rejects a message that already has one.
+	future, err := s.js.PublishMsgAsync(&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}, jetstream.WithRetryAttempts(0))
+	if errors.Is(err, nats.ErrMaxPayload) {
+		return nil, connect.Rejected{Reason: err}
+	}
+	return func(ctx context.Context) error { return s.stored(ctx, future) }, explain(err)
+}
+
+// Encode implements connect.Broker.
+func (s *sink) Encode(change *connect.Change) (*nats.Msg, int, error) {
 	m := s.encoder.Encode(change)
 	out := &nats.Msg{Subject: s.subject.Of(change.Row), Data: m.Value, Header: nats.Header{"Content-Type": {"application/json"}}}
 	for _, h := range m.Headers {
@@ -171,40 +143,41 @@ func (s *sink) message(change *connect.Change) (*nats.Msg, error) {
 	out.Header[jetstream.MsgIDHeader] = []string{m.ID}
 	switch {
 	case len(key) > maxKey:
-		return nil, fmt.Errorf("the key has %d bytes, but a header of JetStream holds %d", len(key), maxKey)
+		return nil, 0, fmt.Errorf("the key has %d bytes, but a header of JetStream holds %d", len(key), maxKey)
 	case s.subject.Prefix() == "" && (strings.HasPrefix(out.Subject, "$") || strings.HasPrefix(out.Subject, nats.InboxPrefix)):
 		// A message to $JS.API.STREAM.DELETE.name would delete that stream.
-		return nil, fmt.Errorf("subject %.200q is reserved by NATS; start the option subject with a fixed token", out.Subject)
+		return nil, 0, fmt.Errorf("subject %.200q is reserved by NATS; start the option subject with a fixed token", out.Subject)
 	}
-	return out, checkSubject(out.Subject)
+	return out, len(key) + len(m.Value), checkSubject(out.Subject)
 }
 
-// stored waits until these messages are in their streams, and notes those that no stream accepts.
-func (s *sink) stored(ctx context.Context, sent []message, refused *connect.Refusals) error {
-	for _, f := range sent {
-		var err error
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-s.closed:
-			return connect.Outage(cmp.Or(s.conn.LastError(), nats.ErrConnectionClosed), "NATS has closed the connection")
-		case <-f.Ok():
-			continue
-		case err = <-f.Err():
-		}
-		switch {
-		case errors.Is(err, jetstream.ErrNoStreamResponse), errors.Is(err, nats.ErrNoResponders):
-			if err := s.checkUnstored(ctx, f.Msg().Subject); err != nil {
-				return err
-			}
-			refused.Add(f.change, fault.New(fault.NotFound, "no JetStream stream stores subject %q", f.Msg().Subject))
-		case errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
-			refused.Add(f.change, err)
-		default:
-			return explain(cmp.Or(s.conn.LastError(), err)) // a denied publication is only reported to the connection
-		}
+// stored waits until a message is in its stream.
+func (s *sink) stored(ctx context.Context, f jetstream.PubAckFuture) (err error) {
+	if len(f.Ok()) > 0 { // an acknowledgment counts even if the connection has closed since
+		return nil
 	}
-	return nil
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-s.closed:
+		return connect.Outage(cmp.Or(s.conn.LastError(), nats.ErrConnectionClosed), "NATS has closed the connection")
+	case <-f.Ok():
+		return nil
+	case err = <-f.Err():
+	}
+	var refused *jetstream.APIError
+	switch {
+	case errors.Is(err, jetstream.ErrNoStreamResponse), errors.Is(err, nats.ErrNoResponders):
+		if err := s.checkUnstored(ctx, f.Msg().Subject); err != nil {
+			return err
+		}
+		return connect.Rejected{Reason: fmt.Errorf("no JetStream stream stores subject %q", f.Msg().Subject)}
+	case errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
+		return connect.Rejected{Reason: err}
+	case errors.As(err, &refused) && (refused.ErrorCode == storeFailed || refused.Code == http.StatusTooManyRequests):
+		return connect.Full{Reason: fmt.Errorf("the JetStream stream is full: %s", refused.Description)}
+	}
+	return explain(cmp.Or(s.conn.LastError(), err)) // a denied publication is only reported to the connection
 }
 
 // checkUnstored returns an error unless the row's own subject is the reason why no stream answered. A stream without a leader does not answer either.

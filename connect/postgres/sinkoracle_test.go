@@ -52,6 +52,13 @@ func testSinkOracle(t *testing.T, version string) {
 		AddColumn: func(table *sinkcheck.Table, c sinkcheck.Column) error {
 			return run("ALTER TABLE %s ADD %s %s", table.Name, c.Name, c.Type)
 		},
+		Fill: func(full bool) error {
+			if !full {
+				return run("DROP FUNCTION no_space CASCADE")
+			}
+			return run(`CREATE FUNCTION no_space() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+				CREATE TRIGGER no_space BEFORE INSERT ON t0 EXECUTE FUNCTION no_space()`)
+		},
 		Tamper: func(table *sinkcheck.Table) error {
 			return run("DELETE FROM %s WHERE k0 = 'a'; UPDATE %[1]s SET version = -1 WHERE k0 = 'b'; INSERT INTO %[1]s (id, k0) VALUES (-1, 'extra')", table.Name)
 		},

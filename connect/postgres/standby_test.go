@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -93,6 +94,12 @@ func TestSystemFailover(t *testing.T) {
 			if next.same("t"); strings.Contains(p.node.Log(), "taking a new snapshot") {
 				t.Error("the table took a new snapshot by itself")
 			}
+			process.Eventually(t, func() error {
+				if status := next.status("t"); !lagging && status["last_error"] != process.Null {
+					return fmt.Errorf("the outage is still reported: %v", status)
+				}
+				return nil
+			})
 		})
 	}
 }

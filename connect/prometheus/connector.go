@@ -4,13 +4,9 @@
 package prometheus
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/klauspost/compress/snappy"
@@ -22,11 +18,14 @@ import (
 
 // Connector returns the connector.
 func Connector() *connect.Connector {
+	options := append(web.Options("http://host:9090", "none"),
+		connect.Option{Name: "tenant", Aliases: []string{"tenant_id"}, Help: "the tenant in Mimir or Cortex, sent as X-Scope-OrgID"})
+	connect.OptionNamed(options, "compression").Unused = func(connect.Options) string { return "remote writes are always compressed with Snappy" }
 	return &connect.Connector{
 		Type:       "prometheus",
 		Aliases:    []string{"prometheus-remote-write", "remote_write"},
 		Example:    "url = 'http://prometheus:9090'",
-		Connection: web.Options("http://host:9090", "none"),
+		Connection: options,
 		Sink: []connect.Option{
 			{Name: "metric", Aliases: []string{"metric_name", "measurement"}, Help: "the metric's name; by default, the sink's name"},
 			{Name: "value", Kind: connect.List, Help: "the columns that contain the values; if there are several, or the option is omitted, each becomes its own metric, NAME_COLUMN"},
@@ -57,6 +56,10 @@ func newClient(o connect.Options) (*web.Client, error) {
 	client, err := web.New(o)
 	if err == nil {
 		client.DefaultPath("/api/v1/write")
+		client.Credentials += ", and set the option tenant if the server has tenants"
+		if o.Has("tenant") {
+			client.Header.Set("X-Scope-OrgID", o.Text("tenant"))
+		}
 	}
 	return client, err
 }
@@ -90,6 +93,7 @@ type sink struct {
 	// restarted is true while a writer that has taken over may be repeating samples, which the server reports as out of order.
 	restarted bool
 	opened    time.Time
+	pace      connect.Pace
 }
 
 func (s *sink) Close() error {
@@ -101,82 +105,3 @@ func (s *sink) Check(ctx context.Context) error { return post(ctx, s.client, nil
 
 // Position: nothing in the target tells.
 func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }
-
-// Write implements connect.Sink.
-func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	var refusals connect.Refusals
-	var all []sample
-	size := 0
-	for change, err := range c.Changes {
-		if err != nil {
-			return err
-		}
-		before := len(all)
-		if all, err = s.samples.append(all, change); err != nil {
-			refusals.Add(change.ID(), err)
-		}
-		for _, added := range all[before:] {
-			size += len(added.series)
-		}
-		if size >= sortedBytes {
-			if err := s.sendSorted(ctx, all, &refusals); err != nil {
-				return err
-			}
-			all, size = all[:0], 0
-		}
-	}
-	if err := s.sendSorted(ctx, all, &refusals); err != nil {
-		return err
-	}
-	s.restarted = s.restarted && int64(c.Tick) < s.opened.Add(ticksAhead).UnixMicro()
-	return refusals.Report(c)
-}
-
-var errSameSample = errors.New("another row has the same labels and the same time in milliseconds; add a column that distinguishes the rows to the option labels")
-
-// sendSorted sends samples in the order of their times, which the server requires within a series.
-func (s *sink) sendSorted(ctx context.Context, all []sample, refusals *connect.Refusals) error {
-	// A value comes before the end of its series: the deleted row and the new row may have the same labels.
-	slices.SortStableFunc(all, func(a, b sample) int {
-		return cmp.Or(cmp.Compare(a.millis, b.millis), cmp.Compare(a.labels, b.labels), cmp.Compare(a.rank(), b.rank()))
-	})
-	var items []web.Item
-	var kept sample
-	for i, next := range all {
-		// Within one request, Prometheus drops the second sample of a series and time without an error.
-		if i > 0 && next.millis == kept.millis && next.labels == kept.labels {
-			if !next.stale && !bytes.Equal(next.series, kept.series) {
-				refusals.Add(next.id, errSameSample)
-			}
-			continue
-		}
-		kept, items = next, append(items, web.Item{ID: next.id, Body: next.series})
-	}
-	for part := range slices.Chunk(items, atOnce) {
-		if err := s.send(ctx, part, refusals); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *sink) send(ctx context.Context, items []web.Item, refusals *connect.Refusals) error {
-	return web.SendAll(items, refusals, func(items []web.Item) error {
-		var request []byte
-		for _, item := range items {
-			request = append(request, item.Body...)
-		}
-		err := post(ctx, s.client, request)
-		// Ticks only increase, so such a sample is a repetition. With a time column, it may also be a late row, which must not be dropped silently.
-		if s.restarted && s.samples.time < 0 && len(items) == 1 && err != nil && isRepeated(err) {
-			return nil
-		}
-		return err
-	})
-}
-
-// isRepeated tells whether a sample is refused since there is one of its series at its time or later.
-func isRepeated(err error) bool {
-	text := strings.ToLower(err.Error())
-	return strings.Contains(text, "out of order") || strings.Contains(text, "duplicate sample")
-}

@@ -42,11 +42,12 @@ type metric struct {
 
 // sample is one that is ready to be sent.
 type sample struct {
-	id     connect.ChangeID
-	millis int64
-	labels uint64 // a hash that identifies the series
-	stale  bool   // it ends the series
-	series []byte // field 1 of a WriteRequest: a TimeSeries
+	confirmed bool // by an earlier attempt
+	id        connect.ChangeID
+	millis    int64
+	labels    uint64 // a hash that identifies the series
+	stale     bool   // it ends the series
+	series    []byte // field 1 of a WriteRequest: a TimeSeries
 }
 
 // rank orders the samples of one series and time.
@@ -140,7 +141,7 @@ func (s *samples) append(dst []sample, change *connect.Change) ([]sample, error)
 	for _, m := range s.metrics {
 		// NULL ends the series too. Otherwise queries would return the previous value.
 		v := change.Row[m.value]
-		next, value := sample{id: change.ID(), millis: at / 1000, stale: change.Delete || v.Null}, v.Float
+		next, value := sample{id: change.ID(), confirmed: change.Confirmed, millis: at / 1000, stale: change.Delete || v.Null}, v.Float
 		switch {
 		case next.stale && (!s.ends || !s.keyed):
 			continue

@@ -5,10 +5,12 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -28,10 +30,12 @@ const heartbeat = 10 * time.Second
 func Connector() *connect.Connector {
 	return &connect.Connector{
 		Type: "rabbitmq", Example: "url = 'amqp://app@mq:5672/shop', password = SECRET mq_pw",
-		Connection: connect.ServerOptions("amqp://app@mq:5672/shop"),
+		Connection: append(connect.ServerOptions("amqp://app@mq:5672/shop"),
+			connect.Option{Name: "stream_port", Kind: connect.Number, Help: "the port of the stream protocol, usually 5552; a stream with compressed batches requires it"},
+		),
 		Source: []connect.Option{
 			{Name: "queue", Aliases: []string{"stream", "topic"}, Required: true, Help: "the queue or stream to read: queue = 'orders'"},
-			{Name: "prefetch", Aliases: []string{"prefetch_count"}, Kind: connect.Number, Default: "10000", Help: "the maximum number of unacknowledged messages, 1 to 65535"},
+			{Name: "prefetch", Aliases: []string{"prefetch_count"}, Kind: connect.Number, Default: strconv.Itoa(defaultPrefetch), Help: "the maximum number of unacknowledged messages, 1 to 65535"},
 			connect.StartOption,
 		},
 		Sink: append([]connect.Option{
@@ -52,38 +56,72 @@ func Connector() *connect.Connector {
 	}
 }
 
-// dial logs in. The connection has a name in RabbitMQ's own pages.
+// dial logs in with AMQP. RabbitMQ's management pages show the name.
 func dial(ctx context.Context, o connect.Options, name string, gate *connect.Gate) (*amqp.Connection, error) {
-	server, err := connect.ParseServer(o, connect.Scheme{Name: "amqp", Port: "5672"}, connect.Scheme{Name: "amqps", Port: "5671", TLS: true})
+	return dialAny(ctx, o, func(ctx context.Context, server *connect.Server, auth amqp.Authentication) (*amqp.Connection, error) {
+		return dialServer(ctx, server, auth, name, gate)
+	})
+}
+
+// dialAny logs in at the first address that is available, with the first mechanism that it accepts.
+func dialAny[C any](ctx context.Context, o connect.Options, try func(context.Context, *connect.Server, amqp.Authentication) (*C, error)) (*C, error) {
+	servers, err := connect.ParseServers(o, connect.Scheme{Name: "amqp", Port: "5672"}, connect.Scheme{Name: "amqps", Port: "5671", TLS: true})
 	if err != nil {
 		return nil, err
 	}
-	vhost := strings.TrimPrefix(server.URL.Path, "/")
-	if vhost == "" {
-		vhost = "/"
-	}
+	return connect.DialAny(ctx, servers, patience, func(ctx context.Context, server *connect.Server) (*C, error) {
+		var first error
+		for _, auth := range logins(server) {
+			c, err := try(ctx, server, auth)
+			if err == nil || connect.IsOutage(err) {
+				return c, err
+			}
+			first = cmp.Or(first, err)
+		}
+		return nil, first
+	})
+}
+
+// logins returns the mechanisms to try. A server may require a certificate for TLS without accepting it as a login.
+func logins(server *connect.Server) []amqp.Authentication {
+	plain := &amqp.PlainAuth{Username: server.User, Password: server.Password}
 	if server.User == "" {
-		server.User, server.Password = "guest", "guest"
+		plain.Username, plain.Password = "guest", "guest"
 	}
+	if server.CertificateLogin() {
+		return []amqp.Authentication{&amqp.ExternalAuth{}, plain}
+	}
+	return []amqp.Authentication{plain}
+}
+
+func virtualHost(server *connect.Server) string {
+	return cmp.Or(strings.TrimPrefix(server.URL.Path, "/"), "/")
+}
+
+func dialServer(ctx context.Context, server *connect.Server, auth amqp.Authentication, name string, gate *connect.Gate) (*amqp.Connection, error) {
+	deadline, _ := ctx.Deadline()
 	url := "amqp://" + server.URL.Host
 	if server.TLS != nil {
 		url = "amqps://" + server.URL.Host
 	}
 	says := amqp.Table{"product": "Millrace", "connection_name": "millrace " + name}
 	c, err := amqp.DialConfig(url, amqp.Config{
-		SASL:  []amqp.Authentication{&login{amqp.PlainAuth{Username: server.User, Password: server.Password}, says}},
-		Vhost: vhost, TLSClientConfig: server.TLS, Heartbeat: heartbeat, Properties: says,
+		SASL:  []amqp.Authentication{&login{auth, says}},
+		Vhost: virtualHost(server), TLSClientConfig: server.TLS, Heartbeat: heartbeat, Properties: says,
 		Dial: func(network, addr string) (net.Conn, error) {
-			c, err := (&net.Dialer{Timeout: patience}).DialContext(ctx, network, addr)
+			c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 			if err != nil {
 				return nil, err
 			}
 			if gate != nil {
 				c = gate.Conn(c)
 			}
-			return c, c.SetDeadline(time.Now().Add(patience)) // the library takes it away after the login
+			return c, c.SetDeadline(deadline) // the library takes it away after the login
 		},
 	})
+	if errors.Is(err, amqp.ErrSASL) {
+		return nil, fault.New(fault.Invalid, "RabbitMQ at %s does not offer the login mechanism %s; add it to auth_mechanisms there", server.URL.Host, auth.Mechanism())
+	}
 	if errors.Is(err, amqp.ErrCredentials) || errors.Is(err, amqp.ErrVhost) { // the library's guess where the server said nothing
 		err = errors.New("the connection ended during the login")
 	}
@@ -93,9 +131,9 @@ func dial(ctx context.Context, o connect.Options, name string, gate *connect.Gat
 	return c, nil
 }
 
-// login is PLAIN with the wish to be told of a refusal. Without it RabbitMQ only hangs up, as it does when it is stopped.
+// login is a mechanism that asks the server to report a rejection. Without it RabbitMQ only hangs up, as it does when it is stopped.
 type login struct {
-	amqp.PlainAuth
+	amqp.Authentication
 	says amqp.Table // what is sent beside the response, after it was made
 }
 
@@ -103,7 +141,7 @@ func (l *login) Response() string {
 	if can, ok := l.says["capabilities"].(amqp.Table); ok {
 		can["authentication_failure_close"] = true
 	}
-	return l.PlainAuth.Response()
+	return l.Authentication.Response()
 }
 
 // explain makes the error of what went wrong: an outage, unless the server says that it won't do it.

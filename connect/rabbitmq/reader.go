@@ -2,11 +2,9 @@ package rabbitmq
 
 import (
 	"context"
-	"fmt"
-	"hash/crc32"
 	"runtime"
 	"strconv"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -34,6 +32,7 @@ type reader struct {
 	stream bool
 	next   int64 // offset in the stream; before begun unknown
 	begun  bool
+	empty  bool   // the stream had no messages, so it is not known yet whether it is the same stream
 	sum    string // checksum of the message before next, or empty. AMQP has no other means to recognize a recreated stream.
 
 	batch []connect.Record
@@ -41,39 +40,15 @@ type reader struct {
 	last  uint64 // the batch's last delivery
 	asked uint64 // of a stream the last delivery that was acknowledged
 
-	warned bool // about the delivery limit
-}
-
-// begin returns from where on a stream is read, as a consumer has to say it.
-func (r *reader) begin(position string) (any, error) {
-	if at, ok := strings.CutPrefix(position, fromTime); ok {
-		n, err := strconv.ParseInt(at, 10, 64)
-		return time.Unix(n, 0), err
-	}
-	offset, sum, _ := strings.Cut(position, " ")
-	switch n, err := strconv.ParseInt(offset, 10, 64); {
-	case err == nil:
-		r.next, r.begun, r.sum = n, true, sum
-		return n, nil
-	case position != "" && !strings.Contains(position, "/"): // which would be of a queue that had this name
-		return nil, fault.New(fault.Corrupted, "the position %q is not an offset", position)
-	case r.start.Latest:
-		// What comes while this node is away is read too, though nothing has come yet.
-		r.to.Reached(r.queue, fromTime+strconv.FormatInt(time.Now().Unix(), 10))
-		return "next", nil
-	case !r.start.At.IsZero():
-		return r.start.At, nil
-	}
-	return "first", nil
+	active atomic.Bool // a stream has delivered messages since lag last looked
+	warned bool        // about the delivery limit
 }
 
 func (r *reader) run(ctx context.Context) error {
 	ended, cancelled := r.ch.NotifyClose(make(chan *amqp.Error, 1)), r.ch.NotifyCancel(make(chan string, 1))
 	idle := time.NewTimer(quiet)
 	defer idle.Stop()
-	if !r.stream { // of a stream RabbitMQ doesn't tell it
-		go r.lag(ctx)
-	}
+	go r.lag(ctx)
 	for {
 		idle.Reset(quiet)
 		select {
@@ -99,6 +74,9 @@ func (r *reader) run(ctx context.Context) error {
 func (r *reader) why(ended <-chan *amqp.Error, cancelled <-chan string) error {
 	select {
 	case err := <-ended:
+		if err != nil && r.stream && err.Code == amqp.InternalError { // as RabbitMQ 3 reports a compressed batch
+			return fault.New(fault.Unavailable, "RabbitMQ cannot deliver stream %s from offset %d on: %s; %s", r.queue, r.next, err.Reason, compressedRemedy)
+		}
 		if err != nil {
 			return explain(err, "RabbitMQ, queue "+r.queue)
 		}
@@ -115,6 +93,12 @@ func (r *reader) gather(d amqp.Delivery) bool {
 	r.batch, r.size = r.batch[:0], 0
 	for {
 		r.batch, r.last = append(r.batch, r.record(&d)), d.DeliveryTag
+		if added := &r.batch[len(r.batch)-1]; !r.stream && connect.Oversized(r.to, added) {
+			added.Consumed = true
+			r.mu.Lock()
+			r.oversized = append(r.oversized, d.DeliveryTag)
+			r.mu.Unlock()
+		}
 		if count, _ := d.Headers["x-delivery-count"].(int64); count >= manyDeliveries && !r.warned {
 			r.warned = true
 			connect.Warn(r.to, "a message of queue %s was delivered %d times, and a quorum queue drops a message at its delivery limit; "+
@@ -138,21 +122,15 @@ func (r *reader) gather(d amqp.Delivery) bool {
 
 // hand gives the batch to the stream.
 func (r *reader) hand(ctx context.Context) error {
-	batch, position := r.batch, r.session+strconv.FormatUint(r.last, 10)
 	if r.stream {
-		var err error
-		if batch, err = r.fromStream(ctx, batch); err != nil {
+		if err := r.sendFromStream(ctx, r.batch); err != nil {
 			return err
 		}
-		if len(batch) > 0 {
-			position = r.streamPosition(batch[len(batch)-1].Value)
-		}
-	}
-	if len(batch) > 0 {
-		if err := r.to.Send(ctx, batch...); err != nil {
+	} else {
+		if err := r.to.Send(ctx, r.batch...); err != nil {
 			return err
 		}
-		r.to.Reached(r.queue, position)
+		r.to.Reached(r.queue, r.session+strconv.FormatUint(r.last, 10))
 	}
 	r.gate.Took(r.size)
 	clear(r.batch)                                    // bodies needn't stay until the next batch is as long
@@ -165,106 +143,11 @@ func (r *reader) hand(ctx context.Context) error {
 	return nil
 }
 
-// fromStream leaves out what was read already, and notices what is missing.
-func (r *reader) fromStream(ctx context.Context, batch []connect.Record) ([]connect.Record, error) {
-	out := batch[:0]
-	for _, m := range batch {
-		offset, err := strconv.ParseInt(string(m.Headers[0].Value), 10, 64) // record put it first
-		if err != nil || m.Headers[0].Name != streamOffset {
-			return nil, fault.New(fault.Corrupted, "RabbitMQ has sent a message of stream %s without its offset", r.queue)
-		}
-		if r.begun && offset < r.next {
-			continue
-		}
-		if r.begun && offset > r.next { // some offsets are the stream's own
-			if err := r.there(ctx, offset); err != nil {
-				return nil, err
-			}
-		}
-		r.next, r.begun = offset+1, true
-		m.Headers = m.Headers[1:]
-		out = append(out, m)
-	}
-	return out, nil
-}
-
-// there returns an error if messages before offset were deleted that weren't read.
-func (r *reader) there(ctx context.Context, offset int64) error {
-	oldest, err := r.firstFrom(ctx, "first")
-	switch first := offsetOf(oldest); {
-	case err != nil:
-		return err
-	case oldest == nil:
-		return fault.New(fault.Unavailable, "RabbitMQ did not report the first offset of stream %s", r.queue)
-	case first > r.next:
-		return r.spec.Gone(fmt.Sprintf("offsets %d to %d of stream %s", r.next, min(first, offset)-1, r.queue))
-	}
-	return nil
-}
-
-// same checks that the stream still has the message that was read last. Otherwise it is a recreated stream, whose first messages would be skipped. Retention
-// never deletes a stream's last messages, so the consumer receives either that message or a later one.
-func (r *reader) same(ctx context.Context) error {
-	if !r.begun || r.next == 0 {
-		return nil
-	}
-	d, err := r.firstFrom(ctx, r.next-1)
-	switch kept := offsetOf(d) == r.next-1; {
-	case err != nil:
-		return err
-	case d == nil, kept && r.sum != "" && r.sum != checksum(d.Body):
-		return r.spec.Anew("stream "+r.queue, fmt.Sprint("offset ", r.next-1))
-	case kept && r.sum == "": // an earlier release stored the position
-		r.to.Reached(r.queue, r.streamPosition(d.Body))
-	}
-	return nil
-}
-
-// streamPosition returns the position after the message with this body.
-func (r *reader) streamPosition(body []byte) string {
-	return strconv.FormatInt(r.next, 10) + " " + checksum(body)
-}
-
-func checksum(body []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(body)) }
-
-func offsetOf(d *amqp.Delivery) int64 {
-	if d == nil {
-		return -1
-	}
-	offset, _ := d.Headers[streamOffset].(int64)
-	return offset
-}
-
-// firstFrom returns the stream's first message from a place on, or nil if none arrives. It uses another connection, because on this one the answer would wait
-// behind messages that are not being received.
-func (r *reader) firstFrom(ctx context.Context, place any) (*amqp.Delivery, error) {
-	conn, err := dial(ctx, r.spec.Options, "source "+r.spec.Name, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = conn.CloseDeadline(time.Now().Add(time.Second)) }()
-	_, messages, err := r.consume(conn, amqp.Table{streamOffset: place}, 1)
-	if err != nil {
-		return nil, r.explain(err)
-	}
-	select {
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-time.After(r.probeWait):
-		return nil, nil
-	case d, ok := <-messages:
-		if !ok {
-			return nil, fault.New(fault.Unavailable, "the connection to RabbitMQ has ended")
-		}
-		return &d, nil
-	}
-}
-
 // lag reports how many messages wait, until ctx or the connection ends. The answer stands behind messages that are on their way, which run takes meanwhile.
 func (r *reader) lag(ctx context.Context) {
 	every := time.NewTicker(r.lagEvery)
 	defer every.Stop()
-	for {
+	for checked := 0; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -274,8 +157,11 @@ func (r *reader) lag(ctx context.Context) {
 		if err != nil { // the consumer hears of it too
 			return
 		}
-		if q, err := ch.QueueDeclarePassive(r.queue, false, false, false, false, nil); err == nil {
+		if q, err := ch.QueueDeclarePassive(r.queue, false, false, false, false, nil); err == nil && !r.stream {
 			r.to.Behind(r.queue, int64(q.Messages), 0)
+		} else if err == nil && !r.active.Swap(false) && q.Messages != checked && q.Messages > 1 { // a stream reports its length, with an entry of its own
+			checked = q.Messages
+			r.checkEnd(ctx)
 		}
 		_ = ch.Close()
 	}
@@ -284,9 +170,6 @@ func (r *reader) lag(ctx context.Context) {
 // record makes the record of a message: what it says of itself are headers.
 func (r *reader) record(d *amqp.Delivery) connect.Record {
 	headers := make([]connect.Header, 0, len(d.Headers)+4)
-	if r.stream {
-		headers = append(headers, connect.Header{Name: streamOffset, Value: connect.HeaderText(d.Headers[streamOffset])})
-	}
 	for _, h := range []struct{ name, value string }{
 		{"exchange", d.Exchange}, {"routing_key", d.RoutingKey}, {"message_id", d.MessageId}, {"correlation_id", d.CorrelationId}, {"reply_to", d.ReplyTo},
 		{"type", d.Type}, {"app_id", d.AppId}, {"content_type", d.ContentType}, {"content_encoding", d.ContentEncoding},
@@ -304,5 +187,10 @@ func (r *reader) record(d *amqp.Delivery) connect.Record {
 			headers = append(headers, connect.Header{Name: name, Value: text})
 		}
 	}
-	return r.spec.Received(key, d.Body, headers, d.Timestamp)
+	m := r.spec.Received(key, d.Body, headers, d.Timestamp)
+	m.Place = -1
+	if offset, ok := d.Headers[streamOffset].(int64); ok {
+		m.Place = offset
+	}
+	return m
 }

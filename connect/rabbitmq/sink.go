@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +34,7 @@ type sink struct {
 	conn     *amqp.Connection
 	ch       *amqp.Channel
 	returned chan amqp.Return
+	unrouted map[string]bool  // the IDs of the outstanding messages that were returned
 	ended    chan *amqp.Error // why the channel was closed
 	// full is why RabbitMQ takes no messages: it is short of memory or disk.
 	full atomic.Pointer[string]
@@ -72,6 +72,7 @@ func (s *sink) openChannel() error {
 	ch, err := s.conn.Channel()
 	if err == nil {
 		s.ch, s.returned, s.ended = ch, ch.NotifyReturn(make(chan amqp.Return, window)), ch.NotifyClose(make(chan *amqp.Error, 1))
+		s.unrouted = map[string]bool{}
 		err = ch.Confirm(false)
 	}
 	if err != nil {
@@ -140,7 +141,8 @@ var tooLarge = regexp.MustCompile(`message size \d+ is larger than (?:configured
 
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	err := s.write(ctx, c)
+	defer context.AfterFunc(ctx, func() { _ = s.conn.CloseDeadline(time.Now()) })() // a write can wait for the server
+	err := connect.Publish(ctx, c, s, window)
 	if err == nil {
 		return nil
 	}
@@ -152,45 +154,34 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	if err := s.openChannel(); err != nil {
 		return err
 	}
-	return s.write(ctx, c)
+	return connect.Publish(ctx, c, s, window)
 }
 
-func (s *sink) write(ctx context.Context, c *connect.Commit) error {
-	changes, err := s.encoder.Due(c)
+// routed is a message with its routing key.
+type routed struct {
+	key string
+	amqp.Publishing
+}
+
+// Encode implements connect.Broker.
+func (s *sink) Encode(change *connect.Change) (*routed, int, error) {
+	m, key := s.encoder.Encode(change), s.key.Of(change.Row)
+	switch {
+	case len(key) > maxName || len(m.Key) > maxKey:
+		return nil, 0, fmt.Errorf("the name of %d or key of %d bytes is too long for RabbitMQ", len(key), len(m.Key))
+	case s.maxBody > 0 && len(m.Value) > s.maxBody:
+		return nil, 0, fmt.Errorf("the message has %d bytes, but RabbitMQ accepts %d; raise its max_message_size", len(m.Value), s.maxBody)
+	}
+	return &routed{key, s.message(&m, change.Tick)}, len(m.Key) + len(m.Value), nil
+}
+
+// Send implements connect.Broker.
+func (s *sink) Send(_ context.Context, m *routed) (func(context.Context) error, error) {
+	confirmation, err := s.ch.PublishWithDeferredConfirm(s.exchange, m.key, s.mandatory, false, m.Publishing)
 	if err != nil {
-		return err
+		return nil, s.explain(err)
 	}
-	defer context.AfterFunc(ctx, func() { _ = s.conn.CloseDeadline(time.Now()) })() // a write can wait for the server
-	var sent []*amqp.DeferredConfirmation                                           // not confirmed yet, in their order
-	var refused connect.Refusals
-	for change, err := range changes {
-		if err != nil {
-			return err
-		}
-		m, key := s.encoder.Encode(change), s.key.Of(change.Row)
-		if len(key) > maxName || len(m.Key) > maxKey {
-			refused.Add(change.ID(), fmt.Errorf("the name of %d or key of %d bytes is too long for RabbitMQ", len(key), len(m.Key)))
-			continue
-		}
-		if s.maxBody > 0 && len(m.Value) > s.maxBody {
-			refused.Add(change.ID(), fmt.Errorf("the message has %d bytes, but RabbitMQ accepts %d; raise its max_message_size", len(m.Value), s.maxBody))
-			continue
-		}
-		confirmed, err := s.ch.PublishWithDeferredConfirm(s.exchange, key, s.mandatory, false, s.message(&m, change.Tick))
-		if err != nil {
-			return s.explain(err)
-		}
-		if sent = append(sent, confirmed); len(sent) == window {
-			if err := s.confirmed(ctx, sent[:window/2], &refused); err != nil {
-				return err
-			}
-			sent = append(sent[:0], sent[window/2:]...)
-		}
-	}
-	if err := s.confirmed(ctx, sent, &refused); err != nil {
-		return err
-	}
-	return refused.Report(c)
+	return func(ctx context.Context) error { return s.confirmed(ctx, m, confirmation) }, nil
 }
 
 func (s *sink) message(m *connect.Message, tick uint64) amqp.Publishing {
@@ -206,34 +197,27 @@ func (s *sink) message(m *connect.Message, tick uint64) amqp.Publishing {
 	}
 }
 
-// confirmed waits until RabbitMQ has these messages on disk. It sends back what no queue takes before it confirms it.
-func (s *sink) confirmed(ctx context.Context, sent []*amqp.DeferredConfirmation, refused *connect.Refusals) error {
-	for _, c := range sent {
-		if ok, err := c.WaitContext(ctx); err != nil {
-			return err
-		} else if !ok {
-			if s.ch.IsClosed() || s.conn.IsClosed() {
-				return s.explain(amqp.ErrClosed)
-			}
-			return fault.New(fault.Unavailable, "RabbitMQ temporarily rejected a message: the queue is full or not writable")
-		}
+// confirmed waits until RabbitMQ has a message on disk.
+func (s *sink) confirmed(ctx context.Context, m *routed, confirmation *amqp.DeferredConfirmation) error {
+	switch ok, err := confirmation.WaitContext(ctx); {
+	case err != nil:
+		return err
+	case !ok && (s.ch.IsClosed() || s.conn.IsClosed()):
+		return s.explain(amqp.ErrClosed)
+	case !ok:
+		return connect.Full{Reason: errors.New("RabbitMQ temporarily rejected a message: the queue is full or not writable")}
 	}
-	for len(s.returned) > 0 {
-		r := <-s.returned
-		if name, fixed := s.key.Fixed(); fixed && s.exchange == "" {
-			return fault.New(fault.NotFound, "RabbitMQ has no queue %q", name)
-		}
-		refused.Add(changeOf(r.MessageId), fmt.Errorf("no queue is bound to exchange %q with routing key %q", r.Exchange, r.RoutingKey))
+	for len(s.returned) > 0 { // a message that reaches no queue is returned before it is confirmed
+		s.unrouted[(<-s.returned).MessageId] = true
 	}
-	return nil
-}
-
-// changeOf returns the change in the id of a message.
-func changeOf(id string) connect.ChangeID {
-	parts := strings.Split(id, "/")
-	tick, _ := strconv.ParseUint(parts[len(parts)-2], 10, 64) // the encoder has written it
-	number, _ := strconv.ParseUint(parts[len(parts)-1], 10, 64)
-	return connect.ChangeID{Tick: tick, Number: number}
+	if !s.unrouted[m.MessageId] {
+		return nil
+	}
+	delete(s.unrouted, m.MessageId)
+	if name, fixed := s.key.Fixed(); fixed && s.exchange == "" {
+		return fault.New(fault.NotFound, "RabbitMQ has no queue %q", name)
+	}
+	return connect.Rejected{Reason: fmt.Errorf("no queue is bound to exchange %q with routing key %q", s.exchange, m.key)}
 }
 
 // Close implements connect.Sink.

@@ -22,6 +22,8 @@ const (
 	batchBytes = 1 << 20
 	// streamCredit is how many messages of a stream are on their way. They needn't be acknowledged by the cluster.
 	streamCredit = 2000
+	// defaultPrefetch is how many messages of a queue may be unacknowledged by default.
+	defaultPrefetch = 10_000
 )
 
 type source struct {
@@ -37,9 +39,10 @@ type source struct {
 	// session is in the positions of a queue: a delivery's number means nothing on another connection.
 	session string
 
-	mu      sync.Mutex
-	reading *amqp.Channel // of a queue, where messages are acknowledged
-	acked   uint64        // the last delivery that was acknowledged; RabbitMQ closes the channel if one is acknowledged twice
+	mu        sync.Mutex
+	reading   *amqp.Channel // of a queue, where messages are acknowledged
+	acked     uint64        // the last delivery that was acknowledged; RabbitMQ closes the channel if one is acknowledged twice
+	oversized []uint64      // the later deliveries that are rejected instead, in ascending order
 }
 
 func openSource(ctx context.Context, spec connect.SourceSpec) (connect.Source, error) {
@@ -60,7 +63,7 @@ func openSource(ctx context.Context, spec connect.SourceSpec) (connect.Source, e
 }
 
 // Describe implements connect.Source.
-func (s *source) Describe(context.Context) (*connect.Description, error) {
+func (s *source) Describe(ctx context.Context) (*connect.Description, error) {
 	stream, err := s.isStream()
 	if err != nil {
 		return nil, err
@@ -71,6 +74,17 @@ func (s *source) Describe(context.Context) (*connect.Description, error) {
 			return nil, &connect.OptionError{Option: "start", Message: fmt.Sprintf("%q is a queue, so it is always read from its first message", s.queue), Hint: "omit the option start, or read a stream"}
 		}
 		d.Notice = "messages from a queue are delivered at least once, so some may be repeated after a failure; messages from a RabbitMQ stream are delivered exactly once"
+		return d, nil
+	}
+	if s.spec.Options.Int("prefetch") != defaultPrefetch {
+		d.Notice = "option prefetch has no effect: the messages of a stream do not wait for acknowledgments"
+	}
+	if s.native() {
+		c, err := dialStream(ctx, s.spec.Options, s.queue, "next")
+		if err != nil {
+			return nil, err
+		}
+		return d, c.Close()
 	}
 	return d, nil
 }
@@ -112,22 +126,14 @@ func (s *source) Read(ctx context.Context, from connect.Positions, to connect.In
 	if err != nil {
 		return err
 	}
-	r := &reader{source: s, to: to}
-	if !stream {
-		r.ch, r.messages, err = s.consume(s.conn, nil, s.spec.Options.Int("prefetch"))
-		s.mu.Lock()
-		s.reading = r.ch
-		s.mu.Unlock()
-	} else {
-		r.stream = true
-		var at any
-		if at, err = r.begin(from[s.queue]); err == nil {
-			err = r.same(ctx)
-		}
-		if err == nil {
-			r.ch, r.messages, err = s.consume(s.conn, amqp.Table{streamOffset: at}, streamCredit)
-		}
+	r := &reader{source: s, to: to, stream: stream}
+	if stream {
+		return r.readStream(ctx, from[s.queue])
 	}
+	r.ch, r.messages, err = s.consume(s.conn, nil, s.spec.Options.Int("prefetch"))
+	s.mu.Lock()
+	s.reading = r.ch
+	s.mu.Unlock()
 	if err != nil {
 		return s.explain(err)
 	}
@@ -147,14 +153,29 @@ func (s *source) Confirm(_ context.Context, done connect.Positions) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n <= s.acked {
-		return nil
+	// A rejection passes a message to the queue's dead letter exchange, if it has one.
+	for ; err == nil && len(s.oversized) > 0 && s.oversized[0] <= n; s.oversized = s.oversized[1:] {
+		if err = s.acknowledge(s.oversized[0] - 1); err == nil {
+			s.acked++
+			err = s.reading.Reject(s.acked, false)
+		}
 	}
-	s.acked = n
-	if err := s.reading.Ack(n, true); err != nil {
+	if err == nil {
+		err = s.acknowledge(n)
+	}
+	if err != nil {
 		return explain(err, "RabbitMQ, queue "+s.queue)
 	}
 	return nil
+}
+
+// acknowledge acknowledges the deliveries up to a tag. The caller holds s.mu.
+func (s *source) acknowledge(tag uint64) error {
+	if tag <= s.acked {
+		return nil
+	}
+	s.acked = tag
+	return s.reading.Ack(tag, true)
 }
 
 // Close implements connect.Source. What isn't acknowledged comes again.

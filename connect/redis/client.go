@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/fault"
 )
 
 const (
@@ -23,46 +25,73 @@ const (
 // client is one connection at a time. Its methods are called by one goroutine at a time.
 type client struct {
 	redis.Conn
-	wire net.Conn // below Conn, to end it from elsewhere
+	wire *wire // below Conn, to end it from elsewhere
 	used time.Time
 	dial func(context.Context, *client) error
 }
 
+// wire is a connection on which any data from the server counts as progress, and extends the time for the rest of the replies.
+type wire struct {
+	net.Conn
+	ctx context.Context // of the current calls
+}
+
+func (w *wire) Read(p []byte) (int, error) {
+	n, err := w.Conn.Read(p)
+	if err == nil {
+		connect.Advanced(w.ctx)
+		err = w.SetReadDeadline(time.Now().Add(patience))
+	}
+	return n, err
+}
+
 func dial(ctx context.Context, o connect.Options, name string) (*client, error) {
-	server, err := connect.ParseServer(o, connect.Scheme{Name: "redis", Port: "6379"}, connect.Scheme{Name: "rediss", Port: "6379", TLS: true})
+	servers, err := connect.ParseServers(o, connect.Scheme{Name: "redis", Port: "6379"}, connect.Scheme{Name: "rediss", Port: "6379", TLS: true})
 	if err != nil {
 		return nil, err
 	}
-	db := 0
-	if path := strings.Trim(server.URL.Path, "/"); path != "" {
-		if db, err = strconv.Atoi(path); err != nil || db < 0 {
-			return nil, &connect.OptionError{Option: "url", Message: `the url ends with "` + path + `", which is not a database number`, Hint: "write redis://" + server.URL.Host + "/0"}
-		}
-	}
 	c := &client{dial: func(ctx context.Context, c *client) error {
-		ctx, cancel := context.WithTimeout(ctx, loginPatience)
-		defer cancel()
-		conn, err := redis.DialContext(ctx, "tcp", server.URL.Host,
-			redis.DialContextFunc(func(ctx context.Context, network, addr string) (net.Conn, error) {
-				wire, err := (&net.Dialer{}).DialContext(ctx, network, addr)
-				c.wire = wire
-				return wire, err
-			}),
-			redis.DialUseTLS(server.TLS != nil), redis.DialTLSConfig(server.TLS), redis.DialUsername(server.User), redis.DialPassword(server.Password),
-			redis.DialDatabase(db), redis.DialClientName("millrace-"+strings.Map(word, name)), redis.DialReadTimeout(patience), redis.DialWriteTimeout(patience),
-		)
-		if err == nil { // a server that wants a password takes the rest without one
-			if _, err = redis.DoContext(conn, ctx, "PING"); err != nil {
-				_ = conn.Close()
-			}
+		conn, err := connect.DialAny(ctx, servers, loginPatience, func(ctx context.Context, server *connect.Server) (redis.Conn, error) {
+			return c.login(ctx, server, name, len(servers) > 1)
+		})
+		if err == nil {
+			c.Conn, c.used = conn, time.Now()
 		}
-		if err != nil {
-			return explain(err, "Redis at "+server.URL.Host)
-		}
-		c.Conn, c.used = conn, time.Now()
-		return nil
+		return err
 	}}
 	return c, c.dial(ctx, c)
+}
+
+// login connects to one server. With primaryOnly, a replica counts as unavailable.
+func (c *client) login(ctx context.Context, server *connect.Server, name string, primaryOnly bool) (redis.Conn, error) {
+	path := strings.Trim(server.URL.Path, "/")
+	db, err := strconv.Atoi(cmp.Or(path, "0"))
+	if err != nil || db < 0 {
+		return nil, &connect.OptionError{Option: "url", Message: `the url ends with "` + path + `", which is not a database number`, Hint: "write redis://" + server.URL.Host + "/0"}
+	}
+	conn, err := redis.DialContext(ctx, "tcp", server.URL.Host,
+		redis.DialContextFunc(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
+			c.wire = &wire{Conn: conn, ctx: ctx}
+			return c.wire, err
+		}),
+		redis.DialUseTLS(server.TLS != nil), redis.DialTLSConfig(server.TLS), redis.DialUsername(server.User), redis.DialPassword(server.Password),
+		redis.DialDatabase(db), redis.DialClientName("millrace-"+strings.Map(word, name)), redis.DialReadTimeout(patience), redis.DialWriteTimeout(patience),
+	)
+	if err != nil {
+		return nil, explain(err, "Redis at "+server.URL.Host)
+	}
+	// Only a command reveals that the server requires a password.
+	if _, err = redis.DoContext(conn, ctx, "PING"); err == nil && primaryOnly {
+		var info string
+		if info, err = redis.String(redis.DoContext(conn, ctx, "INFO", "replication")); err == nil && !strings.Contains(info, "role:master") {
+			err = fault.New(fault.Unavailable, "Redis at %s is a replica", server.URL.Host)
+		}
+	}
+	if err != nil {
+		_ = conn.Close()
+	}
+	return conn, explain(err, "Redis at "+server.URL.Host)
 }
 
 // word makes the name of a client, which has no blanks.
@@ -82,6 +111,7 @@ func (c *client) use(ctx context.Context) (done func(), err error) {
 		}
 	}
 	wire := c.wire
+	wire.ctx = ctx
 	stop := context.AfterFunc(ctx, func() { _ = wire.Close() })
 	return func() {
 		stop()

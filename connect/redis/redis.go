@@ -18,6 +18,8 @@ import (
 
 // Connector returns that of Redis, and of what speaks its protocol.
 func Connector() *connect.Connector {
+	messageOptions := slices.Clone(connect.MessageOptions)
+	connect.OptionNamed(messageOptions, "envelope").Unused = connect.UnusedWithout("stream")
 	return &connect.Connector{
 		Type: "redis", Aliases: []string{"valkey"}, Example: "url = 'redis://cache:6379/0', password = SECRET redis_pw",
 		Connection: connect.ServerOptions("redis://cache:6379/0"),
@@ -28,9 +30,9 @@ func Connector() *connect.Connector {
 		},
 		Sink: append([]connect.Option{
 			{Name: "key_format", Help: "the pattern of the keys to write, with the key columns: 'hot:{id}'; by default, the sink's name followed by the key columns"},
-			{Name: "value", Choices: []string{"hash", "string"}, Default: "hash", Help: "hash: a field for each column; string: the row as JSON"},
+			{Name: "value", Choices: []string{"hash", "string"}, Default: "hash", Unused: connect.UnusedWith("stream"), Help: "hash: a field for each column; string: the row as JSON"},
 			{Name: "stream", Aliases: []string{"topic"}, Help: "the key of a stream to add all changes to, instead of a key for each row"},
-		}, connect.MessageOptions...),
+		}, messageOptions...),
 		Check: func(ctx context.Context, o connect.Options) error {
 			c, err := dial(ctx, o, "check")
 			if err != nil {

@@ -162,8 +162,8 @@ func (s *sink) explain(err error) error {
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	write, clients := (*transaction).writeKeys, []*client{s.client, s.reader}
 	if s.stream != "" {
-		if _, err := s.encoder.Due(c); err != nil {
-			return err
+		if c.Replaces() {
+			return connect.ErrCantReplace
 		}
 		write, clients = (*transaction).writeEntries, clients[:1]
 	}
@@ -241,15 +241,21 @@ func (t *transaction) add(command string, args ...any) {
 		}
 	}
 	t.commands++
-	t.err = t.client.Send(command, args...)
+	// The replies are read regularly, so that the timeout of EXEC does not include a backlog of commands.
+	if t.err = t.client.Send(command, args...); t.commands%manyKeys == 0 {
+		t.await("")
+	}
 }
 
-func (t *transaction) end() {
+func (t *transaction) end() { t.await("EXEC") }
+
+// await sends a command, unless it is empty, and checks the outstanding replies.
+func (t *transaction) await(command string) {
 	if t.err != nil {
 		return
 	}
 	var answers []any
-	answers, t.err = redis.Values(t.client.Do("EXEC"))
+	answers, t.err = redis.Values(t.client.Do(command))
 	for _, a := range answers {
 		if err, failed := a.(redis.Error); failed {
 			t.err = err

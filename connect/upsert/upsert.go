@@ -3,6 +3,7 @@ package upsert
 
 import (
 	"context"
+	"time"
 
 	"github.com/millrace/millrace/connect"
 )
@@ -29,12 +30,12 @@ func Write(ctx context.Context, t Table, c *connect.Commit) error {
 		if b.add(c); !b.full() {
 			continue
 		}
-		if err := w.apply(ctx, b.changes); err != nil {
+		if err := w.applyPaced(ctx, b.changes); err != nil {
 			return err
 		}
 		b.reset()
 	}
-	if err := w.apply(ctx, b.changes); err != nil {
+	if err := w.applyPaced(ctx, b.changes); err != nil {
 		return err
 	}
 	return w.applyLater(ctx)
@@ -43,8 +44,27 @@ func Write(ctx context.Context, t Table, c *connect.Commit) error {
 type writer struct {
 	Table
 	refuse func(*connect.Change, error) error
+	pace   connect.Pace
 	later  batch
 	reason []error
+}
+
+// applyPaced applies a batch in steps that the table completes in a few seconds, so that a slow table shows its progress.
+func (w *writer) applyPaced(ctx context.Context, changes []connect.Change) error {
+	for len(changes) > 0 {
+		n, began := w.pace.Limit(len(changes)), time.Now()
+		err := w.Try(ctx, changes[:n])
+		if err == nil {
+			w.pace.Observe(n, time.Since(began))
+		} else if _, others := w.Refused(err); others && n < len(changes) {
+			return w.apply(ctx, changes) // a constraint may hold only for all rows together
+		}
+		if err := w.resolve(ctx, changes[:n], err); err != nil {
+			return err
+		}
+		changes = changes[n:]
+	}
+	return nil
 }
 
 // applyLater tries what was put off again, for as long as that helps, and refuses the rest.
@@ -70,11 +90,12 @@ func (w *writer) applyLater(ctx context.Context) error {
 
 // apply applies changes, in halves where the table refuses them, until the rows that it means are found.
 func (w *writer) apply(ctx context.Context, changes []connect.Change) error {
-	if len(changes) == 0 {
-		return nil
-	}
-	err := w.Try(ctx, changes)
-	if err == nil {
+	return w.resolve(ctx, changes, w.Try(ctx, changes))
+}
+
+// resolve handles the result of Try.
+func (w *writer) resolve(ctx context.Context, changes []connect.Change, err error) error {
+	if connect.Advanced(ctx); err == nil {
 		return nil
 	}
 	reason, others := w.Refused(err)

@@ -13,8 +13,10 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/connect"
@@ -37,6 +39,7 @@ const (
 func Options(example, compression string) []connect.Option {
 	return append(connect.ServerOptions(example),
 		connect.Option{Name: "token", Aliases: []string{"bearer_token"}, Secret: true, Help: "sent as Authorization: Bearer"},
+		connect.Option{Name: "headers", Help: "additional request headers, separated by commas: 'X-Team: shop, X-Region: eu'"},
 		connect.Option{Name: "timeout", Kind: connect.Duration, Default: "30s", Help: "the response timeout"},
 		connect.Option{Name: "compression", Choices: []string{"gzip", "none"}, Default: compression, Help: "the compression of request bodies"},
 	)
@@ -44,23 +47,32 @@ func Options(example, compression string) []connect.Option {
 
 // Client sends requests to one server. It may be used at once.
 type Client struct {
-	Header http.Header // of every request; set before the first one
-	base   *url.URL
-	http   *http.Client
-	gzip   bool
+	Header      http.Header // of every request; set before the first one
+	Credentials string      // the options that an error names when the server rejects the login
+	base        *url.URL
+	http        *http.Client
+	gzip        bool
+
+	servers  []*connect.Server // which differ only in their hosts
+	current  atomic.Int64      // the index of the server that receives the requests
+	answered atomic.Uint64     // requests that did not meet an outage
 }
 
 // New returns a client for a connection's options.
 func New(o connect.Options) (*Client, error) {
-	server, err := connect.ParseServer(o, connect.Scheme{Name: "http", Port: "80"}, connect.Scheme{Name: "https", Port: "443", TLS: true})
+	servers, err := parseServers(o)
 	if err != nil {
 		return nil, err
 	}
-	base := server.URL
+	server, base := servers[0], servers[0].URL
 	if server.TLS != nil {
-		base.Scheme = "https"
+		base.Scheme, server.TLS.ServerName = "https", "" // the transport uses the name of each host
 	}
-	c := &Client{Header: http.Header{"User-Agent": {"millrace/" + version.String()}}, base: base, gzip: o.Text("compression") == "gzip"}
+	c := &Client{Header: http.Header{"User-Agent": {"millrace/" + version.String()}}, base: base, servers: servers, gzip: o.Text("compression") == "gzip"}
+	c.Credentials = "user, password and token"
+	if err := addHeaders(c.Header, o); err != nil {
+		return nil, err
+	}
 	switch {
 	case o.Has("token") && server.User != "":
 		return nil, &connect.OptionError{Option: "token", Message: "the options token and user cannot be used together"}
@@ -84,6 +96,21 @@ func New(o connect.Options) (*Client, error) {
 	return c, nil
 }
 
+// parseServers reads the url as a list only if it is not a valid address, whose path or query may contain other addresses.
+func parseServers(o connect.Options) ([]*connect.Server, error) {
+	schemes := []connect.Scheme{{Name: "http", Port: "80"}, {Name: "https", Port: "443", TLS: true}}
+	if server, err := connect.ParseServer(o, schemes...); err == nil && !strings.HasPrefix(server.URL.Path, "/,") {
+		return []*connect.Server{server}, nil
+	}
+	servers, err := connect.ParseServers(o, schemes...)
+	for _, s := range servers {
+		if first := servers[0]; s.URL.Scheme != first.URL.Scheme || s.URL.RequestURI() != first.URL.RequestURI() || s.User != first.User {
+			return nil, &connect.OptionError{Option: "url", Message: "the addresses in the url may differ only in their hosts and ports"}
+		}
+	}
+	return servers, err
+}
+
 // DefaultPath sets the path for a url that has none.
 func (c *Client) DefaultPath(path string) {
 	if c.base.Path == "" || c.base.Path == "/" {
@@ -98,6 +125,7 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 type Refusal struct {
 	Status int
 	Body   []byte // up to 64 MiB
+	All    bool   // set by a connector if the answer shows that each item of the request is refused
 }
 
 func (r *Refusal) Error() string {
@@ -138,7 +166,9 @@ func (c *Client) send(ctx context.Context, method, path string, header http.Head
 		_ = w.Close()
 		body = buf.Bytes()
 	}
-	for try := 1; ; try++ {
+	for try, answered := 1, c.answered.Load(); ; try++ {
+		server := c.current.Load()
+		target.Host = c.servers[server].URL.Host
 		r, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(body))
 		if err != nil {
 			return nil, fault.Wrap(fault.Invalid, err, "could not build the request")
@@ -152,9 +182,19 @@ func (c *Client) send(ctx context.Context, method, path string, header http.Head
 			r.Header.Set("Content-Encoding", "gzip")
 		}
 		answer, pause, err := c.do(r)
-		if !connect.IsOutage(err) || isTimeout(err) || pause > longestWait || try > retries {
+		if !connect.IsOutage(err) {
+			c.answered.Add(1)
+			connect.Advanced(ctx)
 			return answer, err
 		}
+		c.current.CompareAndSwap(server, (server+1)%int64(len(c.servers)))
+		if now := c.answered.Load(); now != answered { // a server that accepts other requests is only limiting their rate
+			try, answered = 1, now
+		}
+		if isTimeout(err) && try >= len(c.servers) || pause > longestWait || try > retries*len(c.servers) {
+			return nil, err
+		}
+		connect.Stalled(ctx, err)
 		if pause == 0 {
 			pause = retry.Backoff{Min: firstWait, Max: longestWait}.Delay(try)
 		}
@@ -164,11 +204,19 @@ func (c *Client) send(ctx context.Context, method, path string, header http.Head
 	}
 }
 
+// tooSlow is the error of a request that the server received but did not answer in time. A smaller request may succeed.
+type tooSlow struct{ error }
+
+func (e tooSlow) Unwrap() error { return e.error }
+
 // isTimeout tells whether a server had its time, so that more of the same is no use.
 func isTimeout(err error) bool {
 	var timeout interface{ Timeout() bool }
 	return errors.As(err, &timeout) && timeout.Timeout()
 }
+
+// wantsTLS matches what web servers answer to an unencrypted request on a TLS port.
+var wantsTLS = regexp.MustCompile(`HTTP request (was sent )?to (an )?HTTPS|speaking plain HTTP to an SSL`)
 
 // do makes one request. pause isn't 0 where the server asks for one before the next.
 func (c *Client) do(r *http.Request) (answer []byte, pause time.Duration, err error) {
@@ -182,12 +230,18 @@ func (c *Client) do(r *http.Request) (answer []byte, pause time.Duration, err er
 		if errors.Is(r.Context().Err(), context.Canceled) {
 			return nil, 0, context.Canceled
 		}
+		if isTimeout(err) && !errors.As(err, new(*net.OpError)) && r.Context().Err() == nil {
+			err = tooSlow{err}
+		}
 		return nil, 0, connect.Outage(err, "%s is not responding", host)
 	}
 	defer func() { _ = response.Body.Close() }()
 	answer, err = io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
-	refusal := &Refusal{response.StatusCode, answer}
+	refusal := &Refusal{Status: response.StatusCode, Body: answer}
 	said := errors.New(refusal.Error()) // where it isn't the request that is refused
+	if response.StatusCode == http.StatusGatewayTimeout {
+		said = tooSlow{said}
+	}
 	switch status := response.StatusCode; {
 	case status == http.StatusTooManyRequests, status == http.StatusRequestTimeout, status == http.StatusTooEarly, status >= 500 && status != http.StatusNotImplemented:
 		return nil, RetryAfter(response.Header.Get("Retry-After"), time.Now()), connect.Outage(said, "%s is temporarily unavailable", host)
@@ -195,8 +249,10 @@ func (c *Client) do(r *http.Request) (answer []byte, pause time.Duration, err er
 		return nil, 0, connect.Outage(err, "the response from %s was interrupted", host)
 	case len(answer) > maxAnswer:
 		return nil, 0, fault.New(fault.TooLarge, "the response from %s exceeds 64 MiB", host)
+	case status == http.StatusBadRequest && r.URL.Scheme == "http" && wantsTLS.Match(answer):
+		return nil, 0, fault.Wrap(fault.Invalid, said, "%s requires TLS; write https:// in the url", host)
 	case status == http.StatusUnauthorized, status == http.StatusForbidden, status == http.StatusProxyAuthRequired:
-		return nil, 0, fault.Wrap(fault.Invalid, said, "%s rejected the credentials; check user, password and token", host)
+		return nil, 0, fault.Wrap(fault.Invalid, said, "%s rejected the credentials; check %s", host, c.Credentials)
 	case status >= 300 && status < 400:
 		to := cmp.Or(response.Header.Get("Location"), "nowhere")
 		return nil, 0, fault.New(fault.Invalid, "%s redirects to %s; use that address as the url", host, to)

@@ -91,6 +91,10 @@ func TestOracle(t *testing.T) {
 			return rows, nil
 		},
 		Keys: [][]string{{"text", "text"}, {"numeric"}}, NullKeys: true, Proxy: p,
+		Fill: func(full bool) error {
+			r.answer(func(message) int { return map[bool]int{true: http.StatusTooManyRequests}[full] })
+			return nil
+		},
 	}.Run(t)
 }
 

@@ -2,6 +2,7 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -23,7 +24,7 @@ func Connector() *connect.Connector {
 		Example: "url = 'https://example.com/hook', token = SECRET name",
 		Connection: append(web.Options("https://host/path", "none"),
 			connect.Option{Name: "api_key", Secret: true, Help: "an API key, sent in its own header"},
-			connect.Option{Name: "api_key_header", Default: "X-API-Key", Help: "the name of that header"},
+			connect.Option{Name: "api_key_header", Default: "X-API-Key", Unused: connect.UnusedWithout("api_key"), Help: "the name of that header"},
 		),
 		Sink: []connect.Option{
 			{Name: "batch", Kind: connect.Number, Default: "1", Help: "the maximum number of changes per request; if it is more than 1, the body is an array"},
@@ -64,6 +65,7 @@ type sink struct {
 	client          *web.Client
 	encoder         *connect.Encoder
 	batch, parallel int
+	pace            connect.Pace
 }
 
 func openSink(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) {
@@ -71,7 +73,9 @@ func openSink(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &sink{client, connect.NewEncoder(spec), max(spec.Options.Int("batch"), 1), min(max(spec.Options.Int("parallel"), 1), 100)}, nil
+	s := &sink{client: client, encoder: connect.NewEncoder(spec), batch: max(spec.Options.Int("batch"), 1), parallel: min(max(spec.Options.Int("parallel"), 1), 100)}
+	s.pace.Eager = true // the user has chosen the size of requests
+	return s, nil
 }
 
 func (s *sink) Close() error {
@@ -84,44 +88,42 @@ func (s *sink) Check(ctx context.Context) error { return check(ctx, s.client) }
 // Position: nothing in the target tells.
 func (s *sink) Position(context.Context) (uint64, bool, error) { return 0, false, nil }
 
+// Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	if c.Whole && c.Previous != 0 {
-		return connect.ErrCantReplace // who listens can't be told what has gone, nor which rows it has been told already
+	if c.Replaces() {
+		return connect.ErrCantReplace
 	}
-	var refusals connect.Refusals
-	all, inner := errgroup.WithContext(ctx)
+	// A failure starts no further requests, but lets the others finish: canceled requests would have to be repeated.
+	d := &web.Delivery{Confirm: c.Confirm, Pace: &s.pace, Post: func(items []web.Item) error { return s.post(ctx, items) }}
+	all, healthy := errgroup.WithContext(ctx)
 	all.SetLimit(s.parallel)
 	var items []web.Item
 	send := func() {
 		full := items
 		items = nil
 		all.Go(func() error {
-			return web.SendAll(full, &refusals, func(part []web.Item) error { return s.post(inner, part) })
+			if err := healthy.Err(); err != nil {
+				return err
+			}
+			return d.Send(full)
 		})
 	}
-	for change, err := range c.Changes {
-		if err != nil {
-			all.Go(func() error { return err })
-			break
+	for change, err := range c.Pending() {
+		if err = cmp.Or(err, healthy.Err()); err != nil {
+			return cmp.Or(all.Wait(), err)
 		}
 		m := s.encoder.Encode(change)
-		// The name goes first into the object: who gets a batch needs it for each change.
+		// The ID is part of the object, because the receiver of a batch needs it for each change.
 		body := append(connect.AppendJSONText([]byte(`{"id":`), m.ID), ',')
-		items = append(items, web.Item{ID: change.ID(), Name: m.ID, Body: append(body, m.Value[1:]...)})
-		if len(items) == s.batch {
+		if items = append(items, web.Item{ID: change.ID(), Name: m.ID, Body: append(body, m.Value[1:]...)}); len(items) == s.batch {
 			send()
 		}
-		if inner.Err() != nil {
-			break
-		}
 	}
-	if len(items) > 0 {
-		send()
-	}
+	send()
 	if err := all.Wait(); err != nil {
 		return err
 	}
-	return refusals.Report(c)
+	return d.Report(c)
 }
 
 // post sends one change as it is, and with the option batch an array. The key is the same whenever the same changes are sent.

@@ -18,8 +18,9 @@ const (
 
 // batch adds up what becomes of each key in some ticks.
 type batch struct {
-	work *Work
-	tick ids.Tick // all changes up to it are in
+	work    *Work
+	tick    ids.Tick // all changes up to it are in
+	resumed bool     // it repeats an interrupted commit
 
 	rows    *record.Delta // by the sink's columns; of a key that changed again the older ones are of no use any more
 	entries []entry
@@ -30,10 +31,11 @@ type batch struct {
 }
 
 type entry struct {
-	row    int32
-	gone   bool
-	tick   ids.Tick
-	number uint64
+	row        int32
+	gone       bool
+	superseded bool // see batch.supersede
+	tick       ids.Tick
+	number     uint64
 }
 
 func newBatch(w *Work, tick ids.Tick) *batch {
@@ -47,7 +49,15 @@ func newBatch(w *Work, tick ids.Tick) *batch {
 	return b
 }
 
-func (b *batch) full() bool { return b.rows.N >= fullRows || b.rows.Bytes() >= fullBytes }
+// supersede marks the changes whose keys change again in the next batch, so that they are skipped. Otherwise a row that makes the target fail would be
+// repeated forever, even after the user has corrected it.
+func (b *batch) supersede(next *batch) {
+	for key := range next.at {
+		if i, ok := b.at[key]; ok {
+			b.entries[i].superseded = true
+		}
+	}
+}
 
 // add takes a part of a tick's changes.
 func (b *batch) add(tick ids.Tick, d *record.Delta) {
@@ -197,7 +207,7 @@ func changeOf(w *Work) *changeMaker {
 }
 
 func (m *changeMaker) at(rows *record.Delta, e entry) *connect.Change {
-	m.Delete, m.Tick, m.Number = e.gone, uint64(e.tick), e.number
+	m.Delete, m.Tick, m.Number, m.Confirmed = e.gone, uint64(e.tick), e.number, e.superseded
 	for i := range m.Row {
 		if e.gone && !m.isKey[i] {
 			m.Row[i] = record.Value{Type: rows.Cols[i].Type, Null: true}

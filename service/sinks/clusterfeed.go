@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
@@ -26,6 +27,7 @@ type viewFeed struct {
 	view   *sql.Object // when the writer started; see current
 	least  ids.Tick    // when the sink was created
 	order  []int       // the columns by which Rows sorts, if any
+	key    []int       // the columns of the sink's key
 }
 
 // current returns the view that the sink reads now. A replacement with the same columns does not restart the sink, which might repeat messages.
@@ -76,16 +78,24 @@ func (f *viewFeed) Rows(ctx context.Context, tick ids.Tick, fn func(*record.Delt
 	}
 	p := reading.ScanAll(view)
 	p.Stages[0].Ops[0].Scan.AsOf = uint64(tick)
+	emit := func(d *record.Delta) error { return fn(reading.Scaled(f.view.Columns, d)) }
 	if len(f.order) > 0 {
-		last := &p.Stages[len(p.Stages)-1]
-		last.Ops = append(last.Ops, plan.Op{Kind: plan.OpSort, Inputs: []int{0}, Schema: f.view.Columns, Sort: &plan.Sort{Keys: sortKeys(f.order), Limit: -1}})
+		sortBy(p, sortKeys(f.order))
+	} else if appendOnly(view) && !uniqueIn(view, f.key) && catalog.Upgraded(f.runner.Applied.Snapshot().State) {
+		emit = keepLatest(p, view, f.key, emit)
 	}
 	l, err := f.layout(ctx, p, tick)
 	if err != nil {
 		return err
 	}
-	l.Tick = tick
-	return f.runner.Gateway.Query(ctx, p, l, func(d *record.Delta) error { return fn(reading.Scaled(f.view.Columns, d)) })
+	l.Tick, l.InOrder = tick, len(p.Stages[1].Ops) == 1 // a sort orders the rows itself
+	return f.runner.Gateway.Query(ctx, p, l, emit)
+}
+
+// sortBy adds a sort to a plan of reading.ScanAll.
+func sortBy(p *plan.Plan, keys []plan.SortKey) {
+	last := &p.Stages[1]
+	last.Ops = append(last.Ops, plan.Op{Kind: plan.OpSort, Inputs: []int{0}, Schema: p.Output, Sort: &plan.Sort{Keys: keys, Limit: -1}})
 }
 
 func sortKeys(columns []int) []plan.SortKey {

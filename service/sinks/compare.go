@@ -4,7 +4,6 @@ import (
 	"context"
 	"hash/maphash"
 	"strings"
-	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
@@ -47,14 +46,8 @@ func (w *Work) comparer(ctx context.Context, sink connect.Sink) (connect.Compare
 
 // Compare compares the target with the rows of the feed as of a tick. It uses a connection of its own, so canceling it does not disturb the writer.
 func Compare(ctx context.Context, w *Work, tick ids.Tick) (*connect.Differences, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	c := &comparison{work: w, found: newKeyFilter(), watchdog: time.AfterFunc(writeLimit, func() { cancel(errNoAnswer) })}
-	defer c.watchdog.Stop()
-	err := c.run(ctx, tick)
-	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
+	c := &comparison{work: w, found: newKeyFilter(), watchdog: &watchdog{limit: stallLimit}}
+	err := c.watchdog.run(ctx, func(ctx context.Context) error { return c.run(ctx, tick) })
 	return &c.Differences, err
 }
 
@@ -63,8 +56,8 @@ type comparison struct {
 	connect.Differences
 	work     *Work
 	target   connect.Comparer
-	found    *keyFilter  // the keys of the target's rows that the feed has too
-	watchdog *time.Timer // cancels the comparison when the target stops answering
+	found    *keyFilter // the keys of the target's rows that the feed has too
+	watchdog *watchdog  // cancels the comparison when the target stops answering
 }
 
 func (c *comparison) run(ctx context.Context, tick ids.Tick) error {
@@ -104,7 +97,7 @@ func (c *comparison) compareAll(ctx context.Context, d *record.Delta) error {
 }
 
 func (c *comparison) compare(ctx context.Context, rows []connect.Change) error {
-	c.watchdog.Reset(writeLimit)
+	c.watchdog.Advance()
 	results, err := c.target.Compare(ctx, rows)
 	if err != nil {
 		return err
@@ -129,11 +122,9 @@ func (c *comparison) compare(ctx context.Context, rows []connect.Change) error {
 // large. The difference of the counts includes those.
 func (c *comparison) findExtra(ctx context.Context) error {
 	listed := int64(0)
-	c.watchdog.Reset(writeLimit)
 	err := c.target.Keys(ctx, func(key string) error {
-		if listed++; listed%connect.CompareRows == 0 {
-			c.watchdog.Reset(writeLimit)
-		}
+		listed++
+		c.watchdog.Advance()
 		if !c.found.mayContain(key) {
 			c.Extra.Add(key)
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/record"
@@ -18,17 +17,15 @@ const duplicatesAtOnce = 100
 // to be unique, or in an append-only view, whose later rows replace earlier ones as a stream's do. Replacing the view can change both.
 func (r *Runner) duplicateSearch(feed *viewFeed, w *Work) func(context.Context) ([][]record.Value, error) {
 	var names []string
-	var picked []int
 	for _, column := range w.Sink.Key {
-		names, picked = append(names, syntax.Quoted(w.Sink.Columns[column].Name)), append(picked, w.Pick[column])
+		names = append(names, syntax.Quoted(w.Sink.Columns[column].Name))
 	}
 	if len(names) == 0 {
 		return nil
 	}
 	return func(ctx context.Context) (keys [][]record.Value, err error) {
 		reads := feed.current()
-		unique := len(reads.Key) > 0 && !slices.ContainsFunc(reads.Key, func(column int) bool { return !slices.Contains(picked, column) })
-		if unique || reads.Kind != syntax.ObjectTable && reads.Plan != nil && reads.Plan.IsAppendOnly() {
+		if uniqueIn(reads, feed.key) || appendOnly(reads) {
 			return nil, nil
 		}
 		c := r.Applied.Snapshot()

@@ -3,7 +3,6 @@ package sinks
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
@@ -14,15 +13,19 @@ const identityKey = -1
 
 // replaced finds out whether the target is another one than that with the identity `was`, and lacks the rows which that one had. It keeps the new identity.
 // Rows that are only ever added needn't stay: whoever takes a new index or table for each month wants no old ones in it.
-func (s *session) replaced(ctx context.Context, was int64) (bool, error) {
+func (s *session) replaced(ctx context.Context, was int64) (lost bool, err error) {
 	sink, ok := s.sink.(connect.Identified)
 	if !ok || s.Stream || len(s.Sink.Key) == 0 || !s.Sink.Options.Bool("snapshot") {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, writeLimit, errNoAnswer)
-	defer cancel()
-	s.writing(time.Now())
-	defer s.writing(time.Time{})
+	err = s.watch(ctx, s.newWatchdog(), func(ctx context.Context) (err error) {
+		lost, err = s.identify(ctx, sink, was)
+		return err
+	})
+	return lost, err
+}
+
+func (s *session) identify(ctx context.Context, sink connect.Identified, was int64) (lost bool, err error) {
 	id, err := sink.Identity(ctx)
 	if err != nil { // who may write to the target needn't have the right to ask about it
 		s.target = was

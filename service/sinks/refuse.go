@@ -25,6 +25,7 @@ const (
 type refuser struct {
 	*session
 	ctx     context.Context
+	commit  *connect.Commit // nil outside a commit
 	waiting []Refusal
 	bytes   int // of waiting
 	count   uint64
@@ -66,6 +67,11 @@ func (r *refuser) flush() error {
 	}
 	if err := r.Store.Refuse(r.ctx, r.waiting); err != nil {
 		return err
+	}
+	if r.commit != nil {
+		for _, row := range r.waiting {
+			r.commit.Confirm(connect.ChangeID{Tick: row.Tick, Number: row.Number})
+		}
 	}
 	r.Writer.refused.Add(uint64(len(r.waiting)))
 	r.mu.Lock()

@@ -250,6 +250,9 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 	if len(w.Sink.Key) == 0 {
 		feed.order = w.Pick
 	}
+	for _, column := range w.Sink.Key {
+		feed.key = append(feed.key, w.Pick[column])
+	}
 	w.Feed, w.Duplicates = feed, r.duplicateSearch(feed, w)
 	return w, nil
 }

@@ -1,6 +1,7 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,9 +24,23 @@ func (s *session) whole(ctx context.Context) error {
 		return err
 	}
 	if _, gathers := s.sink.(connect.Gatherer); s.at != 0 || s.keepsTick || s.unsupported.Load() == nil || gathers {
-		return s.writeWhole(ctx, &connect.Commit{Tick: uint64(tick), Previous: uint64(s.at)})
+		return s.resumableSnapshot(ctx, tick)
 	}
 	return s.pinnedSnapshot(ctx, tick)
+}
+
+// resumableSnapshot continues a snapshot that an outage has interrupted, or else starts one at the newest tick.
+func (s *session) resumableSnapshot(ctx context.Context, newest ids.Tick) error {
+	resumed := s.interrupted(true)
+	err := s.writeWhole(ctx, &connect.Commit{Tick: uint64(cmp.Or(resumed, newest)), Previous: uint64(s.at)})
+	if err == nil || outage(err) != nil || errors.Is(err, connect.ErrCantReplace) || s.progress.Offsets[partialTickKey] == 0 {
+		return err
+	}
+	// The remedy may be to correct a row, which only a newer tick shows.
+	if s.dropPartial(); resumed != 0 && s.unreadable != nil {
+		err = connect.Outage(err, "the interrupted snapshot cannot be continued, so it starts again")
+	}
+	return errors.Join(err, s.save(ctx, s.progress.Tick))
 }
 
 // pinnedSnapshot writes the initial snapshot to a target that cannot take rows back, such as a queue. Every attempt uses the tick of the first attempt.
@@ -35,9 +50,6 @@ func (s *session) pinnedSnapshot(ctx context.Context, newest ids.Tick) error {
 	repeated := tick != 0 && uint64(s.progress.Offsets[snapshotRoundKey]) == s.Round
 	if !repeated {
 		tick = newest
-		if s.progress.Offsets == nil {
-			s.progress.Offsets = map[int64]int64{}
-		}
 		s.progress.Offsets[snapshotTickKey], s.progress.Offsets[snapshotRoundKey] = int64(tick), int64(s.Round)
 		if err := s.save(ctx, s.progress.Tick); err != nil {
 			return err

@@ -3,6 +3,7 @@ package sinks
 import (
 	"context"
 	"iter"
+	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
@@ -23,35 +24,46 @@ func (s *session) allRows(ctx context.Context, tick ids.Tick) iter.Seq2[*connect
 				case <-ctx.Done():
 					return ctx.Err()
 				}
-				select { // the part is valid until this returns
-				case <-done:
-					return nil
-				case <-ctx.Done():
-					return ctx.Err()
-				}
+				<-done // the part is valid until this returns
+				return nil
 			})
 		}()
 		defer func() {
 			cancel()
 			for range parts { // it ends with the feed
+				done <- struct{}{}
 			}
 		}()
 		var same map[uint64]uint64
-		for d := range parts {
+		for d := s.nextPart(parts); d != nil; d = s.nextPart(parts) {
 			b := newBatch(s.Work, tick)
 			b.same = same
 			b.add(tick, d)
 			same = b.lastEqual()
+			done <- struct{}{}
 			for c := range b.changes() {
 				if !yield(c, nil) {
 					return
 				}
 			}
-			done <- struct{}{}
 		}
 		if err != nil {
 			s.unreadable = err
 			yield(nil, err)
+		}
+	}
+}
+
+// nextPart returns the next part of a snapshot, or nil at its end. The wait, which may include a sort, does not count as silence of the target.
+func (s *session) nextPart(parts <-chan *record.Delta) *record.Delta {
+	for {
+		select {
+		case d := <-parts:
+			return d
+		case <-time.After(saveEvery):
+			if d := s.watchdog.Load(); d != nil {
+				d.Advance()
+			}
 		}
 	}
 }

@@ -30,7 +30,7 @@ func (p *parts) Rows(_ context.Context, _ ids.Tick, fn func(*record.Delta) error
 
 // TestEqualRows: rows without a key that are equal have names of their own, wherever a part ends between them, and the same ones when they are read again.
 func TestEqualRows(t *testing.T) {
-	s := &session{Work: &Work{Feed: &parts{rows: [][]int64{{1, 1}, {1}, {1, 2, 2}, {2}, {3}}}, Pick: []int{0, 1}, Sink: connect.SinkSpec{Columns: columns}}}
+	s := &session{Writer: &Writer{}, Work: &Work{Feed: &parts{rows: [][]int64{{1, 1}, {1}, {1, 2, 2}, {2}, {3}}}, Pick: []int{0, 1}, Sink: connect.SinkSpec{Columns: columns}}}
 	seen := map[connect.ChangeID]int{}
 	for range 2 {
 		for c, err := range s.allRows(t.Context(), 5) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
@@ -22,9 +20,9 @@ const (
 	saveEvery = time.Second
 	// idleEvery is after what time without changes the target is brought to a newer tick all the same.
 	idleEvery = 10 * time.Second
-	// writeLimit is how long a target may take for a batch, and silence after what time it counts as away. Writing all rows has no limit.
-	writeLimit = 5 * time.Minute
-	silence    = 15 * time.Second
+	// A transaction that fails after longBatch is followed by smaller batches, of at least minBatchRows.
+	longBatch    = 5 * time.Second
+	minBatchRows = 16
 )
 
 // Writer brings the target of one sink up to date, for as long as it runs.
@@ -44,9 +42,15 @@ type Writer struct {
 	once        sync.Once             // initializes requests
 	requests    requests
 
-	mu    sync.Mutex
-	since time.Time // when the batch that is being written was handed over; zero: none is
-	dead  DeadLetters
+	watchdog atomic.Pointer[watchdog] // of the sink's current call
+
+	// These fields belong to Run, and outlast its sessions.
+	partial   partial
+	timeouts  int // since the target last reached a newer tick
+	batchRows int // the size at which a batch is full; 0 for fullRows
+
+	mu   sync.Mutex
+	dead DeadLetters
 }
 
 // Run writes until ctx ends, again after each failure.
@@ -90,16 +94,12 @@ func (w *Writer) Status() Status {
 	if w.dead.Count > 0 && (s.Error == "" || s.State == connect.Running && w.dead.At.After(s.At)) {
 		s.Error, s.At = "a row was stored as a dead letter: "+w.dead.Reason, w.dead.At
 	}
-	if waits := time.Since(w.since); !w.since.IsZero() && waits > silence && s.State == connect.Running {
-		s.State, s.Error, s.At = connect.Away, fmt.Sprintf("no response for %v", waits.Round(time.Second)), time.Now()
+	if d := w.watchdog.Load(); d != nil && (s.State == connect.Running || s.State == connect.Snapshot) {
+		if stall := d.stall.Load(); stall != nil {
+			s.State, s.Error, s.At = connect.Away, connect.Scrub(*stall, w.hidden()), time.Now()
+		}
 	}
 	return s
-}
-
-func (w *Writer) writing(since time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.since = since
 }
 
 // session is a Writer from the opening of its sink to the next failure.
@@ -156,6 +156,10 @@ func (w *Writer) run(ctx context.Context) error {
 	if err := s.recognise(ctx); err != nil {
 		return err
 	}
+	if s.progress.Offsets == nil {
+		s.progress.Offsets = map[int64]int64{}
+	}
+	s.loadPartial()
 	if err := s.begin(ctx); err != nil {
 		return err
 	}
@@ -226,6 +230,8 @@ func (s *session) follow(ctx context.Context) error {
 func (s *session) followOnce(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	g := newGathering(ctx, s.Work, s.at, s.health.Note)
+	g.resumeAt(s.interrupted(false))
+	g.limitRows(s.batchRows)
 	var to Changes = g
 	if !s.Stream && len(s.Sink.Key) == 0 {
 		to = insertsOnly{g, s.health.Note}
@@ -272,12 +278,13 @@ func (s *session) writeAll(ctx context.Context, g *gathering) error {
 			return errRequest
 		}
 		began = time.Now()
-		due := s.pending != nil && b.tick >= s.pending.least
+		due := s.pending != nil && !b.resumed && b.tick >= s.pending.least
 		if len(b.entries) > 0 || b.tick > s.at && (due || began.Sub(wrote) >= idleEvery) {
 			if err := s.writeBatch(ctx, b); err != nil {
 				return err
 			}
 			wrote = time.Now()
+			g.limitRows(s.batchRows)
 		}
 		s.duplicates.checked = s.duplicates.checked && len(b.entries) == 0
 		if err := s.reportDuplicates(ctx); err != nil {
@@ -297,38 +304,53 @@ func (s *session) writeBatch(ctx context.Context, b *batch) error {
 	if err := s.sameTarget(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, writeLimit, errNoAnswer)
-	defer cancel()
-	return s.write(ctx, &connect.Commit{Tick: uint64(b.tick), Previous: uint64(s.at), Changes: b.changes()})
+	began, c := time.Now(), &connect.Commit{Tick: uint64(b.tick), Previous: uint64(s.at), Changes: b.changes()}
+	err := s.write(ctx, c)
+	// A transactional target loses the whole batch in a failure, so it can only keep its progress through smaller batches.
+	switch long := time.Since(began) >= longBatch; {
+	case long && connect.IsOutage(err) && s.keepsTick:
+		s.batchRows = max(min(len(b.entries), fullRows)/4, minBatchRows)
+	case long && err == nil:
+		s.batchRows = min(s.batchRows+s.batchRows/8, fullRows)
+	case !connect.IsOutage(err):
+		s.batchRows = min(2*s.batchRows, fullRows)
+	}
+	return err
 }
 
-var errNoAnswer = fault.New(fault.Deadline, "no response for %v", writeLimit)
-
-// write hands a commit to the sink.
+// write hands a commit to the sink, and stores the progress within it about once a second.
 func (s *session) write(ctx context.Context, c *connect.Commit) error {
-	r := &refuser{session: s, ctx: ctx}
-	c.Refuse = r.refuse
-	rows, changes := uint64(0), c.Changes
+	r, d := &refuser{session: s, ctx: ctx, commit: c}, s.newWatchdog()
+	c.Refuse, c.Ledger = r.refuse, s.ledgerFor(c)
+	if d.each = s.partialSaver(); c.Whole && s.keepsTick {
+		d.limit = 0 // one statement may have to process all rows, and canceling it would undo the whole snapshot
+	}
+	var rows uint64
+	changes := c.Changes
 	c.Changes = func(yield func(*connect.Change, error) bool) {
-		rows = 0 // they may be ranged over again
+		n := uint64(0) // they may be ranged over again
 		for ch, err := range changes {
-			if rows++; !yield(ch, err) {
+			n++
+			rows = max(rows, n)
+			if d.Advance(); !yield(ch, err) {
 				return
 			}
 		}
 	}
-	s.writing(time.Now())
-	err := s.sink.Write(ctx, c)
-	s.writing(time.Time{})
+	err := s.watch(ctx, d, func(ctx context.Context) error { return s.sink.Write(ctx, c) })
 	if err == nil {
 		err = r.flush()
 	}
 	if err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+		last, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		defer context.AfterFunc(ctx, func() { time.AfterFunc(lastSaveLimit, cancel) })()
+		if failed := d.each(last); failed != nil {
+			s.Writer.Log.Debug("could not store the progress of an interrupted commit, so more of it is repeated", "error", failed)
 		}
 		return err
 	}
+	s.dropPartial()
 	s.at = ids.Tick(c.Tick)
 	s.health.Progress()
 	s.Writer.rows.Add(rows - min(rows, r.count))
@@ -341,18 +363,20 @@ func (s *session) settle(ctx context.Context, tick ids.Tick, now bool) error {
 		if !now && time.Since(s.flushed) < saveEvery {
 			return nil
 		}
-		limited, cancel := context.WithTimeoutCause(ctx, writeLimit, errNoAnswer)
-		defer cancel()
-		s.writing(time.Now())
-		durable, err := g.Flush(limited)
-		s.writing(time.Time{})
+		var durable uint64
+		err := s.watch(ctx, s.newWatchdog(), func(ctx context.Context) (err error) {
+			durable, err = g.Flush(ctx)
+			return err
+		})
 		if err != nil {
 			return err
 		}
 		s.flushed, tick = time.Now(), ids.Tick(durable)
 	}
 	s.durable(tick)
-	s.tick.Store(uint64(tick))
+	if s.tick.Swap(uint64(tick)) < uint64(tick) && tick <= s.at {
+		s.timeouts = 0
+	}
 	if !now && time.Since(s.saved) < saveEvery {
 		return nil
 	}
@@ -361,9 +385,6 @@ func (s *session) settle(ctx context.Context, tick ids.Tick, now bool) error {
 
 func (s *session) save(ctx context.Context, tick ids.Tick) error {
 	s.progress.Tick, s.saved = tick, time.Now()
-	if s.progress.Offsets == nil { // the table takes no null
-		s.progress.Offsets = map[int64]int64{}
-	}
 	if s.target != 0 {
 		s.progress.Offsets[identityKey] = s.target
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"sync"
 	"time"
@@ -119,11 +120,12 @@ func (in *intake) send(ctx context.Context, target int, records []connect.Record
 		if !r.Time.IsZero() {
 			e.millis = r.Time.UnixMilli()
 		}
-		size := len(r.Key) + len(r.Value)
-		for _, h := range r.Headers {
-			size += len(h.Name) + len(h.Value) + headerBytes
-		}
-		switch {
+		switch size := sizeOf(r); {
+		case size > in.runner.MaxRecord && r.Consumed && len(r.Value) > 0:
+			if err := in.addParts(e, size); err != nil {
+				return err
+			}
+			continue
 		case r.Invalid != nil:
 			e.kind, e.reason = entryRejected, r.Invalid.Error()
 		case size > in.runner.MaxRecord:
@@ -131,6 +133,27 @@ func (in *intake) send(ctx context.Context, target int, records []connect.Record
 		case len(r.Unchanged) > 0:
 			in.pending.unchanged[target] = true
 		}
+		if err := in.add(&e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func sizeOf(r *connect.Record) int {
+	size := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h.Name) + len(h.Value) + headerBytes
+	}
+	return size
+}
+
+// addParts stores an oversized record as several dead letters, because no other copy of it may remain.
+func (in *intake) addParts(e entry, size int) error {
+	parts, sum := slices.Collect(slices.Chunk(e.value, in.runner.MaxRecord-2*rejectedBytes)), crc32.ChecksumIEEE(e.value)
+	for i, part := range parts {
+		e.kind, e.value, e.headers = entryRejected, part, nil
+		e.reason = fmt.Sprintf("a record of %d bytes is over the limit of %d: message %08x, part %d of %d", size, in.runner.MaxRecord, sum, i+1, len(parts))
 		if err := in.add(&e); err != nil {
 			return err
 		}

@@ -49,3 +49,6 @@ func (in sourceIntake) Tell(text string) {
 func (in sourceIntake) Clear(ctx context.Context) error {
 	return tableIntake{in.intake, 0}.Truncate(ctx)
 }
+
+// Fits implements connect.Limiter.
+func (in sourceIntake) Fits(r *connect.Record) bool { return sizeOf(r) <= in.runner.MaxRecord }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/resolve"
+	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -37,8 +38,9 @@ func (b *binding) given(name string) string {
 }
 
 // bind resolves a statement's connector clause. of is the name of the new object, and own returns the connector's options for that kind of object.
-func (ex *Executor) bind(ctx context.Context, of string, said *syntax.Connector, own func(*connect.Connector) []connect.Option) (*binding, error) {
-	return resolve.WithCatalog(ctx, ex.catalog, func(c sql.Catalog) (*binding, error) {
+// It warns of options that have no effect.
+func (ex *Executor) bind(ctx context.Context, of string, said *syntax.Connector, own func(*connect.Connector) []connect.Option, out result.Output) (*binding, error) {
+	b, err := resolve.WithCatalog(ctx, ex.catalog, func(c sql.Catalog) (*binding, error) {
 		// Privileges come first: a role that may not set an option must not be advised on how to write it.
 		named := &binding{clause: said, def: &internalv1.Connector{}}
 		if err := ex.binder.findConnector(c.(*catalogcache.Snapshot), named); err != nil {
@@ -49,6 +51,15 @@ func (ex *Executor) bind(ctx context.Context, of string, said *syntax.Connector,
 		}
 		return ex.binder.bindClause(c.(*catalogcache.Snapshot), of, said, own)
 	})
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(b.names)) {
+		if warning := b.options.Warning(name); warning != "" && err == nil {
+			err = out.Notice("01000", warning)
+		}
+	}
+	return b, err
 }
 
 func optionNames(specs []connect.Option) []string {
@@ -62,11 +73,17 @@ func optionNames(specs []connect.Option) []string {
 // passwordSetting matches password=... in a URL's query or a list of settings. passwordPort matches the port after a host.
 var (
 	passwordSetting = regexp.MustCompile(`(?i)[?&;,\s]?\b[a-z_.-]*(password|passwd|pwd|secret|token|api_?key)\s*=\s*("[^"]*"|'[^']*'|[^&;,\s]*)`)
+	nextURL         = regexp.MustCompile(`,\s*[a-zA-Z+]+://`) // in a list of addresses
 	passwordPort    = regexp.MustCompile(`^\d*([/?#,]|$)`)
 )
 
 // withoutPassword removes passwords of the forms user:password@host and password=... from a text, and reports whether it found one.
 func withoutPassword(text string) (string, bool) {
+	if next := nextURL.FindStringIndex(text); next != nil {
+		first, _ := withoutPassword(text[:next[0]])
+		rest, _ := withoutPassword(text[next[0]+1:])
+		return first + "," + rest, first+","+rest != text
+	}
 	clean := passwordSetting.ReplaceAllString(text, "")
 	user := 0
 	if i := strings.Index(clean, "://"); i >= 0 {

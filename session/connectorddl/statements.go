@@ -103,7 +103,7 @@ func (ex *Executor) CreateConnection(ctx context.Context, st *syntax.CreateConne
 	}
 	def := &internalv1.ConnectionDef{Name: st.Name}
 	if !st.IfNotExists || ex.catalog.Snapshot().Connection(st.Name) == nil {
-		b, err := ex.bind(ctx, st.Name, st.Connector, func(*connect.Connector) []connect.Option { return nil })
+		b, err := ex.bind(ctx, st.Name, st.Connector, func(*connect.Connector) []connect.Option { return nil }, out)
 		if err != nil {
 			return "", err
 		}
@@ -129,8 +129,8 @@ func (ex *Executor) CreateConnection(ctx context.Context, st *syntax.CreateConne
 }
 
 // newSource opens the source of a new stream or table, and asks it to describe its records.
-func (ex *Executor) newSource(ctx context.Context, st *syntax.CreateStream, key []string, table bool) (*connect.Description, *internalv1.Connector, error) {
-	b, err := ex.bind(ctx, st.Name, st.Connector, sourceOptions)
+func (ex *Executor) newSource(ctx context.Context, st *syntax.CreateStream, key []string, table bool, out result.Output) (*connect.Description, *internalv1.Connector, error) {
+	b, err := ex.bind(ctx, st.Name, st.Connector, sourceOptions, out)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -170,7 +170,7 @@ func (ex *Executor) ConnectStream(ctx context.Context, st *syntax.CreateStream, 
 			return nil, nil, err
 		}
 	}
-	d, by, err := ex.newSource(ctx, st, nil, false)
+	d, by, err := ex.newSource(ctx, st, nil, false, out)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -200,7 +200,7 @@ func (ex *Executor) ConnectTable(ctx context.Context, st *syntax.CreateTable, ou
 	if st.Connector == nil || st.IfNotExists && ex.catalog.Snapshot().ByName[st.Name] != nil {
 		return st, nil, nil
 	}
-	d, by, err := ex.newSource(ctx, &st.CreateStream, st.PrimaryKey(), true)
+	d, by, err := ex.newSource(ctx, &st.CreateStream, st.PrimaryKey(), true, out)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -259,7 +259,7 @@ func (ex *Executor) checkSink(ctx context.Context, st *syntax.CreateSink, def *i
 			return fault.Wrap(fault.Unsupported, err, "sink %q", st.Name)
 		}
 	}
-	b, err := ex.bind(ctx, st.Name, st.Connector, sinks.Options)
+	b, err := ex.bind(ctx, st.Name, st.Connector, sinks.Options, out)
 	if err != nil {
 		return err
 	}

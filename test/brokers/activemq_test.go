@@ -3,11 +3,13 @@ package brokers
 import (
 	"context"
 	"fmt"
+	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/Azure/go-amqp"
 
+	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
 
@@ -74,4 +76,14 @@ func TestSystemActiveMQ(t *testing.T) {
 		return server.Restart()
 	}
 	runOracle(t, faults, restart, &queues, &topics)
+}
+
+func TestSystemMapMessages(t *testing.T) {
+	systems.RequireAll(t)
+	server, node := systems.Start(t, "activemq"), process.Start(t)
+	if out, err := exec.Command("java", "-cp", server.Get("ACTIVEMQ_CLASSPATH"), "../systems/activemq/Maps.java", server.Get("ACTIVEMQ_OPENWIRE_URL")).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	node.SQL("CREATE STREAM maps (n INT, grade TEXT) WITH (connector = 'activemq', url = '%s', queue = 'maps')", server.Get("ACTIVEMQ_URL"))
+	awaitRows(t, node, "SELECT count(*), count(DISTINCT n), max(grade) FROM maps", "[[20 20 A]]")
 }

@@ -87,3 +87,34 @@ func natsOracle(t *testing.T, server *systems.Server) {
 	}
 	runOracle(t, faults, restart, &whole, &filtered)
 }
+
+// TestSystemBoundedStream sends a commit through a stream that rejects messages while it is full.
+func TestSystemBoundedStream(t *testing.T) {
+	t.Parallel()
+	address, node := systems.Start(t, "nats").Get("NATS_URL"), process.Start(t)
+	conn, err := nats.Connect(address)
+	must(t, err)
+	defer conn.Close()
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(process.Timeout))
+	must(t, err)
+	stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "bounded", MaxMsgs: 100, Discard: jetstream.DiscardNew})
+	must(t, err)
+	node.SQL("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 600)")
+	node.SQL("CREATE SINK s FROM t WITH (connector = 'nats', url = '%s', subject = 'bounded')", address)
+	seen := map[string]bool{}
+	for next := uint64(1); next <= 600; next++ {
+		process.Eventually(t, func() error {
+			m, err := stream.GetMsg(t.Context(), next)
+			if err == nil {
+				seen[string(m.Data)] = true
+			}
+			return err
+		})
+		if next%100 == 0 {
+			must(t, stream.Purge(t.Context(), jetstream.WithPurgeSequence(next+1)))
+		}
+	}
+	if len(seen) != 600 {
+		t.Errorf("600 messages have %d different rows", len(seen))
+	}
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/proxy"
+	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/systems"
 )
 
@@ -66,7 +67,7 @@ func runOracle(t *testing.T, faults *proxy.Proxy, restart func() error, endpoint
 	began := time.Now()
 	o.setUp()
 	for range systems.Steps(t, 1) {
-		faults := []func(){o.node.Restart, o.killServer, o.pause, o.proxy.Cut, o.loseReply, o.loseReply}
+		faults := []func(){o.node.Restart, o.killServer, o.pause, o.proxy.Cut, o.congest, o.loseReply, o.loseReply}
 		o.rng.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 		for _, fault := range faults {
 			o.write()
@@ -94,7 +95,7 @@ func runOracle(t *testing.T, faults *proxy.Proxy, restart func() error, endpoint
 func (o *oracle) setUp() {
 	o.node.SQL("CREATE TABLE original (%s); CREATE STREAM events (%s)", definition(true), definition(false))
 	for _, e := range o.endpoints {
-		o.node.SQL("CREATE CONNECTION %s WITH (%s)", e.name, e.connection)
+		o.node.SQL("CREATE CONNECTION %s WITH (%s)", e.name, withStandby(o.t, e.connection))
 		o.createSink(e, "_rows", "original")
 		if e.source == nil {
 			continue
@@ -175,6 +176,18 @@ func (o *oracle) pause() {
 	alter("PAUSE")
 	o.write()
 	alter("RESUME")
+}
+
+// congest lets a backlog build up while the broker reads nothing, and interrupts its delivery while the broker is slow.
+func (o *oracle) congest() {
+	o.proxy.Fill(true)
+	o.write()
+	sinkcheck.AwaitLag(o.t, o.node)
+	o.proxy.Throttle(500_000)
+	o.proxy.Fill(false)
+	o.pause()
+	sinkcheck.CatchUp(o.t, o.node)
+	o.proxy.Throttle(0)
 }
 
 // loseReply loses the reply to one of the next requests, which may be a write, a commit or an acknowledgment.

@@ -101,6 +101,12 @@ func TestSystemRedisHashes(t *testing.T) {
 			})
 			return rows, err
 		},
+		Fill: func(full bool) error {
+			return connected(func(conn redis.Conn) error {
+				_, err := conn.Do("CONFIG", "SET", "maxmemory", map[bool]int{true: 1}[full])
+				return err
+			})
+		},
 		Tamper: func(*sinkcheck.Table) error {
 			return connected(func(conn redis.Conn) error {
 				err := errors.Join(conn.Send("DEL", "t0_sink:a"), conn.Send("HSET", "t0_sink:b", "version", -1), conn.Send("HSET", "t0_sink:extra", "k0", "extra", "id", -1))

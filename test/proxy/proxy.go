@@ -13,11 +13,14 @@ import (
 type Proxy struct {
 	Addr string // host:port at which the proxy listens
 
-	target  atomic.Pointer[string]
-	delay   atomic.Int64
-	lose    atomic.Pointer[func(request []byte) bool]
-	lost    atomic.Int64
-	workers sync.WaitGroup
+	target   atomic.Pointer[string]
+	delay    atomic.Int64
+	rate     atomic.Int64
+	full     atomic.Bool
+	received atomic.Int64
+	lose     atomic.Pointer[func(request []byte) bool]
+	lost     atomic.Int64
+	workers  sync.WaitGroup
 
 	mu     sync.Mutex
 	conns  map[net.Conn]bool
@@ -47,6 +50,7 @@ func Start(t testing.TB, target string) *Proxy {
 		p.mu.Lock()
 		p.closed = true
 		p.mu.Unlock()
+		p.Fill(false)
 		p.Cut()
 		p.workers.Wait()
 	})
@@ -61,6 +65,26 @@ func (p *Proxy) Redirect(target string) {
 
 // Delay holds each chunk of data for d before forwarding it, in both directions.
 func (p *Proxy) Delay(d time.Duration) { p.delay.Store(int64(d)) }
+
+// Throttle limits the bytes per second that each connection passes to the server. 0 removes the limit.
+func (p *Proxy) Throttle(bytesPerSecond int) { p.rate.Store(int64(bytesPerSecond)) }
+
+// Fill stops or resumes passing data to the server, like a server that does not read while it is full.
+func (p *Proxy) Fill(full bool) { p.full.Store(full) }
+
+// Received returns the number of bytes that the proxy has read from clients.
+func (p *Proxy) Received() int64 { return p.received.Load() }
+
+// admit waits until the server may receive a number of bytes.
+func (p *Proxy) admit(n int) {
+	p.received.Add(int64(n))
+	if rate := p.rate.Load(); rate > 0 {
+		time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
+	}
+	for p.full.Load() {
+		time.Sleep(5 * time.Millisecond)
+	}
+}
 
 // LoseReply loses one reply: the next chunk from a client for which match returns true reaches the server, but the connection closes when the server
 // answers. A nil function matches any chunk.
@@ -98,6 +122,7 @@ func (p *Proxy) serve(client net.Conn) {
 	var doomed atomic.Bool
 	p.workers.Go(func() {
 		p.forward(client, server, func(chunk []byte) bool {
+			p.admit(len(chunk))
 			if match := p.lose.Load(); match != nil && (*match)(chunk) && p.lose.CompareAndSwap(match, nil) {
 				doomed.Store(true)
 			}

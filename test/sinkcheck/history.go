@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"iter"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -115,7 +116,7 @@ func (h *history) rows(tick int) map[int64]Row {
 	return out
 }
 
-// net returns the last change of each key in the ticks (from, to], in no order.
+// net returns the last change of each key in the ticks (from, to], in the order of the keys.
 func (h *history) net(from, to int) iter.Seq2[*connect.Change, error] {
 	last := map[int64]change{}
 	for _, c := range h.changes[h.ends[from]:h.ends[to]] {
@@ -123,7 +124,8 @@ func (h *history) net(from, to int) iter.Seq2[*connect.Change, error] {
 	}
 	return func(yield func(*connect.Change, error) bool) {
 		row := make([]record.Value, len(Columns)) // used again: who keeps it must copy
-		for _, c := range last {
+		for _, id := range slices.Sorted(maps.Keys(last)) {
+			c := last[id]
 			for i, f := range Columns {
 				row[i] = record.Value{Type: f.Type, Null: true}
 			}

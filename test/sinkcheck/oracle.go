@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/test/systems"
 )
 
-// Oracle is a seeded test of a sink on the real binary. It changes tables at random while it pauses the sinks, kills both sides and loses replies. Then it
-// reads both sides itself and requires that each row has arrived exactly or is a visible dead letter. No value may stop a sink.
+// Oracle is a seeded test of a sink on the real binary. It changes tables at random while it pauses the sinks, kills both sides, loses replies, and makes the
+// target slow or full. Then it reads both sides itself and requires that each row has arrived exactly or is a visible dead letter. No value may stop a sink.
 type Oracle struct {
 	// Options returns the options of a table's sink, such as "connector = 'mongodb', url = '...', collection = 't0'". It may create the target. The oracle
 	// adds key and commit.
@@ -39,6 +39,8 @@ type Oracle struct {
 	// Proxy, if set, is between the sinks and the target. Restart, if set, kills the target and starts it again.
 	Proxy   *proxy.Proxy
 	Restart func() error
+	// Fill makes the target stop or resume accepting writes, as when its memory or disk is full. The default is Proxy.Fill.
+	Fill func(full bool) error
 	// AddColumn, if set, adds a column to the target before ALTER TABLE adds it to the table.
 	AddColumn func(t *Table, c Column) error
 	// Tamper, if set, enables the tests of VERIFY and RESYNC. In the target of the first table, it must delete the row whose k0 is 'a', set version to -1
@@ -120,9 +122,10 @@ func (r *run) faults(round int) []func() {
 			r.alterSinks("RESUME")
 		},
 		r.node.Restart,
+		r.fullTarget,
 	}
 	if r.Proxy != nil {
-		faults = append(faults, r.Proxy.Cut, r.loseReply, r.loseReply, r.loseReply)
+		faults = append(faults, r.Proxy.Cut, r.slowTarget, r.loseReply, r.loseReply, r.loseReply)
 	}
 	if r.Restart != nil {
 		faults = append(faults, func() {

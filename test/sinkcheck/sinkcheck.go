@@ -71,6 +71,8 @@ type check struct {
 	epoch   int64
 	whole   bool // the sink can be brought up to date by all rows
 
+	interrupted *connect.Commit // of which the target has confirmed a part; the next writer resumes it
+
 	done    atomic.Int64 // tick that the target is at, at least
 	writing atomic.Int64 // to which it is being brought
 }
@@ -150,6 +152,8 @@ func (c *check) open() (connect.Sink, int) {
 			c.done.Store(int64(at))
 		case c.target.Rule == Atomic:
 			c.Fatal("the target doesn't keep the tick")
+		case c.interrupted != nil:
+			at, _ = c.history.index(c.interrupted.Previous)
 		case at > 1:
 			at -= c.rng.IntN(min(at, 5)) // the node notes it a little later
 		}
@@ -163,6 +167,11 @@ func (c *check) write(sink connect.Sink, at int) int {
 	for {
 		to := min(c.history.last(), at+1+c.rng.IntN(8))
 		commit := c.commit(at, to)
+		if c.interrupted != nil {
+			commit, c.interrupted = c.interrupted, nil
+			commit.Ledger = connect.NewLedger(commit.Ledger.Checkpoint())
+			to, _ = c.history.index(commit.Tick)
+		}
 		ctx, cancel := context.WithTimeout(c.Context(), patience)
 		killed := c.rng.IntN(4) == 0
 		if killed {
@@ -180,6 +189,9 @@ func (c *check) write(sink connect.Sink, at int) int {
 		case err != nil && !ended && !connect.IsOutage(err):
 			c.Fatalf("writing ticks %d to %d: %v", at, to, err)
 		case err != nil:
+			if commit.Ledger.Confirmed() > 0 {
+				c.interrupted = commit
+			}
 			if !ended {
 				c.Logf("ticks %d to %d: %v", at, to, err)
 			}
@@ -198,7 +210,7 @@ func (c *check) write(sink connect.Sink, at int) int {
 
 func (c *check) commit(from, to int) *connect.Commit {
 	out := &connect.Commit{
-		Tick: c.history.tick(to), Previous: c.history.tick(from), Changes: c.history.net(from, to),
+		Tick: c.history.tick(to), Previous: c.history.tick(from), Changes: c.history.net(from, to), Ledger: connect.NewLedger(connect.Checkpoint{}),
 		Refuse: func(ch *connect.Change, reason error) error {
 			c.Errorf("a row is refused: %v: %v", ch.Row[0].Int, reason)
 			return nil

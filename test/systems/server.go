@@ -119,6 +119,24 @@ func (s *Server) Kill() error {
 	return os.RemoveAll(file)
 }
 
+// Freeze stops or continues all processes of a server that Start has returned.
+func (s *Server) Freeze(frozen bool) error {
+	content, err := os.ReadFile(filepath.Join(s.dir, "supervisor"))
+	var supervisor int
+	if err == nil {
+		_, err = fmt.Sscan(string(content), &supervisor)
+	}
+	if err != nil {
+		return err
+	}
+	for _, pid := range processTree(supervisor) {
+		if !frozen {
+			_ = syscall.Kill(pid, syscall.SIGCONT) // the process may have exited
+		}
+	}
+	return nil
+}
+
 // Restart kills the server if it is running, and starts it again with the same data and ports.
 func (s *Server) Restart() error {
 	if err := s.Kill(); err != nil {
