@@ -3,6 +3,7 @@ package s3_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/proxy"
 	"github.com/millrace/millrace/test/s3test"
+	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/systems"
 )
 
@@ -104,7 +106,7 @@ func (o *oracle) change() {
 
 // disturb injects a fault. The first steps try each kind once.
 func (o *oracle) disturb(step int) {
-	const kinds = 8
+	const kinds = 9
 	if step >= kinds {
 		step = o.random.IntN(kinds)
 	}
@@ -141,6 +143,20 @@ func (o *oracle) disturb(step int) {
 		o.change()
 		o.node.SQL("ALTER SINK to_%s RESUME", sink)
 		o.node.SQL("ALTER STREAM from_%s RESUME", source)
+	case 8: // the store accepts nothing, and then receives the backlog slowly
+		o.proxy.Fill(true)
+		o.change()
+		sinkcheck.AwaitLag(o.T, o.node)
+		o.proxy.Throttle(200_000)
+		o.proxy.Fill(false)
+		before := o.proxy.Received()
+		process.Eventually(o.T, func() error {
+			if o.change(); o.proxy.Received() < before+100_000 {
+				return errors.New("the sinks have not resumed")
+			}
+			return nil
+		})
+		o.proxy.Throttle(0)
 	}
 }
 
