@@ -23,12 +23,12 @@ import (
 // CatalogOptions are the connection options for an Iceberg REST catalog.
 var CatalogOptions = []connect.Option{
 	{Name: "catalog_url", Aliases: []string{"catalog.uri", "catalog_uri"}, Help: "the address of an Iceberg REST catalog, such as https://catalog:8181/api/catalog"},
-	{Name: "catalog_warehouse", Aliases: []string{"warehouse"}, Help: "the warehouse in that catalog"},
-	{Name: "catalog_token", Aliases: []string{"catalog.token"}, Secret: true, Help: "a bearer token for the catalog"},
-	{Name: "catalog_client_id", Help: "the OAuth 2.0 client that obtains tokens for the catalog"},
-	{Name: "catalog_client_secret", Secret: true, Help: "the secret of that client"},
-	{Name: "catalog_scope", Aliases: []string{"catalog.scope"}, Default: "catalog", Help: "the OAuth 2.0 scope"},
-	{Name: "catalog_token_url", Help: "the OAuth 2.0 token endpoint, if it is not the catalog's own"},
+	{Name: "catalog_warehouse", Aliases: []string{"warehouse"}, Unused: connect.UnusedWithout("catalog_url"), Help: "the warehouse in that catalog"},
+	{Name: "catalog_token", Aliases: []string{"catalog.token"}, Secret: true, Unused: connect.UnusedWithout("catalog_url"), Help: "a bearer token for the catalog"},
+	{Name: "catalog_client_id", Unused: connect.UnusedWithout("catalog_url"), Help: "the OAuth 2.0 client that obtains tokens for the catalog"},
+	{Name: "catalog_client_secret", Secret: true, Unused: connect.UnusedWithout("catalog_url"), Help: "the secret of that client"},
+	{Name: "catalog_scope", Aliases: []string{"catalog.scope"}, Default: "catalog", Unused: connect.UnusedWithout("catalog_client_id"), Help: "the OAuth 2.0 scope"},
+	{Name: "catalog_token_url", Unused: connect.UnusedWithout("catalog_client_id"), Help: "the OAuth 2.0 token endpoint, if it is not the catalog's own"},
 	{Name: "ca", Aliases: []string{"ca_certificate"}, Help: "the CA certificates (PEM) of the S3 server and the catalog, if the system does not trust them"},
 }
 

@@ -85,9 +85,6 @@ func OpenSink(ctx context.Context, spec connect.SinkSpec, open Opener) (connect.
 	if format == "parquet" {
 		s.notices = roundingNotice(spec)
 	}
-	if o := spec.Options; o.Int("keep_snapshots") != defaultSnapshots || !o.Bool("compact") {
-		s.notices = append(s.notices, "keep_snapshots and compact have no effect without format = 'iceberg'")
-	}
 	return s, nil
 }
 

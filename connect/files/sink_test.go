@@ -293,3 +293,13 @@ func BenchmarkSink(b *testing.B) {
 		})
 	}
 }
+
+func TestOptionsOfOtherFormats(t *testing.T) {
+	for format, warns := range map[string]bool{"json": true, "iceberg": false} {
+		for _, option := range []string{"keep_snapshots", "compact", "round_numeric"} {
+			if got := sinkSpec(t, nil, map[string]string{"format": format}).Options.Warning(option); (got != "") != warns {
+				t.Errorf("%s with %s: %q", option, format, got)
+			}
+		}
+	}
+}

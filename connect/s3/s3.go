@@ -33,7 +33,7 @@ func Connector() *connect.Connector {
 			{Name: "bucket", Aliases: []string{"s3.bucket", "s3.bucket_name"}, Help: "the bucket; otherwise path must begin with it: 's3://bucket/prefix'"},
 			{Name: "access_key", Aliases: []string{"user", "s3.access.key", "s3.credentials.access", "access_key_id"}, Help: "the access key ID; without it, requests are unsigned, which public buckets allow"},
 			{Name: "secret_key", Aliases: []string{"password", "s3.secret.key", "s3.credentials.secret", "secret_access_key"}, Secret: true, Help: "the secret access key"},
-			{Name: "session_token", Secret: true, Help: "the session token of temporary credentials"},
+			{Name: "session_token", Secret: true, Unused: connect.UnusedWithout("access_key"), Help: "the session token of temporary credentials"},
 			{Name: "address_style", Choices: []string{"auto", "path", "host"}, Default: "auto", Help: "whether the bucket name goes in the host name or the path; auto uses host for Amazon S3 and path elsewhere"},
 		}, files.CatalogOptions...),
 		Source: files.SourceOptions,
