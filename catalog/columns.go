@@ -82,6 +82,9 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	def := editStream(a.st.Streams[at])
 	uniques := def.Uniques
 	def.Stream = next
+	if next.MaxAheadUs != old.MaxAheadUs && a.cmd.Version > version20086f11 {
+		def.MaxAheadSince = a.st.NextObjectId
+	}
 	for _, ch := range c.Changes {
 		if ch.GetRename() != "" {
 			if err := a.renameInKeys(def, ch.Column, ch.GetRename()); err != nil {
@@ -437,8 +440,7 @@ func (a *application) moveReaders(old object, to *internalv1.ViewDef) {
 
 // allowAltitudes lets the records of a new schema have altitudes in GeoJSON, once all nodes decode them.
 func (a *application) allowAltitudes(reading *millracev1.Reading, columns []*millracev1.Column) {
-	hasGeometry := func(c *millracev1.Column) bool { return strings.Contains(c.Type+c.Declared, "geometry") }
-	if a.cmd.Version > version20086f11 && reading != nil && slices.ContainsFunc(columns, hasGeometry) {
+	if a.cmd.Version > version20086f11 && reading != nil && record.HasGeometry(columns) {
 		reading.Altitudes = true
 	}
 }

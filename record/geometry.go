@@ -1,12 +1,19 @@
 package record
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/geometry"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
+
+// HasGeometry reports whether a column is a geometry, or an array or row that may contain one.
+func HasGeometry(columns []*millracev1.Column) bool {
+	return slices.ContainsFunc(columns, func(c *millracev1.Column) bool { return strings.Contains(c.Type+c.Declared, "geometry") })
+}
 
 var errAltitude = fault.SQL(fault.Unsupported, "0A000", "the decoding rules of this stream or table reject GeoJSON with an altitude; ALTER ... SET (reading = 3) accepts it in later records")
 

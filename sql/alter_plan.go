@@ -352,8 +352,10 @@ func ChangedReading(s *syntax.AlterColumns, obj *Object) (*millracev1.Reading, e
 		return nil, nil
 	}
 	r, err := s.Src.Reading(obj.Stream.Reading, s.Options)
+	// The catalog allows altitudes in each new schema, so stating the version again is a change for an older stream.
+	restated := r != nil && !r.Altitudes && record.HasGeometry(obj.Stream.Columns) && slices.ContainsFunc(s.Options, func(o syntax.Option) bool { return o.Name == "reading" })
 	switch {
-	case err != nil || proto.Equal(r, obj.Stream.Reading):
+	case err != nil || proto.Equal(r, obj.Stream.Reading) && !restated:
 		return nil, err
 	case r == nil:
 		return &millracev1.Reading{Version: record.ReadingExact}, nil

@@ -1622,7 +1622,8 @@ type StreamDef struct {
 	ChangelogOf        uint64                 `protobuf:"varint,15,opt,name=changelog_of,json=changelogOf,proto3" json:"changelog_of,omitempty"`                                                                                               // ID of the materialized view or table whose changes the cluster appends to this stream
 	Widening           *TableWidening         `protobuf:"bytes,160,opt,name=widening,proto3" json:"widening,omitempty"`                                                                                                                        // of a table; absent if it has never been fenced
 	LaterFunctions     []*LaterFunction       `protobuf:"bytes,170,rep,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"`
-	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"` // of a table: its log is compacted up to this tick, whatever its size
+	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"`            // of a table: its log is compacted up to this tick, whatever its size
+	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"` // the views with lower IDs were created before max_ahead last changed
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1779,6 +1780,13 @@ func (x *StreamDef) GetLaterFunctions() []*LaterFunction {
 func (x *StreamDef) GetVacuumTick() uint64 {
 	if x != nil {
 		return x.VacuumTick
+	}
+	return 0
+}
+
+func (x *StreamDef) GetMaxAheadSince() uint64 {
+	if x != nil {
+		return x.MaxAheadSince
 	}
 	return 0
 }
@@ -3424,7 +3432,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xf5\b\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\x9e\t\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
 	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x10\n" +
@@ -3449,7 +3457,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\bwidening\x18\xa0\x01 \x01(\v2#.millrace.internal.v1.TableWideningR\bwidening\x12M\n" +
 	"\x0flater_functions\x18\xaa\x01 \x03(\v2#.millrace.internal.v1.LaterFunctionR\x0elaterFunctions\x12 \n" +
 	"\vvacuum_tick\x18\xab\x01 \x01(\x04R\n" +
-	"vacuumTick\x1a:\n" +
+	"vacuumTick\x12'\n" +
+	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

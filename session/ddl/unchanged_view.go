@@ -53,6 +53,8 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 		!slices.EqualFunc(old.DependsOn, def.DependsOn, func(was, is uint64) bool { return c.Newest(was) == is }),
 		!slices.EqualFunc(old.Columns, def.Columns, func(a, b *millracev1.Column) bool { return a.Name == b.Name }):
 		return false
+	case slices.ContainsFunc(def.DependsOn, func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > old.Id }):
+		return false // the new bound also applies to the watermark of earlier records
 	case bytes.Equal(old.Plan, def.Plan):
 		return true
 	case !samePlainViews(c, old, def):

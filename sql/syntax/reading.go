@@ -16,6 +16,7 @@ var readingOptions = []string{"reading", "time_unit", "date_order"}
 // older nodes know such a stream.
 func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1.Reading, error) {
 	r := &millracev1.Reading{TimeUnit: old.GetTimeUnit(), DateOrder: old.GetDateOrder(), AvroReader: old.GetAvroReader(), AvroWriter: old.GetAvroWriter()}
+	r.Altitudes = old.GetAltitudes()
 	version, at := record.ReadingVersion(old), -1
 	for _, o := range options {
 		switch o.Name {
