@@ -77,12 +77,29 @@ func (a *analyzer) viewQuery(obj *Object) (*tree.Query, error) {
 		return nil, fault.New(fault.Corrupted, "view %q has %d columns, but its query returns %d", obj.Name, len(obj.Columns), len(q.Outs))
 	}
 	if err == nil && v.Barrier {
-		// No rewrite moves a condition or a join into a shared query, so the reader's expressions see only the rows of the view.
-		barrier := &cteScope{bound: q, shared: a.NewShared(q.Rel)}
-		barrier.shared.Name, barrier.shared.Cols = obj.Name, tree.Unique(q.IDs())
-		q.Rel, q.Outs, err = a.useShared(barrier)
+		a.putBehindBarrier(q, obj.Name)
 	}
 	return q, err
+}
+
+// putBehindBarrier makes a view's query a shared one. No rewrite moves a condition or a join into a shared query, so the reader's expressions see only
+// the rows of the view.
+func (a *analyzer) putBehindBarrier(q *tree.Query, name string) {
+	def := a.NewShared(q.Rel)
+	cols := q.IDs()
+	for _, id := range q.IDs() { // windows above the view need the watermark of its event time
+		if mark := a.Cols.Of(id).Mark; slices.Contains(def.Cols, mark) {
+			cols = append(cols, mark)
+		}
+	}
+	def.Name, def.Cols = name, tree.Unique(cols)
+	q.Rel = a.Use(def)
+	for i, o := range q.Outs {
+		q.Outs[i].ID = q.Rel.Shared.Cols[slices.Index(def.Cols, o.ID)]
+		if at := slices.Index(def.Cols, a.Cols.Of(o.ID).Mark); at >= 0 {
+			a.Cols.Of(q.Outs[i].ID).Mark = q.Rel.Shared.Cols[at]
+		}
+	}
 }
 
 // Former is an object as the text of a view means it, though it was renamed or got more columns since.

@@ -56,6 +56,11 @@ func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Ou
 			return nil
 		}
 		told = true
+		if len(tables) == 0 {
+			if err := out.Notice("01000", "FOR UPDATE or FOR SHARE has no effect: only the rows of tables that FROM names directly are locked"); err != nil {
+				return err
+			}
+		}
 		return out.Schema(p.Output[:own])
 	}
 	err = wr.engine.gateway.Query(ctx, p, l, func(d *record.Delta) error {

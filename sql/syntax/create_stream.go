@@ -94,6 +94,9 @@ func (c *cursor) createStream() (*CreateStream, error) {
 	if err := s.fillRaw(); err != nil {
 		return nil, err
 	}
+	if s.Watermark == nil && s.Made == nil && slices.ContainsFunc(s.Options, func(o Option) bool { return o.Name == "idle" }) {
+		c.src.noEffect(s.From, misleading, "the option idle", "the stream has no WATERMARK")
+	}
 	return s, c.finish()
 }
 
