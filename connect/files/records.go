@@ -285,8 +285,13 @@ func newCSVRecords(lines *datafile.Lines, names *datafile.ColumnNames, spec file
 		return nil, err
 	}
 	var out []byte
+	layout := rows.Layout()
 	return &textRecords{read: func() ([]byte, int64, error) {
 		fields, line, err := rows.Next()
+		if errors.Is(err, io.EOF) && layout.DataAbove { // reported last, because stored positions count the records after the header
+			layout.DataAbove = false
+			return nil, layout.Header, &datafile.LineError{Err: fmt.Errorf("the %d rows above this header were not read; move the header to the top", layout.Titles)}
+		}
 		if err != nil {
 			return nil, line, err
 		}

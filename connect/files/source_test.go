@@ -103,6 +103,7 @@ func TestSourceFiles(t *testing.T) {
 		"f.parquet":           []byte("PAR1, but not really"),
 		"g.csv":               []byte("no,columns\n1,2\n"),
 		"h/v=a%2Fb/x.json":    []byte(`{"id":10}` + "\n" + `{"id":11,"v":"own"}`),
+		"sorted.csv":          []byte("20,a\n21,b\nid,v\n22,c\n"),
 		"_SUCCESS":            []byte("x"),
 		"i.json.tmp":          []byte("x"),
 		".hidden/j.json":      []byte("x"),
@@ -119,6 +120,7 @@ func TestSourceFiles(t *testing.T) {
 		"memory://bucket/out/e.json.gz, after 0 records: unexpected EOF",
 		"memory://bucket/out/f.parquet, after 0 records: ", "memory://bucket/out/g.csv, after 0 records: line 1: the first line must name the columns",
 		`{"v":"a/b","id":10}`, `{"id":11,"v":"own"}`,
+		`{"id":22,"v":"c"}`, "memory://bucket/out/sorted.csv, line 3: the 2 rows above this header were not read",
 	}
 	if !slices.EqualFunc(in.committed, want, strings.HasPrefix) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(in.committed, "\n"), strings.Join(want, "\n"))
