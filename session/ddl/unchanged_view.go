@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
@@ -55,7 +57,7 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 		return false
 	case slices.ContainsFunc(def.DependsOn, func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > old.Id }):
 		return false // the new bound also applies to the watermark of earlier records
-	case bytes.Equal(old.Plan, def.Plan):
+	case samePlan(old.Plan, def.Plan):
 		return true
 	case !samePlainViews(c, old, def):
 		return false
@@ -69,6 +71,17 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 	}
 	is, err := sql.Meaning(&sql.Object{Name: def.Name, Text: def.Sql, Columns: view.Columns, DependsOn: def.DependsOn}, names)
 	return err == nil && bytes.Equal(was, is)
+}
+
+// samePlan compares two encoded plans without the types that are only reported to clients, which earlier releases did not store.
+func samePlan(a, b []byte) bool {
+	p, err := plan.Unmarshal(a)
+	q, other := plan.Unmarshal(b)
+	if err != nil || other != nil {
+		return false
+	}
+	p.Reported, q.Reported = nil, nil
+	return reflect.DeepEqual(p, q)
 }
 
 // samePlainViews reports whether the plain views that a view reads are known to have the definitions that it was planned with.
