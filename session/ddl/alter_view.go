@@ -61,6 +61,9 @@ func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out
 		if err != nil {
 			return err
 		}
+		if err := ex.warnOfTemporalBackfill(ctx, view.Name, view.Plan, out); err != nil {
+			return err
+		}
 		return ex.describeReplacement(ctx, res.ObjectId, out)
 	})
 }

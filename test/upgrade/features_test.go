@@ -5,6 +5,8 @@ var newFeatures = []string{
 	"CREATE VIEW guarded WITH (security_barrier) AS SELECT a FROM added",
 	"ALTER VIEW unguarded SET (security_barrier)",
 	"CREATE MATERIALIZED VIEW flat AS SELECT ST_Force2D(ST_Point(a, a)) FROM added",
+	"CREATE RECURSIVE VIEW counted (n) AS SELECT 1",
+	"CREATE VIEW preceding_rows AS SELECT l.a FROM added l ASOF JOIN (SELECT a FROM added) r ON l.a > r.a",
 }
 
 // featureSetup creates the objects that newFeatures uses. The previous release accepts it.
