@@ -209,6 +209,8 @@ func markedBy(r *tree.Rel, mark int) (found *tree.Rel) {
 	eachRel(r, func(r *tree.Rel) {
 		if r.Kind == tree.RelScan && r.Scan.Mark == mark {
 			found = r
+		} else if r.Kind == tree.RelShared && slices.Contains(r.Shared.Cols, mark) {
+			found = markedBy(r.Shared.Def.Rel, r.Shared.Def.Cols[slices.Index(r.Shared.Cols, mark)])
 		}
 	})
 	return found
@@ -223,7 +225,7 @@ func (a *analyzer) checkLate(f *syntax.FromItem, obj *Object, l *lateInput) erro
 		case r.Kind == tree.RelScan:
 			scans++
 		case r.Kind == tree.RelShared:
-			err = a.Src.Unsupported(f.NameAt, "", "late_records is not supported for %q, because the input of its windows is also read elsewhere in the view", f.Name)
+			err = a.Src.Unsupported(f.NameAt, "", "late_records is not supported for %q, because the input of its windows is also read elsewhere in the view, or has a security barrier", f.Name)
 		case r.Kind == tree.RelTemporal && !r.Temporal.ByTime && !a.Live:
 			err = a.Src.Unsupported(f.NameAt, "use it in a materialized view", "late_records is not supported for %q in an ad-hoc query, because its windows read a processing-time temporal join", f.Name)
 		}
