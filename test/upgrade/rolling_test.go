@@ -95,7 +95,12 @@ func TestRollingUpgrade(t *testing.T) {
 // checkMixed checks that a cluster of both releases rejects every new feature, and accepts the old ones through either release.
 func checkMixed(t *testing.T, upgraded, old *process.Node, prefix string) {
 	t.Helper()
-	for _, statement := range newFeatures {
+	// These would need a server after the upgrade, so they are not among newFeatures.
+	connections := []string{
+		"CREATE CONNECTION tenants WITH (type = 'prometheus', url = 'http://127.0.0.1:1', tenant = 'a')",
+		"CREATE CONNECTION brokers WITH (type = 'rabbitmq', url = 'amqp://127.0.0.1:1,amqp://127.0.0.1:2')",
+	}
+	for _, statement := range slices.Concat(newFeatures, connections) {
 		if _, err := upgraded.Try(statement); !strings.Contains(fmt.Sprint(err), "until all nodes are upgraded") {
 			t.Errorf("%s in a mixed cluster: %v", statement, err)
 		}
