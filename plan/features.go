@@ -52,7 +52,8 @@ func newFeature(v reflect.Value, known map[string]bool) string {
 
 // newField is newFeature for a struct.
 func newField(v reflect.Value, known map[string]bool) string {
-	if e, ok := reflect.TypeAssert[Expr](v); ok && e.Kind == ExprCall && e.isNewOverload(known) {
+	e, _ := reflect.TypeAssert[Expr](v)
+	if e.Kind == ExprCall && e.isNewOverload(known) {
 		return fmt.Sprintf("the function %q", strings.TrimSuffix(e.Func, revision))
 	}
 	for i := range v.NumField() {
@@ -64,7 +65,8 @@ func newField(v reflect.Value, known map[string]bool) string {
 		if !known["field "+v.Type().Name()+"."+f.Name] {
 			return fmt.Sprintf("the plan option %q", key)
 		}
-		if name, ok := reflect.TypeAssert[string](value); ok && (f.Name == "Func" || v.Type() == reflect.TypeFor[WindowFunc]()) {
+		// A JavaScript call has the name that the user gave the function.
+		if name, ok := reflect.TypeAssert[string](value); ok && e.Kind != ExprJavaScript && (f.Name == "Func" || v.Type() == reflect.TypeFor[WindowFunc]()) {
 			// A cast has the revision without a name.
 			if name, _ = Plain(name); name != "" && !known["name "+name] {
 				return fmt.Sprintf("the function %q", name)
