@@ -209,14 +209,14 @@ func (o Options) Has(name string) bool {
 }
 
 // brokerParameters matches the url of a broker with query parameters, which configure other clients.
-var brokerParameters = regexp.MustCompile(`^(amqp|mqtt|nats|redis|tcp|ssl|tls)[a-z+]*://[^?]*\?.`)
+var brokerParameters = regexp.MustCompile(`^(amqp|mqtt|nats|redis|tls)[a-z+]*://[^?]*\?.`)
 
 // Warning returns the warning for an option that was given but has no effect, or an empty string.
 func (o Options) Warning(name string) string {
 	if s := OptionNamed(o.specs, name); s != nil && s.Unused != nil && s.Unused(o) != "" {
 		return fmt.Sprintf("option %s has no effect: %s", s.Name, s.Unused(o))
 	}
-	if name == "url" && brokerParameters.MatchString(o.Text(name)) {
+	if name == "url" && brokerParameters.MatchString(o.values[name]) {
 		return "the parameters after the question mark in option url have no effect; use the connector's options instead"
 	}
 	return ""

@@ -45,3 +45,17 @@ func TestParseServer(t *testing.T) {
 		}
 	}
 }
+
+func TestURLParametersWarn(t *testing.T) {
+	list := []Option{{Name: "url", Kind: List}}
+	for _, c := range []struct {
+		specs []Option
+		url   string
+		warns bool
+	}{{ServerOptions(""), "amqp://mq/shop?heartbeat=5", true}, {ServerOptions(""), "https://hook/?key=1", false}, {list, "a:9092,b:9092", false}} {
+		o, err := ParseOptions(c.specs, map[string]string{"url": c.url})
+		if err != nil || (o.Warning("url") != "") != c.warns {
+			t.Errorf("%s: got %q, %v", c.url, o.Warning("url"), err)
+		}
+	}
+}
