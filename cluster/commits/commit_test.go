@@ -18,15 +18,17 @@ import (
 )
 
 // hungPeer is a node that takes calls and answers none.
-type hungPeer struct {
-	grpc.ClientConnInterface
-}
+type hungPeer struct{}
 
 func (p hungPeer) Conn(ids.NodeID) (grpc.ClientConnInterface, error) { return p, nil }
 
 func (hungPeer) Invoke(ctx context.Context, _ string, _, _ any, _ ...grpc.CallOption) error {
 	<-ctx.Done()
 	return status.FromContextError(ctx.Err()).Err()
+}
+
+func (p hungPeer) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	return nil, p.Invoke(ctx, method, nil, nil)
 }
 
 // TestHungNode: a transaction is tried again when a partition's node hangs, at once where another has taken its place, and doesn't end with a deadline that isn't
@@ -41,6 +43,7 @@ func TestHungNode(t *testing.T) {
 				State:   func() *internalv1.ClusterState { mu.Lock(); defer mu.Unlock(); return state },
 				Changed: func() <-chan struct{} { mu.Lock(); defer mu.Unlock(); return changed },
 			})
+			s.ctx = t.Context() // ends the relay
 			begun, want := time.Now(), prepareTime
 			if moves {
 				want = time.Second
