@@ -73,14 +73,14 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 	return err == nil && bytes.Equal(was, is)
 }
 
-// samePlan compares two encoded plans without the types that are only reported to clients, which earlier releases did not store.
+// samePlan compares two encoded plans without the fields that depend only on the release that planned them.
 func samePlan(a, b []byte) bool {
 	p, err := plan.Unmarshal(a)
 	q, other := plan.Unmarshal(b)
 	if err != nil || other != nil {
 		return false
 	}
-	p.Reported, q.Reported = nil, nil
+	q.Reported, q.Revision = p.Reported, p.Revision
 	return reflect.DeepEqual(p, q)
 }
 
