@@ -25,6 +25,9 @@ func (ex *Executor) keepUnchanged(ctx context.Context, def *internalv1.ViewDef) 
 	}
 	c := ex.catalog.Snapshot()
 	o := c.ByName[def.Name]
+	if o != nil && o.Kind == syntax.ObjectAlert && def.Alert != nil && samePlan(c.Views[ids.StreamID(o.ID)].Plan, def.Plan) {
+		def.Plan = c.Views[ids.StreamID(o.ID)].Plan // the catalog updates an alert in place if its plan is identical
+	}
 	if o == nil || o.Kind != syntax.ObjectView || def.Alert != nil {
 		return nil, nil
 	}
