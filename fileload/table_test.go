@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/leaks"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -99,7 +99,7 @@ func describe(t *testing.T, files []File, o Options, out io.Writer) error {
 		return err
 	}
 	statement := table.Statement("s")
-	if _, err := syntax.Parse(statement); err != nil {
+	if _, err := parser.Parse(statement); err != nil {
 		t.Errorf("%s: %v", statement, err)
 	}
 	fmt.Fprintln(out, statement)

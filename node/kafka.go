@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/server/kafka"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 // composeKafka creates the Kafka server, and the links on which other nodes reach it.
@@ -55,7 +55,7 @@ func (n *Node) composeKafka() (err error) {
 
 // runAsClient runs statements with the privileges of the client of ctx.
 func runAsClient(ctx context.Context, sessions *session.Server, text string) error {
-	parsed, err := syntax.Parse(text)
+	parsed, err := parser.Parse(text)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 // startMember runs a node in this process until the test ends.
@@ -50,7 +50,7 @@ func startMember(t *testing.T, change func(*Config)) *Node {
 // runIn runs a statement in a session.
 func runIn(t *testing.T, s *session.Session, text string, take func(*record.Delta)) {
 	t.Helper()
-	parsed, err := syntax.Parse(text)
+	parsed, err := parser.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}

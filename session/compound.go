@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -45,7 +46,7 @@ func (s *Session) insertCall(ctx context.Context, st *syntax.InsertCall, out res
 		return "", err
 	}
 	text := "SELECT " + st.Items + " FROM (SELECT " + row + "::" + resolve.Quote(st.Of) + " AS " + resolve.Quote(st.Row) + ", " + detail + "::text AS " + resolve.Quote(st.Detail) + ") AS " + resolve.Quote(st.Name)
-	list, err := syntax.Parse(text)
+	list, err := parser.Parse(text)
 	if err != nil {
 		return "", err
 	}

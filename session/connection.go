@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -278,7 +279,7 @@ func (s *Session) Meaning() syntax.Names { return s.names }
 // Parse splits a text into statements, which must not be modified. If runs is set, constants may be replaced by bound parameters. cut is called for
 // each truncated name.
 func (s *Session) Parse(text string, runs bool, cut func(name, left string)) ([]syntax.Statement, error) {
-	parser := &syntax.Parser{Database: s.startup.Database, Known: s.srv.known, Names: s.names, Cut: cut}
+	parser := &parser.Parser{Database: s.startup.Database, Known: s.srv.known, Names: s.names, Cut: cut}
 	if runs {
 		return s.srv.cfg.Statements.ParseToRun(parser, text)
 	}

@@ -16,12 +16,13 @@ import (
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // MakeInternal runs the CREATE TABLE of an internal table, unless the table exists. It fails with Exists if a user's object has the name.
 func (srv *Server) MakeInternal(ctx context.Context, text string) error {
-	statements, err := syntax.Parse(text)
+	statements, err := parser.Parse(text)
 	if err != nil {
 		return err
 	}
@@ -46,7 +47,7 @@ func (srv *Server) MakeInternal(ctx context.Context, text string) error {
 
 // MakeInternalStream is MakeInternal for a stream.
 func (srv *Server) MakeInternalStream(ctx context.Context, text string) error {
-	parsed, err := syntax.Parse(text)
+	parsed, err := parser.Parse(text)
 	if err != nil {
 		return err
 	}
@@ -65,7 +66,7 @@ func (srv *Server) MakeInternalStream(ctx context.Context, text string) error {
 
 // OwnSQL runs a statement with parameters as the node, which may change internal tables. row, unless it is nil, receives each result row.
 func (srv *Server) OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error) {
-	parsed, err := syntax.Parse(text)
+	parsed, err := parser.Parse(text)
 	if err != nil {
 		return "", err
 	}
@@ -102,7 +103,7 @@ func (srv *Server) FindKey(ctx context.Context, log *millracev1.Stream, keys *re
 
 // QueryAsNode runs a query with the privileges of the node, at a tick no older than seen.
 func (srv *Server) QueryAsNode(ctx context.Context, seen ids.Tick, query string, out result.Output) error {
-	parsed, err := syntax.Parse(query)
+	parsed, err := parser.Parse(query)
 	if err != nil {
 		return err
 	}

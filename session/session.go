@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/session/roles"
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -100,7 +101,7 @@ func (s *Session) Seen() ids.Tick { return s.reader.Seen }
 // ParseRequest parses the text of a gRPC request.
 func (s *Session) ParseRequest(text string) ([]syntax.Statement, error) {
 	began := time.Now()
-	statements, err := s.srv.cfg.Statements.ParseToRun(&syntax.Parser{Known: s.srv.known, Names: s.names}, text)
+	statements, err := s.srv.cfg.Statements.ParseToRun(&parser.Parser{Known: s.srv.known, Names: s.names}, text)
 	if err != nil {
 		s.srv.cfg.Metrics.Statement(s.protocol, kindUnparsed, began, err)
 	}

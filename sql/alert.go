@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -129,7 +130,7 @@ func (x *alertQuery) thresholds() error {
 	*at = tree.Extend(tree.Filter(in, stays...), tree.Item{ID: x.On, Node: on})
 
 	src, place := x.Statement.Until.Within(x.Statement.Src)
-	e, err := syntax.ParseExpression(src, place, "condition of until")
+	e, err := convert.Expression(src, place, "condition of until")
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -139,7 +140,7 @@ func (k *KeyChange) primary(a *syntax.ColumnAction, o *Object) ([]syntax.UniqueD
 
 // declaresKey tells whether the statement that made a table has a PRIMARY KEY: without one an identity column is the key.
 func declaresKey(o *Object) bool {
-	list, err := syntax.Parse(o.Text)
+	list, err := parser.Parse(o.Text)
 	if err != nil || len(list) != 1 {
 		return true
 	}

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/syntax"
-	"google.golang.org/protobuf/proto"
 )
 
 // ColumnChange is what is to happen to a column; one of the fields below Lenient is set.
@@ -153,7 +155,7 @@ func (x *alteration) action(a syntax.ColumnAction) error {
 		return nil
 	case syntax.ActionSetDefault:
 		f := x.columns[at]
-		text := x.s.Src.Kept(a.Expr)
+		text := convert.StoredExpression(x.s.Src, a.Expr)
 		_, err = bindDefault(x.s.Src, a.Expr, syntax.ColumnDef{Name: f.Name, Type: f.Type, Limit: f.Declared})
 		text = syntax.KeptDefault(text, f.Type, false) // which is right for all
 		ch.Default = &text

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -47,7 +48,7 @@ func (a *analyzer) changelog(f *syntax.FromItem, of *Object) (*tree.Rel, []scope
 
 // ChangelogStream returns the definition of a stream for the changes of a relation. columns are the relation's.
 func ChangelogStream(name string, of *Object, columns []*millracev1.Column) (*millracev1.Stream, error) {
-	parsed, err := syntax.Parse("CREATE STREAM changes (" + ChangelogOp + " SMALLINT, " + ChangelogTime + " TIMESTAMPTZ, " + ChangelogRowID + " BIGINT)")
+	parsed, err := parser.Parse("CREATE STREAM changes (" + ChangelogOp + " SMALLINT, " + ChangelogTime + " TIMESTAMPTZ, " + ChangelogRowID + " BIGINT)")
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -49,7 +50,7 @@ func valueOfDefault(obj *Object, i, pos int) (*tree.Node, error) {
 
 // bindDefault checks the expression of DEFAULT of a column.
 func bindDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) (*tree.Node, error) {
-	e, err := syntax.ParseExpression(src, s, "a DEFAULT expression")
+	e, err := convert.Expression(src, s, "a DEFAULT expression")
 	if err != nil {
 		return nil, err
 	}
@@ -78,14 +79,14 @@ func bindDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) (*tree
 
 // keptDefault is the text of a column's DEFAULT as it is kept. A literal of an enum is kept without the type's name, which may change.
 func keptDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) string {
-	if e, err := syntax.ParseExpression(src, s, "a DEFAULT expression"); err == nil && col.Limit.Enum != nil {
+	if e, err := convert.Expression(src, s, "a DEFAULT expression"); err == nil && col.Limit.Enum != nil {
 		if cast, ok := e.(*syntax.CastTo); ok && (cast.Of != nil || toOwnEnum(cast, col.Limit)) {
 			if l, ok := cast.Arg.(*syntax.Constant); ok && l.Kind == syntax.LitString {
 				return syntax.LiteralText(l.Text)
 			}
 		}
 	}
-	return src.Kept(s)
+	return convert.StoredExpression(src, s)
 }
 
 // toOwnEnum tells whether a cast is to the enum that a column is of, which takes the value anyway.

@@ -8,6 +8,7 @@ import (
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -180,7 +181,7 @@ func (o *Object) CurrentText() string {
 	if len(renamed) == 0 {
 		return o.Text
 	}
-	text, err := syntax.ReplaceRelations(o.Text, renamed)
+	text, err := parser.ReplaceRelations(o.Text, renamed)
 	if err != nil {
 		return o.Text // whoever parses it reports the error
 	}
@@ -206,7 +207,7 @@ func viewDefinition(o *Object) (string, error) {
 }
 
 func viewOf(text string) (*syntax.CreateView, error) {
-	all, err := syntax.Parse(text)
+	all, err := parser.Parse(text)
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +263,7 @@ func alertDefinition(o *Object) (string, error) {
 }
 
 func parseAlert(text string) (*syntax.CreateAlert, error) {
-	all, err := syntax.Parse(text)
+	all, err := parser.Parse(text)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -43,7 +44,7 @@ func TestDefinition(t *testing.T) {
 // definedBy is the stream or table that a statement makes.
 func definedBy(t *testing.T, text string) *Object {
 	t.Helper()
-	all, err := syntax.Parse(text)
+	all, err := parser.Parse(text)
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -206,7 +207,7 @@ func BenchmarkPlanSelect(b *testing.B) {
 	m := fuzzCatalog()
 	b.ReportAllocs()
 	for b.Loop() {
-		stmts, err := syntax.Parse(text)
+		stmts, err := parser.Parse(text)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -54,7 +55,7 @@ func PlanGenerated(obj *Object) (*Generated, error) {
 // generatedValue binds the expression of a generated column over the row's columns in r.
 func generatedValue(r *rowScope, f record.Field, text string) (*tree.Node, error) {
 	src := r.a.Src.Again(text)
-	e, err := syntax.ParseExpression(src, syntax.Span{To: len(text)}, "the expression of a generated column")
+	e, err := convert.Expression(src, syntax.Span{To: len(text)}, "the expression of a generated column")
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -57,7 +58,7 @@ func TestPrivileges(t *testing.T) {
 		{"DELETE FROM t RETURNING *", "t: SELECT, DELETE"},
 		{"TRUNCATE t", "t: TRUNCATE"},
 	} {
-		parsed, err := syntax.Parse(c.statement)
+		parsed, err := parser.Parse(c.statement)
 		if err != nil {
 			t.Fatal(c.statement, err)
 		}

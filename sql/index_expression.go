@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -29,7 +30,7 @@ func IndexExpressions(s *syntax.CreateIndex, c Catalog) (*syntax.CreateIndex, []
 	var made []*millracev1.Column
 	next := 1
 	for _, e := range s.Exprs {
-		text := syntax.PlainNames(s.Src.Kept(e.Text))
+		text := syntax.PlainNames(convert.StoredExpression(s.Src, e.Text))
 		same := func(c *millracev1.Column) bool {
 			return record.IsComputed(c.Name) && !record.IsComing(c.Name) && c.Generated == text
 		}
@@ -60,7 +61,7 @@ func IndexExpressions(s *syntax.CreateIndex, c Catalog) (*syntax.CreateIndex, []
 
 // expressionType returns the type of an expression over the columns of a table.
 func expressionType(src *syntax.Source, at syntax.Span, o *Object) (record.Type, error) {
-	e, err := syntax.ParseExpression(src, at, "an index expression")
+	e, err := convert.Expression(src, at, "an index expression")
 	if err != nil {
 		return 0, err
 	}

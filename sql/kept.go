@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/invariants"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -65,16 +66,16 @@ func NewKept() *Kept {
 }
 
 // Parse is p.Parse. Nobody may change the statements.
-func (k *Kept) Parse(p *syntax.Parser, text string) ([]syntax.Statement, error) {
+func (k *Kept) Parse(p *parser.Parser, text string) ([]syntax.Statement, error) {
 	return k.parse(p, text, false)
 }
 
 // ParseToRun is Parse for who runs the statements as they are: they may have values for parameters that stand for literals.
-func (k *Kept) ParseToRun(p *syntax.Parser, text string) ([]syntax.Statement, error) {
+func (k *Kept) ParseToRun(p *parser.Parser, text string) ([]syntax.Statement, error) {
 	return k.parse(p, text, true)
 }
 
-func (k *Kept) parse(p *syntax.Parser, text string, runs bool) ([]syntax.Statement, error) {
+func (k *Kept) parse(p *parser.Parser, text string, runs bool) ([]syntax.Statement, error) {
 	if len(text) > maxKeptText {
 		return p.Parse(text)
 	}
@@ -127,7 +128,7 @@ func (k *Kept) keepEnd(text string, list []syntax.Statement) {
 }
 
 // shaped returns the statement of a text whose shape has come before, with its literals as values of parameters; nil: it has to be parsed as it is.
-func (k *Kept) shaped(p *syntax.Parser, key textKey) syntax.Statement {
+func (k *Kept) shaped(p *parser.Parser, key textKey) syntax.Statement {
 	shape, values, ok := shapeOf(key.text)
 	if !ok {
 		return nil

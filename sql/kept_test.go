@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -83,7 +84,7 @@ func TestKept(t *testing.T) {
 		made(s, "CREATE TABLE t (a BIGINT PRIMARY KEY); CREATE TABLE \"app.t\" (a BIGINT PRIMARY KEY); CREATE TABLE \"pg_temp_1.t\" (a BIGINT PRIMARY KEY)")
 		kept := NewKept()
 		ask := func() (*plan.Plan, *Description, string) {
-			list, err := kept.Parse(&syntax.Parser{Names: &s.names}, c.text)
+			list, err := kept.Parse(&parser.Parser{Names: &s.names}, c.text)
 			if err != nil {
 				t.Fatal(c.text, err)
 			}
@@ -111,7 +112,7 @@ func TestKeptBounds(t *testing.T) {
 	s := &keptSession{memory: memory{}}
 	const texts = 2 * maxKeptBytes / keptOverhead
 	for i := range texts {
-		list, err := kept.Parse(&syntax.Parser{}, fmt.Sprintf("SELECT %d", i))
+		list, err := kept.Parse(&parser.Parser{}, fmt.Sprintf("SELECT %d", i))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,7 +146,7 @@ func TestKeptTogether(t *testing.T) {
 				"UPDATE t SET v = u.v, n = $1 FROM u WHERE u.id = t.id RETURNING *",
 				"DELETE FROM t WHERE id IN (SELECT id FROM u WHERE id > $1)",
 			} {
-				list, err := kept.Parse(&syntax.Parser{Names: &s.names}, text)
+				list, err := kept.Parse(&parser.Parser{Names: &s.names}, text)
 				if err == nil {
 					_, err = kept.Prepare(list[0], nil, s)
 				}

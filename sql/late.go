@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -112,7 +113,7 @@ func quotedList(list []string) string {
 
 // lateInputs plans a view's query again, as far as its tree, and returns what drops late rows in it.
 func (a *analyzer) lateInputs(obj *Object) ([]*lateInput, error) {
-	statements, err := syntax.Parse(obj.Text)
+	statements, err := parser.Parse(obj.Text)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/access"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -30,7 +31,7 @@ func ExpandLike(t *syntax.CreateTable, c Catalog) (*syntax.CreateTable, error) {
 		at = d.Text.To
 	}
 	text.WriteString(t.Src.Text[at:t.To])
-	list, err := t.Src.Parser().Parse(text.String())
+	list, err := parser.For(t.Src).Parse(text.String())
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -68,11 +69,11 @@ func TestNesting(t *testing.T) {
 		},
 	}
 	for name, way := range ways {
-		if _, err := syntax.Parse(way(deep)); stateOf(err) != syntax.StateTooDeep {
+		if _, err := parser.Parse(way(deep)); stateOf(err) != syntax.StateTooDeep {
 			t.Errorf("%s, %d deep: %.200v", name, deep, err)
 		}
 		for _, n := range []int{3, 100, 250, 256, 300, 2000} { // never a crash, whatever it says
-			stmts, err := syntax.Parse(way(n))
+			stmts, err := parser.Parse(way(n))
 			if err == nil {
 				_, _ = memory{}.run(way(n))
 			}
@@ -193,7 +194,7 @@ func TestSizeLimits(t *testing.T) {
 }
 
 func TestTextOfStatements(t *testing.T) {
-	stmts, err := syntax.Parse("  SELECT 1 -- one\n;;CREATE MATERIALIZED VIEW v AS SELECT ';' FROM s ; EXPLAIN SELECT 2")
+	stmts, err := parser.Parse("  SELECT 1 -- one\n;;CREATE MATERIALIZED VIEW v AS SELECT ';' FROM s ; EXPLAIN SELECT 2")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +210,7 @@ func TestTextOfStatements(t *testing.T) {
 	if got := stmts[2].(*syntax.ExplainStatement).Statement.Text(); got != "SELECT 2" {
 		t.Errorf("explained statement is %q", got)
 	}
-	if stmts, err := syntax.Parse(" -- nothing\n ; ; /* none */"); err != nil || len(stmts) != 0 {
+	if stmts, err := parser.Parse(" -- nothing\n ; ; /* none */"); err != nil || len(stmts) != 0 {
 		t.Errorf("%v %v", stmts, err)
 	}
 }
@@ -218,7 +219,7 @@ func TestTextOfStatements(t *testing.T) {
 func TestLongNames(t *testing.T) {
 	long := strings.Repeat("é", 32)
 	var told []string
-	p := syntax.Parser{Cut: func(name, left string) { told = append(told, name, left) }}
+	p := parser.Parser{Cut: func(name, left string) { told = append(told, name, left) }}
 	st, err := p.Parse(`DESCRIBE "` + long + `"; SELECT '` + long + long + `'`)
 	if err != nil {
 		t.Fatal(err)
@@ -251,7 +252,7 @@ func TestLongNames(t *testing.T) {
 
 // TestDatabaseNames holds that a session's database may stand before a schema, wherever a name does, and that positions stay.
 func TestDatabaseNames(t *testing.T) {
-	p := syntax.Parser{Database: "Flights db"}
+	p := parser.Parser{Database: "Flights db"}
 	for in, want := range map[string]string{
 		`SELECT "Flights db".public.t.a FROM "Flights db".public.t`:    `SELECT              public.t.a FROM              public.t`,
 		`COPY "Flights db"."public"."t" TO STDOUT`:                     `COPY              "public"."t" TO STDOUT`,
@@ -275,7 +276,7 @@ func TestDatabaseNames(t *testing.T) {
 // TestUnquotedNames holds that a topic's name without the quotes that it needs is told with them.
 func TestUnquotedNames(t *testing.T) {
 	known := []string{"orders.v1", "a.b.c.d", "web-clicks", "2024_log", "Orders"}
-	p := syntax.Parser{Known: func(name string) bool { return slices.Contains(known, name) }, Names: &testNames{path: []string{"public"}, relations: known}}
+	p := parser.Parser{Known: func(name string) bool { return slices.Contains(known, name) }, Names: &testNames{path: []string{"public"}, relations: known}}
 	for text, want := range map[string]string{
 		"SELECT * FROM orders.v1":             `write "orders.v1", in double quotes`,
 		"SELECT * FROM a.b.c.d WHERE true":    `write "a.b.c.d", in double quotes`,
@@ -288,7 +289,7 @@ func TestUnquotedNames(t *testing.T) {
 	} {
 		list, err := p.Parse(text)
 		if err == nil {
-			_, err = syntax.Current(list[0], p.Names)
+			_, err = parser.Current(list[0], p.Names)
 		}
 		var e *fault.Error
 		if !errors.As(err, &e) || e.Place == nil || e.Place.Hint != want {

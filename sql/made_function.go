@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -395,7 +396,7 @@ func CheckFunction(s *syntax.CreateFunction, c Catalog) (dependsOn []uint64, err
 
 // MadeFunction is a function as the catalog has it: its signature, the statement that made it, and its body, in which names mean the same to everybody.
 func MadeFunction(id uint64, signature, text, body string, types func(name string) *syntax.UserType) (*syntax.Function, error) {
-	list, err := syntax.Parse(text)
+	list, err := parser.Parse(text)
 	if err != nil {
 		return nil, err
 	}
@@ -403,7 +404,7 @@ func MadeFunction(id uint64, signature, text, body string, types func(name strin
 	if !ok {
 		return nil, fault.New(fault.Corrupted, "the stored definition of function %s is not a CREATE FUNCTION statement", signature)
 	}
-	if err := s.SetBody(body); err != nil {
+	if err := parser.SetFunctionBody(s, body); err != nil {
 		return nil, err
 	}
 	s.ID, s.Name = id, syntax.FunctionOf(signature)

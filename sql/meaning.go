@@ -3,6 +3,7 @@ package sql
 import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -19,7 +20,7 @@ func Meaning(view *Object, c Catalog) ([]byte, error) {
 // Replan plans the stored text of a view or alert again, and returns the IDs of the objects that it uses. Names keep the meaning that they had
 // when the view was created.
 func Replan(view *Object, c Catalog) (p *plan.Plan, dependsOn []uint64, err error) {
-	statements, err := syntax.Parse(view.Text)
+	statements, err := parser.Parse(view.Text)
 	if err != nil {
 		return nil, nil, err
 	}

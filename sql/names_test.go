@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -49,7 +50,7 @@ func (n *testNames) Functions() *syntax.Functions { return n.functions }
 // TestStoredText holds what is kept of a text that was written with a search_path: it means the same without one.
 func TestStoredText(t *testing.T) {
 	names := &testNames{path: []string{"app", "public"}, relations: []string{"app.t", "u", "app.odd \"name", "pg_temp_1.tmp", "orders.v1", "app.long"}, temporary: "pg_temp_1"}
-	p := syntax.Parser{Database: "db", Names: names, Known: func(name string) bool { return slices.Contains(names.relations, name) }}
+	p := parser.Parser{Database: "db", Names: names, Known: func(name string) bool { return slices.Contains(names.relations, name) }}
 	for text, want := range map[string]string{
 		"CREATE VIEW v AS SELECT t.a FROM t, u":                                                      "CREATE VIEW app.v AS SELECT t.a FROM app.t, u",
 		"CREATE VIEW public.v AS SELECT * FROM public.t JOIN other.t AS o ON true":                   "CREATE VIEW public.v AS SELECT * FROM public.t JOIN other.t AS o ON true",
@@ -75,14 +76,14 @@ func TestStoredText(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		st, err := syntax.Current(list[0], p.Names)
+		st, err := parser.Current(list[0], p.Names)
 		if err != nil || st != list[0] {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
 		if got := st.Text(); got != want {
 			t.Errorf("%s\n%s, want\n%s", text, got, want)
-		} else if _, err := syntax.Parse(got); err != nil {
+		} else if _, err := parser.Parse(got); err != nil {
 			t.Errorf("%s: %v", got, err)
 		}
 	}
@@ -91,14 +92,14 @@ func TestStoredText(t *testing.T) {
 // TestCurrent holds that a statement follows what its names mean, and what is said of schemas that aren't there.
 func TestCurrent(t *testing.T) {
 	names := &testNames{path: []string{"public"}, relations: []string{"t"}}
-	p := syntax.Parser{Names: names}
+	p := parser.Parser{Names: names}
 	list, err := p.Parse("SELECT 1; SELECT * FROM t WHERE a = $1; DROP TABLE t; SELECT * FROM nope.t; CREATE TABLE nope.t (a INT); CREATE TABLE pg_catalog.t (a INT)")
 	if err != nil {
 		t.Fatal(err)
 	}
 	names.path, names.relations = []string{"app"}, []string{"t", "app.t"}
 	for i, want := range []string{"SELECT 1", "SELECT * FROM app.t WHERE a = $1", "DROP TABLE app.t", "42P01", "3F000", "42501"} {
-		st, err := syntax.Current(list[i], names)
+		st, err := parser.Current(list[i], names)
 		if err != nil {
 			if got := new(fault.Error); !errors.As(err, &got) || got.GetSQLState() != want {
 				t.Errorf("%s: %v, want %s", list[i].Text(), err, want)

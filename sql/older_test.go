@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -61,7 +62,7 @@ func TestPlansDuringUpgrade(t *testing.T) {
 		"WITH (emit = 'final') AS SELECT lag(k) OVER (ORDER BY ts) FROM s",
 		"WITH (state_ttl = '1 hour') AS SELECT DISTINCT ON (k) * FROM s ORDER BY k, ts",
 	} {
-		statements, err := syntax.Parse("CREATE MATERIALIZED VIEW v " + rest)
+		statements, err := parser.Parse("CREATE MATERIALIZED VIEW v " + rest)
 		if err != nil {
 			t.Fatal(err)
 		}

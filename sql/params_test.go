@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/explain"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -47,7 +48,7 @@ func TestPrepare(t *testing.T) {
 		{"SELECT n FROM of_key($1) WHERE n > $2", "text, bigint", "n bigint"},
 		{"SHOW STREAMS", "", ""},
 	} {
-		stmts, err := syntax.Parse(c.text)
+		stmts, err := parser.Parse(c.text)
 		if err != nil {
 			t.Fatalf("%s: %v", c.text, err)
 		}
@@ -74,7 +75,7 @@ func TestPrepareWidths(t *testing.T) {
 		"SELECT $1 % i FROM s": "integer",
 		"SELECT n + $1 FROM s": "bigint",
 	} {
-		stmts, err := syntax.Parse(text)
+		stmts, err := parser.Parse(text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -97,7 +98,7 @@ func TestPrepareErrors(t *testing.T) {
 		"SELECT $99999":                     syntax.StateNoParameter,
 		"SELECT n FROM s WHERE k = $1 + $2": syntax.StateAmbiguousFunc,
 	} {
-		stmts, err := syntax.Parse(text)
+		stmts, err := parser.Parse(text)
 		if err == nil {
 			_, err = Prepare(stmts[0], nil, m)
 		}
@@ -119,11 +120,11 @@ func TestBind(t *testing.T) {
 			[]record.Value{text("a'b"), {Type: record.BigInt, Int: 5}, text("2020-01-01"), text("3")}},
 		{"SELECT n FROM s WHERE k = $1", "SELECT n FROM s WHERE k = NULL", []record.Value{{Type: record.Unknown, Null: true}}},
 	} {
-		bound, err := syntax.Parse(c.text)
+		bound, err := parser.Parse(c.text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		plain, err := syntax.Parse(c.literal)
+		plain, err := parser.Parse(c.literal)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +143,7 @@ func TestBind(t *testing.T) {
 			t.Errorf("%s without values: %v", c.text, err)
 		}
 	}
-	stmts, err := syntax.Parse("SELECT n FROM s WHERE n = $1")
+	stmts, err := parser.Parse("SELECT n FROM s WHERE n = $1")
 	if err != nil {
 		t.Fatal(err)
 	}

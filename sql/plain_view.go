@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -60,7 +61,7 @@ func (a *analyzer) plainView(f *syntax.FromItem, obj *Object) (*tree.Rel, []scop
 
 // viewQuery checks the query of a plain view as it stands in the text that made it.
 func (a *analyzer) viewQuery(obj *Object) (*tree.Query, error) {
-	statements, err := syntax.Parse(obj.Text)
+	statements, err := parser.Parse(obj.Text)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -34,13 +35,13 @@ func checkDefinition(d *syntax.CheckDef, src *syntax.Source, table string, colum
 
 // rowConditionAt checks the condition at a place of the source against a table's columns. It has no name.
 func rowConditionAt(src *syntax.Source, at syntax.Span, table string, columns record.Schema, clause string) (*millracev1.Check, error) {
-	e, err := syntax.ParseExpression(src, at, "the condition of "+clause)
+	e, err := convert.Expression(src, at, "the condition of "+clause)
 	if err != nil {
 		return nil, err
 	}
 	out, err := conditionOf(src, e, at.From, table, columns, clause)
 	if err == nil {
-		out.Expression = src.Kept(at)
+		out.Expression = convert.StoredExpression(src, at)
 	}
 	return out, err
 }
@@ -66,7 +67,7 @@ func conditionOf(src *syntax.Source, e syntax.Expr, pos int, table string, colum
 
 // rowCondition binds the condition at a place of the source over the columns of one row.
 func rowCondition(src *syntax.Source, at syntax.Span, table string, columns record.Schema, clause string) (cond plan.Expr, err error) {
-	e, err := syntax.ParseExpression(src, at, "the condition of "+clause)
+	e, err := convert.Expression(src, at, "the condition of "+clause)
 	if err != nil {
 		return cond, err
 	}
@@ -91,7 +92,7 @@ func boundCondition(src *syntax.Source, e syntax.Expr, pos int, table string, co
 
 // renamedCheck returns what becomes of a CHECK constraint when a column of the table, which has these so far, gets another name.
 func renamedCheck(src *syntax.Source, c *millracev1.Check, table string, columns record.Schema, from, to string) (*millracev1.Check, error) {
-	e, err := syntax.ParseExpression(src, syntax.Span{To: len(src.Text)}, "a CHECK constraint")
+	e, err := convert.Expression(src, syntax.Span{To: len(src.Text)}, "a CHECK constraint")
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package sql
 import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -30,7 +31,7 @@ func SinkReads(s *syntax.CreateSink, c Catalog) (*SinkInput, error) {
 	case o.Kind != syntax.ObjectPlainView:
 		return &SinkInput{Object: o.ID, Name: o.Name, DependsOn: []uint64{o.ID}}, allow(c, o, access.Select, nil)
 	}
-	all, err := syntax.Parse("SELECT * FROM " + syntax.NameText(o.Name))
+	all, err := parser.Parse("SELECT * FROM " + syntax.NameText(o.Name))
 	if err != nil {
 		return nil, err
 	}

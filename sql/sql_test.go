@@ -22,6 +22,8 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/explain"
+	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/parser/ddl"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -62,7 +64,7 @@ func (m memory) Fold(e *plan.Expr) (record.Value, error) { return compiled.Evalu
 
 // run does what a node does with each statement, and returns what it says.
 func (m memory) run(text string) (string, error) {
-	stmts, err := syntax.Parse(text)
+	stmts, err := parser.Parse(text)
 	if err != nil {
 		return "", err
 	}
@@ -281,7 +283,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		if err != nil {
 			return err
 		}
-		next, err := s.Apply(*o.Alert, o.Columns)
+		next, err := ddl.AlterAlertSettings(s, *o.Alert, o.Columns)
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package sql
 import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -27,7 +28,7 @@ func PlanSubscribe(s *syntax.Subscribe, c Catalog) (*Subscription, error) {
 	if o.Kind != syntax.ObjectPlainView && o.Kind != syntax.ObjectStream {
 		return &Subscription{Whole: o}, allow(c, o, access.Select, nil)
 	}
-	all, err := syntax.Parse("SELECT * FROM " + syntax.NameText(o.Name))
+	all, err := parser.Parse("SELECT * FROM " + syntax.NameText(o.Name))
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -91,12 +92,12 @@ func TestTemplates(t *testing.T) {
 		kept, templated := NewKept(), 0
 		for _, value := range append(c.of, c.of...) {
 			text := fmt.Sprintf(c.text, value)
-			parser := &syntax.Parser{Names: &s.names}
-			mine, err := parser.Parse(text)
+			p := &parser.Parser{Names: &s.names}
+			mine, err := p.Parse(text)
 			if err != nil {
 				t.Fatal(text, err)
 			}
-			list, err := kept.ParseToRun(&syntax.Parser{Names: &s.names}, text)
+			list, err := kept.ParseToRun(&parser.Parser{Names: &s.names}, text)
 			if err != nil {
 				t.Fatal(text, err)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -83,7 +84,7 @@ func domainChecks(t *syntax.CreateTable, columns record.Schema, taken []string, 
 			continue
 		}
 		for _, check := range c.User.Checks {
-			src := t.Src.Again(syntax.ReplaceWord(check.Expression, "value", syntax.NameText(c.Name)))
+			src := t.Src.Again(parser.ReplaceWord(check.Expression, "value", syntax.NameText(c.Name)))
 			def := &syntax.CheckDef{Name: check.Name, Expr: syntax.Span{To: len(src.Text)}}
 			for i := 1; slices.Contains(taken, def.Name); i++ {
 				def.Name = fmt.Sprint(check.Name, i)

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/progress"
@@ -43,7 +44,7 @@ func (c nexmarkCatalog) Names() []string                        { return []strin
 
 func newNexmarkCatalog(t testing.TB) nexmarkCatalog {
 	t.Helper()
-	stmts, err := syntax.Parse(nexmarkSchema)
+	stmts, err := parser.Parse(nexmarkSchema)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +137,7 @@ type nexmarkTarget struct {
 func newNexmarkRun(t testing.TB, q nexmarkQuery, parts int, rate int64, cfg Config, store *storage.Store) *nexmarkRun {
 	t.Helper()
 	catalog := newNexmarkCatalog(t)
-	stmts, err := syntax.Parse("CREATE MATERIALIZED VIEW v AS " + q.text)
+	stmts, err := parser.Parse("CREATE MATERIALIZED VIEW v AS " + q.text)
 	if err != nil {
 		t.Fatalf("%s: %v", q.name, err)
 	}

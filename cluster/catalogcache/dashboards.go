@@ -3,6 +3,7 @@ package catalogcache
 import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -32,7 +33,7 @@ func (c *Snapshot) PanelQuery(p *internalv1.PanelDef) string {
 	if len(renamed) == 0 {
 		return p.Query
 	}
-	text, err := syntax.ReplaceRelations(p.Query, renamed)
+	text, err := parser.ReplaceRelations(p.Query, renamed)
 	if err != nil {
 		return p.Query // planning it reports the error
 	}

@@ -11,6 +11,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -101,7 +102,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		add(r)
 	}
 	for _, v := range c.State.PlainViews {
-		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: syntax.IsBarrier(v.Sql), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(v.DependsOn), Comments: v.Comments})
+		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: parser.IsBarrier(v.Sql), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(v.DependsOn), Comments: v.Comments})
 	}
 	return out
 }
@@ -163,7 +164,7 @@ func (c *Snapshot) numbered(columns []*millracev1.Column, log *internalv1.Stream
 // FirstNumber is where the numbers of a table's identity column began.
 func FirstNumber(log *internalv1.StreamDef) int64 {
 	if text := log.GetSql(); strings.Contains(strings.ToLower(text), "start") { // START WITH
-		if list, err := syntax.Parse(text); err == nil && len(list) == 1 {
+		if list, err := parser.Parse(text); err == nil && len(list) == 1 {
 			if t, ok := list[0].(*syntax.CreateTable); ok {
 				return max(t.FirstNumber(), 1)
 			}

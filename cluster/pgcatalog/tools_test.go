@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -112,7 +113,7 @@ func TestTools(t *testing.T) {
 // ask answers one statement, as a node does who hears it for the first time.
 func ask(text string, src Source) (string, error) {
 	kept := sql.NewKept()
-	list, err := kept.Parse(&syntax.Parser{Database: "flights"}, text)
+	list, err := kept.Parse(&parser.Parser{Database: "flights"}, text)
 	if err != nil {
 		return "", err
 	}
@@ -139,7 +140,7 @@ func ask(text string, src Source) (string, error) {
 
 // answer is what a node does for a text that comes as a simple query.
 func answer(kept *sql.Kept, text string, src Source) (*plan.Plan, *record.Delta, error) {
-	list, err := kept.Parse(&syntax.Parser{Database: "flights"}, text)
+	list, err := kept.Parse(&parser.Parser{Database: "flights"}, text)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/pgwire"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 // rows is a statement's result for a page.
@@ -62,7 +62,7 @@ func (s *Server) execute(ctx context.Context, text string, out pgwire.Output) er
 		return err
 	}
 	defer session.Close()
-	all, err := (&syntax.Parser{Known: s.backend.Known}).Parse(text)
+	all, err := (&parser.Parser{Known: s.backend.Known}).Parse(text)
 	if err != nil {
 		return err
 	}

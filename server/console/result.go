@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console/chart"
 	"github.com/millrace/millrace/server/pgwire"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -94,7 +95,7 @@ func (s *Server) begin(ctx context.Context, reading bool) (Session, error) {
 	if err != nil || !reading {
 		return session, err
 	}
-	set, err := syntax.Parse("SET default_transaction_read_only = on")
+	set, err := parser.Parse("SET default_transaction_read_only = on")
 	if err == nil {
 		_, err = session.Execute(ctx, set[0], resultOutput{&result{}})
 	}
@@ -154,7 +155,7 @@ func (alarm) Progress(ids.Tick) error { return nil }
 
 // firstChange returns when a view has changed after a tick, or can't be followed.
 func (s *Server) firstChange(ctx context.Context, view string, after ids.Tick) {
-	all, err := syntax.Parse(fmt.Sprintf("SUBSCRIBE TO %s AFTER TICK %d", quoteName(view), after))
+	all, err := parser.Parse(fmt.Sprintf("SUBSCRIBE TO %s AFTER TICK %d", quoteName(view), after))
 	if err != nil {
 		return
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console/graph"
 	"github.com/millrace/millrace/sql/explain"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 const (
@@ -399,7 +399,7 @@ func (s *Server) newest(ctx context.Context, v *watchedView, p *viewPage) error 
 
 // arrived subscribes to a view for a moment.
 func (s *Server) arrived(ctx context.Context, view string, after ids.Tick) (*arrivals, error) {
-	all, err := syntax.Parse(fmt.Sprintf("SUBSCRIBE TO %s AFTER TICK %d", quoteName(view), after))
+	all, err := parser.Parse(fmt.Sprintf("SUBSCRIBE TO %s AFTER TICK %d", quoteName(view), after))
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -210,7 +211,7 @@ func (s *Server) sheetOf(r *http.Request) (*worksheet, []syntax.Statement) {
 
 // parseSheet reads statements as clients of PostgreSQL's protocol have them, with names as long as theirs.
 func (s *Server) parseSheet(text string) ([]syntax.Statement, error) {
-	p := syntax.Parser{Known: s.backend.Known}
+	p := parser.Parser{Known: s.backend.Known}
 	return p.Parse(text)
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -55,7 +56,7 @@ func (f *fakeNode) Stream(_ context.Context, name string) (*millracev1.Stream, e
 
 func (f *fakeNode) Execute(_ context.Context, statement string) error {
 	f.lines = append(f.lines, statement)
-	parsed, err := syntax.Parse(statement)
+	parsed, err := parser.Parse(statement)
 	if err != nil {
 		return err
 	}

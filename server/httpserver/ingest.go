@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 // maxIngestBytes bounds the decompressed body of a request to an ingest endpoint.
@@ -63,7 +63,7 @@ func (b *ingestBackend) Streams() (n int) {
 
 // Execute implements httpingest.Backend.
 func (b *ingestBackend) Execute(ctx context.Context, statement string) error {
-	parsed, err := syntax.Parse(statement)
+	parsed, err := parser.Parse(statement)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -18,7 +19,7 @@ func FuzzSubscribeURL(f *testing.F) {
 			return
 		}
 		text := req.statement(func(schema string) bool { return schema == "s" })
-		parsed, err := syntax.Parse(text)
+		parsed, err := parser.Parse(text)
 		if err != nil {
 			return
 		}

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // copied reads data as COPY t (a, b) FROM STDIN with options does, in pieces of so many bytes, and returns the rows and the error.
 func copied(options, data string, piece int) string {
-	list, err := syntax.Parse("COPY t FROM STDIN " + options)
+	list, err := parser.Parse("COPY t FROM STDIN " + options)
 	if err != nil {
 		return err.Error()
 	}

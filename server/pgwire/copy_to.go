@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -25,7 +26,7 @@ func (c *conn) runCopy(ctx context.Context, st *syntax.Copy) (string, error) {
 	query := st.Query
 	switch query.(type) {
 	case nil:
-		parsed, err := syntax.Parse(selectAll(st))
+		parsed, err := parser.Parse(selectAll(st))
 		if err != nil {
 			return "", err
 		}

@@ -20,6 +20,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -192,7 +193,7 @@ func (s *memorySession) Meaning() syntax.Names                 { return nil }
 func (s *memorySession) Notified() []Notification              { return nil }
 func (s *memorySession) Listens() bool                         { return false }
 func (s *memorySession) Parse(text string, _ bool, cut func(name, left string)) ([]syntax.Statement, error) {
-	return (&syntax.Parser{Database: "d", Cut: cut}).Parse(text)
+	return (&parser.Parser{Database: "d", Cut: cut}).Parse(text)
 }
 
 // panicHandler makes a test fail when a connection recovers from a panic, which it logs as an error.

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -189,7 +190,7 @@ func runsItself(st syntax.Statement) bool {
 func (c *conn) runOwn(ctx context.Context, b *binding, tell bool) (string, error) {
 	switch st := b.st.(type) {
 	case *syntax.Copy:
-		now, err := syntax.Current(st, c.sess.Meaning()) // a statement before it may have set search_path
+		now, err := parser.Current(st, c.sess.Meaning()) // a statement before it may have set search_path
 		if err != nil {
 			return "", err
 		}

@@ -46,7 +46,7 @@ func TestStatementsHaveRules(t *testing.T) {
 	var isStatement func(name string) bool
 	isStatement = func(name string) bool {
 		for _, in := range embeds[name] {
-			if in == "Base" || in == "secretText" || isStatement(in) {
+			if in == "Base" || in == "RedactedText" || isStatement(in) {
 				return true
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	ddlparser "github.com/millrace/millrace/sql/parser/ddl"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -57,7 +58,7 @@ func (ex *Executor) AlterAlert(ctx context.Context, st *syntax.AlterAlert, out r
 		if !ok || o.Kind != syntax.ObjectAlert {
 			return struct{}{}, resolve.Exists(c, syntax.ObjectAlert, st.Name)
 		}
-		now, err := st.Apply(*o.Alert, o.Columns)
+		now, err := ddlparser.AlterAlertSettings(st, *o.Alert, o.Columns)
 		if now.NotifyAll != o.Alert.NotifyAll || !slices.Equal(now.Notify, o.Alert.Notify) {
 			cmd.SetNotify, cmd.Notify, cmd.NotifyAll = true, now.Notify, now.NotifyAll
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -279,7 +280,7 @@ func withColumns(table string, def *millracev1.Stream, ch sql.ColumnChange, adde
 
 // verifyRows returns the condition's error if a row of from violates it.
 func (al *Alterer) verifyRows(ctx context.Context, from string, p rowCondition) error {
-	statements, err := syntax.Parse("SELECT 1 FROM " + from + " WHERE " + p.violated + " LIMIT 1")
+	statements, err := parser.Parse("SELECT 1 FROM " + from + " WHERE " + p.violated + " LIMIT 1")
 	if err != nil {
 		return err
 	}

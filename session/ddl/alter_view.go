@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -75,7 +76,7 @@ func (ex *Executor) SetBarrier(ctx context.Context, st *syntax.SetBarrier, out r
 	}
 	return ex.alterView(ctx, "ALTER VIEW", syntax.ObjectPlainView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) (err error) {
 		def := proto.CloneOf(c.State.PlainViews[slices.IndexFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == view.ID })])
-		if def.Sql, err = syntax.WithBarrier(def.Sql, st.Barrier); err == nil {
+		if def.Sql, err = parser.WithBarrier(def.Sql, st.Barrier); err == nil {
 			_, err = ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreatePlainView{CreatePlainView: &internalv1.CreatePlainView{Def: def, Replace: true}}})
 		}
 		return err

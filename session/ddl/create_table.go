@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -191,7 +192,7 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 	case st.NoData:
 		return what, ex.tx.Created(what, def.Name, out)
 	}
-	statements, err := syntax.Parse(fill)
+	statements, err := parser.Parse(fill)
 	if err == nil {
 		var tag string
 		err = ex.tx.Outside(func() (err error) {

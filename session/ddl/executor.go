@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/session/roles"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -117,7 +118,7 @@ func New(c Config) (*Executor, *Alterer, *Temporaries) {
 
 // runText runs a generated statement, whose names are stored names.
 func runText(ctx context.Context, session Runner, text string) (string, error) {
-	list, err := syntax.Parse(text)
+	list, err := parser.Parse(text)
 	if err != nil {
 		return "", err
 	}

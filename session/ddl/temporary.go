@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -101,7 +102,7 @@ func (tm *Temporaries) OnCommit(ctx context.Context) error {
 
 // runAsNode runs a statement about the session's temporary objects without checking privileges: after SET ROLE, the current role may not own them.
 func (tm *Temporaries) runAsNode(ctx context.Context, text string) error {
-	list, err := syntax.Parse(text)
+	list, err := parser.Parse(text)
 	if err != nil {
 		return err
 	}

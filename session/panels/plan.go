@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -108,7 +109,7 @@ func (v *Viewer) planSelect(ctx context.Context, query *syntax.Select, w Window)
 }
 
 func (v *Viewer) parse(text string) (*syntax.Select, error) {
-	all, err := (&syntax.Parser{Known: v.Catalog.Snapshot().Known, Names: v.Names}).Parse(text)
+	all, err := (&parser.Parser{Known: v.Catalog.Snapshot().Known, Names: v.Names}).Parse(text)
 	if err != nil {
 		return nil, err
 	}

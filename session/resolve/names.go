@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -89,12 +90,12 @@ func (nr *Resolver) Temporary() string { return nr.auth.TempSchema }
 
 // Rebind resolves a statement's names again, with the current search_path and catalog.
 func (nr *Resolver) Rebind(ctx context.Context, st syntax.Statement) (syntax.Statement, error) {
-	now, err := syntax.Current(st, nr)
+	now, err := parser.Current(st, nr)
 	if fault.KindOf(err) == fault.NotFound { // this node may not know the schema yet
 		if err := nr.catalog.Sync(ctx); err != nil {
 			return st, err
 		}
-		now, err = syntax.Current(st, nr)
+		now, err = parser.Current(st, nr)
 	}
 	if err != nil || now == st {
 		return st, err

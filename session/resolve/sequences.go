@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -14,9 +15,9 @@ import (
 // sequence of an identity column cannot be named.
 func (nr *Resolver) QualifySequences(ctx context.Context, columns ...*millracev1.Column) error {
 	for _, col := range columns {
-		for _, use := range syntax.SequencesOf(col.Default) {
+		for _, use := range parser.SequencesOf(col.Default) {
 			name, err := WithCatalog(ctx, nr.catalog, func(c sql.Catalog) (string, error) {
-				name := syntax.RelationIn(use.Name, nr)
+				name := parser.RelationIn(use.Name, nr)
 				return name, c.(*catalogcache.Snapshot).HasSequence(name)
 			})
 			if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -48,7 +49,7 @@ func (wr *Writer) Truncate(ctx context.Context, st *syntax.Truncate, out result.
 	for _, o := range tables {
 		one := named[o.ID]
 		if one == nil {
-			all, err := syntax.Parse("TRUNCATE " + resolve.Quote(o.Name))
+			all, err := parser.Parse("TRUNCATE " + resolve.Quote(o.Name))
 			if err != nil {
 				return "", err
 			}

@@ -1,8 +1,7 @@
 package syntax
 
 import (
-	"math"
-
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
@@ -45,7 +44,7 @@ type Select struct {
 	Base
 	At        int
 	With      []*CteDef
-	Set       *setOperation // nil: a plain SELECT or VALUES
+	Set       *SetOperation // nil: a plain SELECT or VALUES
 	Values    [][]Expr      // VALUES; nil: none
 	Want      record.Schema // of VALUES to be inserted: the columns that they are for
 	Given     *Given        // rows that are known; nil: none
@@ -74,7 +73,6 @@ type CteDef struct {
 	Change  Statement // *Insert, *Update or *Delete instead of a query; see WithChanges
 	// Recursive says that the query names itself.
 	Recursive bool
-	outer     bool // it names a recursive query that it is a part of
 }
 
 // SetKind is UNION, INTERSECT or EXCEPT.
@@ -86,7 +84,8 @@ const (
 	SetExcept    SetKind = "EXCEPT"
 )
 
-type setOperation struct {
+// SetOperation is UNION, INTERSECT or EXCEPT of two queries.
+type SetOperation struct {
 	Kind        SetKind
 	All         bool
 	Left, Right *Select
@@ -204,9 +203,7 @@ type FromItem struct {
 type Past struct {
 	At
 	Tick bool // else a timestamp
-	text Span // of the source
 	Time Expr // a literal or a parameter
-	used bool
 }
 
 // JoinSyntax is which join was written.
@@ -305,14 +302,14 @@ type (
 		Type  record.Type
 		Name  string          // PostgreSQL's internal name of the type (int8), a column's name when all else fails
 		Row   record.Declared // of STRUCT<...>
-		Of    *typeName       // a name that may be a relation's, whose rows are the type; nil: typ is it
+		Of    *TypeName       // a name that may be a relation's, whose rows are the type; nil: typ is it
 		Unit  string          // INTERVAL '5' MINUTE: minute
 		Mods  []int32         // NUMERIC(5, 2): 5, 2
 		Elems record.Declared // NUMERIC(5, 2)[]
 
 		Catalog record.DeclaredKind // of a type in CatalogTypes
 		// Shadow replaces Of if a user-defined type has its name, which is also that of a built-in type.
-		Shadow *typeName
+		Shadow *TypeName
 	}
 	InList struct {
 		At
@@ -387,7 +384,7 @@ type logicOp string
 
 const (
 	LogicAnd logicOp = "AND"
-	logicOr  logicOp = "OR"
+	LogicOr  logicOp = "OR"
 	LogicNot logicOp = "NOT"
 )
 
@@ -406,12 +403,9 @@ type Option struct {
 	Value   string
 	At      int // of the name
 	ValueAt int
-	// valueEnd is behind the value.
-	valueEnd int
+	// ValueEnd is the position after the value.
+	ValueEnd int
 }
-
-// noBound is the upper bound of a[i:].
-const noBound = math.MaxInt64
 
 type (
 	// ArrayOf is ARRAY[...].
@@ -458,7 +452,7 @@ type (
 )
 
 // FirstPos returns the position of the first output of a query.
-func (*setOperation) FirstPos(s *Select) int {
+func (*SetOperation) FirstPos(s *Select) int {
 	for s.Set != nil {
 		s = s.Set.Left
 	}
@@ -466,4 +460,38 @@ func (*setOperation) FirstPos(s *Select) int {
 		return s.Items[0].Expr.Pos()
 	}
 	return s.At
+}
+
+// NamedArg is an argument that is given by its name: name => value.
+type NamedArg struct {
+	At
+	Name string
+	Arg  Expr
+}
+
+// JsonQuery is JSON_VALUE, JSON_QUERY or JSON_EXISTS.
+type JsonQuery struct {
+	At
+	Name      string // as it is written, in capitals
+	Doc, Path Expr
+	Passing   []SelectItem
+	Type      record.Type
+	How       plan.JSONQuery
+	OnEmpty   Expr // nil: NULL
+	OnError   Expr // nil: NULL, of JSON_EXISTS false
+}
+
+// Joined puts AND or OR between conditions.
+func Joined(pos At, op logicOp, parts []Expr) Expr {
+	if len(parts) == 1 && op != LogicNot {
+		return parts[0]
+	}
+	return &Logic{At: pos, Op: op, Args: parts}
+}
+
+// Locking is FOR UPDATE or FOR SHARE [OF table, ...]. In a subquery it means nothing, as what the statement itself changes is looked after anyway.
+type Locking struct {
+	At
+	Of     []string // empty: all tables of FROM
+	Shared bool     // FOR SHARE or FOR KEY SHARE: others may lock the same rows so
 }

@@ -4,13 +4,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	pgquery "github.com/pganalyze/pg_query_go/v6"
 )
 
+// The options that select a connector: by its type, or by the name of a connection.
 const (
-	optionConnector  = "connector"
-	optionConnection = "connection"
+	OptionConnector  = "connector"
+	OptionConnection = "connection"
 )
 
 // Connector is what a statement says of another system, as it was written. Which connectors there are and what they take only the node knows; Fail and
@@ -27,129 +26,49 @@ type Connector struct {
 	at       int    // where a missing option is told
 	given    []Option
 	own      []string // options of the statement's own, besides the connector's
+	ownGiven []Option // those of own that were given
 }
 
-// connectorOption is an option with the name of a secret for its value, or a value.
-func (c *cursor) connectorOption() (o Option, secret bool, err error) {
-	if o, err = c.anyOptionName(); err != nil {
-		return o, false, err
-	}
-	if !c.acceptToken(tokenEquals) { // what stands here may be a password
-		return o, false, c.src.Fail(o.At, StateSyntax, "write "+o.Name+" = '...'", "syntax error: expected %q after option %q", "=", o.Name)
-	}
-	o.ValueAt = c.Pos()
-	next := c.i + 1
-	if c.word(c.i) == "secret" && next < len(c.tokens) && c.tokens[next].tok != tokenComma && c.tokens[next].tok != tokenClose {
-		c.i++
-		o.Value, _, err = c.name("the name of a secret")
-		o.valueEnd = c.tokens[c.i-1].to
-		return o, true, err
-	}
-	interval := c.accept("interval")
-	if o.Value, err = c.value(); err == nil && interval {
-		o.Value, err = c.timeUnit(o.ValueAt, o.Value)
-	}
-	o.valueEnd = c.tokens[c.i-1].to
-	return o, false, err
+// NewConnector returns an empty Connector for the WITH clause at position at of a statement. typ names the option that sets Type. own names the
+// options that belong to the statement and not to the connector.
+func NewConnector(of Base, at int, typ string, own []string) *Connector {
+	return &Connector{src: of.Src, typ: typ, from: of.From, to: of.To, at: at, own: own, Options: map[string]string{}, Secrets: map[string]string{}}
 }
 
-// anyOptionName takes any name of an option: a word, words with dots between them, or a text in either kind of quotes.
-func (c *cursor) anyOptionName() (Option, error) {
-	if c.done() {
-		return Option{}, c.expect("the name of an option")
+// Add validates and adds an option of the WITH clause. If secret is set, the value is the name of a secret.
+func (k *Connector) Add(o Option, secret bool) error {
+	if o.Name == "value.format" && slices.Contains(k.own, "format") {
+		o.Name = "format" // as Flink calls it
 	}
-	o := Option{At: c.Pos()}
-	switch t := c.tokens[c.i]; {
-	case t.tok == pgquery.Token_SCONST:
-		name, err := c.stringValue(t)
-		if err != nil {
-			return o, err
-		}
-		o.Name = name
-		c.i++
-	case t.tok == tokenName && c.src.Text[t.from] == '"':
-		o.Name = identifier(c.text(c.i))
-		c.i++
+	switch isOwn := slices.Contains(k.own, o.Name); {
+	case slices.ContainsFunc(k.given, func(b Option) bool { return b.Name == o.Name }):
+		return k.src.Fail(o.At, StateSyntax, "", "option %q is specified more than once", o.Name)
+	case secret && (isOwn || o.Name == k.typ || o.Name == OptionConnection):
+		return k.src.Fail(o.ValueAt, StateParameter, "write its value as a string", "option %q does not accept a secret", o.Name)
+	case isOwn:
+		k.ownGiven = append(k.ownGiven, o)
+	case o.Name == k.typ:
+		k.Type = o.Value
+	case o.Name == OptionConnection:
+		k.Connection = o.Value
 	default:
-		for {
-			w := c.word(c.i)
-			if w == "" {
-				return o, c.expect("the name of an option")
-			}
-			o.Name += w
-			if c.i++; !c.acceptToken(tokenDot) {
-				break
-			}
-			o.Name += "."
-		}
+		k.Set(o, secret)
+		return nil
 	}
-	if o.Name = LowerASCII(strings.TrimSpace(o.Name)); o.Name == "" {
-		return o, c.src.Fail(o.At, StateSyntax, "", "option name must not be empty")
-	}
-	return o, nil
+	k.given = append(k.given, o)
+	return nil
 }
 
-// connectorOptions takes WITH (...). The options in own aren't the connector's and are returned apart; typ is the option that says the type.
-func (c *cursor) connectorOptions(typ string, own []string) (*Connector, []Option, error) {
-	k := &Connector{src: c.src, typ: typ, from: c.tokens[0].from, to: c.end(), at: c.Pos(), own: own, Options: map[string]string{}, Secrets: map[string]string{}}
-	if !c.accept("with") {
-		return nil, nil, c.expect("WITH (" + typ + " = '...', ...)")
-	}
-	if err := c.need(tokenOpen, `"("`); err != nil {
-		return nil, nil, err
-	}
-	var mine []Option
-	for more := true; more; more = c.acceptToken(tokenComma) {
-		o, secret, err := c.connectorOption()
-		if err != nil {
-			return nil, nil, err
-		}
-		if o.Name == "value.format" && slices.Contains(own, "format") {
-			o.Name = "format" // as Flink calls it
-		}
-		switch isOwn := slices.Contains(own, o.Name); {
-		case slices.ContainsFunc(k.given, func(b Option) bool { return b.Name == o.Name }):
-			return nil, nil, c.src.Fail(o.At, StateSyntax, "", "option %q is specified more than once", o.Name)
-		case secret && (isOwn || o.Name == typ || o.Name == optionConnection):
-			return nil, nil, c.src.Fail(o.ValueAt, StateParameter, "write its value as a string", "option %q does not accept a secret", o.Name)
-		case isOwn:
-			mine = append(mine, o)
-		case o.Name == typ:
-			k.Type = o.Value
-		case o.Name == optionConnection:
-			k.Connection = o.Value
-		default:
-			k.take(o, secret)
-			continue
-		}
-		k.given = append(k.given, o)
-	}
-	return k, mine, c.need(tokenClose, `"," or ")"`)
-}
+// StatementOptions returns the added options that belong to the statement and not to the connector.
+func (k *Connector) StatementOptions() []Option { return k.ownGiven }
 
-// take adds an option for the connector.
-func (k *Connector) take(o Option, secret bool) {
+// Set adds an option for the connector without the checks of Add. If secret is set, the value is the name of a secret.
+func (k *Connector) Set(o Option, secret bool) {
 	if k.given = append(k.given, o); secret {
 		k.Secrets[o.Name] = o.Value
 	} else {
 		k.Options[o.Name] = o.Value
 	}
-}
-
-// connects tells whether the options of the statement name a connector or a connection.
-func (c *cursor) connects() bool {
-	with := 0
-	for with < len(c.tokens) && !(c.word(with) == "with" && with+1 < len(c.tokens) && c.tokens[with+1].tok == tokenOpen) {
-		with++
-	}
-	for i := with + 2; i+1 < len(c.tokens) && c.tokens[i].tok != tokenClose; i++ {
-		before := c.tokens[i-1].tok
-		if name := strings.Trim(LowerASCII(c.text(i)), `'"`); c.tokens[i+1].tok == tokenEquals && (before == tokenOpen || before == tokenComma) &&
-			(name == optionConnector || name == optionConnection) {
-			return true
-		}
-	}
-	return false
 }
 
 // place returns where an option's value stands, or where one is missing.
@@ -214,10 +133,10 @@ func (k *Connector) Rewritten(values map[string]string, more string) string {
 	for i, o := range k.given {
 		value, other := values[o.Name]
 		if !other {
-			value = k.src.Text[o.ValueAt:o.valueEnd]
+			value = k.src.Text[o.ValueAt:o.ValueEnd]
 		}
 		out.WriteString(k.src.Text[from:o.ValueAt] + value)
-		if from = o.valueEnd; i == len(k.given)-1 {
+		if from = o.ValueEnd; i == len(k.given)-1 {
 			out.WriteString(more)
 		}
 	}
@@ -240,9 +159,9 @@ type Connected struct {
 
 // Items returns the options as WITH has them.
 func (c *Connected) Items() []string {
-	items := []string{optionConnector + " = " + LiteralText(c.Type)}
+	items := []string{OptionConnector + " = " + LiteralText(c.Type)}
 	if c.Connection != "" {
-		items = append(items, optionConnection+" = "+NameText(c.Connection))
+		items = append(items, OptionConnection+" = "+NameText(c.Connection))
 	}
 	return append(items, optionItems(c.Options, c.Secrets)...)
 }
@@ -270,4 +189,63 @@ func optionText(name string) string {
 		}
 	}
 	return name
+}
+
+// CreateConnection is CREATE [OR REPLACE] CONNECTION [IF NOT EXISTS] name WITH (type = '...', url = '...', password = SECRET name, ...): how another
+// system is reached.
+type CreateConnection struct {
+	Base
+	Name        string
+	IfNotExists bool
+	Replace     bool
+	Connector   *Connector
+}
+
+// OptionType is the option that selects the connector of a connection.
+const OptionType = "type"
+
+// ConnectionDefinition returns the statement that makes a connection.
+func ConnectionDefinition(name, typ string, options, secrets map[string]string) string {
+	return "CREATE CONNECTION " + NameText(name) + " WITH (" + strings.Join(append([]string{OptionType + " = " + LiteralText(typ)}, optionItems(options, secrets)...), ", ") + ")"
+}
+
+// CreateSecret is CREATE [OR REPLACE] SECRET [IF NOT EXISTS] name FROM FILE '...' | FROM ENV '...': where each node finds a secret whenever it needs it.
+type CreateSecret struct {
+	Base
+	Name        string
+	IfNotExists bool
+	Replace     bool
+	File        string // one of them is set
+	Env         string
+}
+
+// SecretDefinition returns the statement that makes a secret.
+func SecretDefinition(name, file, env string) string {
+	if env != "" {
+		return "CREATE SECRET " + NameText(name) + " FROM ENV " + LiteralText(env)
+	}
+	return "CREATE SECRET " + NameText(name) + " FROM FILE " + LiteralText(file)
+}
+
+// CreateSink is CREATE SINK [IF NOT EXISTS] name {FROM relation | AS SELECT ...} WITH (connector = '...', connection = name, ...): it keeps another system as
+// the relation is, or sends it what the query makes of a stream's records.
+type CreateSink struct {
+	Base
+	Name        string
+	IfNotExists bool
+	Reads       string  // name of a view, table or stream; empty: there is a query
+	Query       *Select // nil: there is a name
+	Connector   *Connector
+
+	NameAt, ReadsAt int
+}
+
+// SinkDefinition returns the statement that makes a sink; query is empty where it reads a relation.
+func SinkDefinition(name, query, reads string, by *Connected) string {
+	if query == "" {
+		query = "FROM " + NameText(reads)
+	} else {
+		query = "AS " + query
+	}
+	return "CREATE SINK " + NameText(name) + " " + query + " WITH (" + strings.Join(by.Items(), ", ") + ")"
 }

@@ -2,8 +2,13 @@ package syntax
 
 import (
 	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
 
-	pgquery "github.com/pganalyze/pg_query_go/v6"
+	"github.com/millrace/millrace/sql/token"
 )
 
 // CreateDashboard is CREATE [OR REPLACE] DASHBOARD [IF NOT EXISTS] name [WITH (option = value, ...)] [(panel, ...)].
@@ -51,164 +56,116 @@ type AlterDashboard struct {
 	To            string            // of RenameDashboard
 }
 
-// dashboardName parses the name of a dashboard or panel. Such a name has no schema, and search_path does not apply to it.
-func (c *cursor) dashboardName(what string) (string, error) {
-	name, at, err := c.name(what)
-	if err != nil {
-		return "", err
-	}
-	return name, CheckName(c.src, at, name)
-}
-
-// createDashboard parses what follows CREATE [OR REPLACE] DASHBOARD.
-func (c *cursor) createDashboard(replace bool) (*CreateDashboard, error) {
-	s := &CreateDashboard{Base: c.base(), Replace: replace}
-	at := c.Pos()
-	if s.IfNotExists = c.ifNotExists(); s.IfNotExists && replace {
-		return nil, c.src.Fail(at, StateSyntax, "use only one of them", "syntax error: OR REPLACE cannot be combined with IF NOT EXISTS")
-	}
-	var err error
-	if s.Name, err = c.dashboardName("the name of a dashboard"); err != nil {
-		return nil, err
-	}
-	if s.Options, err = c.displayOptions(dashboardOptions); err != nil {
-		return nil, err
-	}
-	if c.done() {
-		return s, nil
-	}
-	if err := c.need(tokenOpen, `"(" and the panels`); err != nil {
-		return nil, err
-	}
-	for !c.acceptToken(tokenClose) {
-		if len(s.Panels) > 0 && !c.acceptToken(tokenComma) {
-			return nil, c.expect(`"," or ")"`)
-		}
-		if !c.accept("panel") {
-			return nil, c.expect("PANEL name AS (query)")
-		}
-		p, err := c.panel()
-		if err != nil {
-			return nil, err
-		}
-		s.Panels = append(s.Panels, p)
-	}
-	return s, c.finish()
-}
-
-// panel parses what follows PANEL.
-func (c *cursor) panel() (p *Panel, err error) {
-	p = &Panel{}
-	if p.Name, err = c.dashboardName("the name of a panel"); err != nil {
-		return nil, err
-	}
-	if p.Options, err = c.displayOptions(panelOptions); err != nil {
-		return nil, err
-	}
-	if !c.accept("as") || !c.acceptToken(tokenOpen) {
-		return nil, c.expect("AS and the query in parentheses")
-	}
-	first := c.i
-	for depth := 1; depth > 0; c.i++ {
-		if c.done() {
-			return nil, c.expect(`")"`)
-		}
-		depth += c.tokens[c.i].depth()
-	}
-	from := c.tokens[first].from
-	if c.i-1 == first || c.tokens[c.i-1].tok != tokenClose {
-		return nil, c.src.Fail(from, StateSyntax, "", "expected SELECT")
-	}
-	if p.Query, err = parseQuery(c.src, from, c.tokens[c.i-2].to); err != nil {
-		return nil, err
-	}
-	if p.Query.Lock != nil {
-		return nil, c.src.Unsupported(from, "omit FOR UPDATE or FOR SHARE", "the query of a panel cannot lock rows")
-	}
-	return p, nil
-}
-
-// alterDashboard parses what follows ALTER DASHBOARD.
-func (c *cursor) alterDashboard() (Statement, error) {
-	s := &AlterDashboard{Base: c.base(), IfExists: c.accept("if", "exists"), Panel: &Panel{}}
-	var err error
-	if s.Name, _, err = c.name("the name of a dashboard"); err != nil {
-		return nil, err
-	}
-	switch {
-	case c.accept("owner", "to"):
-		return c.ownerTo(&ChangeOwner{Base: s.Base, Kind: ObjectDashboard, Name: s.Name, IfExists: s.IfExists})
-	case c.accept("add", "panel"):
-		s.Action = AddPanel
-		s.Panel, err = c.panel()
-	case c.accept("replace", "panel"):
-		s.Action = ReplacePanel
-		s.Panel, err = c.panel()
-	case c.accept("drop", "panel"):
-		s.Action, s.IfPanelExists = DropPanel, c.accept("if", "exists")
-		s.Panel.Name, _, err = c.name("the name of a panel")
-	case c.accept("move", "panel"):
-		s.Action = MovePanel
-		err = c.movePanel(s)
-	case c.accept("set"):
-		s.Action = SetDashboardOptions
-		s.Options, err = c.displayOptionList(dashboardOptions)
-	case c.accept("reset"):
-		s.Action = SetDashboardOptions
-		s.Options, err = c.resetDashboardOptions()
-	case c.accept("rename", "to"):
-		s.Action = RenameDashboard
-		s.To, err = c.dashboardName("the new name")
-	default:
-		err = c.expect("ADD PANEL, REPLACE PANEL, DROP PANEL, MOVE PANEL, SET, RESET, RENAME TO or OWNER TO")
-	}
-	if err != nil {
-		return nil, err
-	}
-	return s, c.finish()
-}
-
-func (c *cursor) movePanel(s *AlterDashboard) (err error) {
-	if s.Panel.Name, _, err = c.name("the name of a panel"); err != nil {
-		return err
-	}
-	if s.After = c.accept("after"); !s.After && !c.accept("before") {
-		return c.expect("BEFORE or AFTER and another panel")
-	}
-	s.Anchor, _, err = c.name("the name of a panel")
-	return err
-}
-
-func (c *cursor) resetDashboardOptions() (map[string]string, error) {
-	if err := c.need(tokenOpen, `"(" and the options`); err != nil {
-		return nil, err
-	}
-	out := map[string]string{}
-	for more := true; more; more = c.acceptToken(tokenComma) {
-		o, err := c.optionName(dashboardOptions)
-		if err != nil {
-			return nil, err
-		}
-		out[o.Name] = ""
-	}
-	return out, c.need(tokenClose, `"," or ")"`)
-}
-
-// dropDashboard parses what follows DROP DASHBOARD. Nothing depends on a dashboard, so CASCADE and RESTRICT have no effect.
-func (c *cursor) dropDashboard(d *Drop) (Statement, error) {
-	d.Kind, d.IfExists = ObjectDashboard, c.accept("if", "exists")
-	for more := true; more; more = c.acceptToken(tokenComma) {
-		name, _, err := c.name("the name of a dashboard")
-		if err != nil {
-			return nil, err
-		}
-		d.Names = append(d.Names, name)
-	}
-	_ = c.accept("restrict") || c.accept("cascade")
-	return d, c.finish()
-}
-
 // HasParameters reports whether the text of a query contains a parameter such as $1.
 func (s *Select) HasParameters() bool {
-	return slices.ContainsFunc(s.Src.tokens, func(t token) bool { return t.tok == pgquery.Token_PARAM && s.Base.From <= t.from && t.to <= s.To })
+	return slices.ContainsFunc(s.Src.tokens, func(t token.Token) bool { return t.Kind == token.Param && s.Base.From <= t.From && t.To <= s.To })
+}
+
+// The options of dashboards and panels, in the order in which SHOW CREATE DASHBOARD writes them.
+var (
+	DashboardOptions = []string{"title", "time_range", "refresh"}
+	PanelOptions     = []string{"type", "title", "width", "height", "format", "decimals", "prefix", "unit", "time_column"}
+)
+
+// The values of the panel options type and format.
+var (
+	PanelTypes   = []string{"line", "bar", "number", "table", "map"}
+	PanelFormats = []string{"number", "compact", "percent", "bytes", "seconds", "milliseconds", "plain"}
+)
+
+// MaxTimeRange bounds the time range of a dashboard.
+const MaxTimeRange = 100 * 365 * 24 * time.Hour
+
+// The bounds of options: the values of integers, the lengths of texts in characters, and durations.
+var (
+	integerOptions  = map[string][2]int{"width": {1, 12}, "height": {1, 6}, "decimals": {0, 10}}
+	textOptions     = map[string]int{"title": 200, "prefix": 20, "unit": 20, "time_column": MaxNameBytes}
+	durationOptions = map[string]struct {
+		least, most time.Duration
+		hint        string
+	}{
+		"time_range": {time.Second, MaxTimeRange, "use 1 second to 36500 days, or omit the option to show all time"},
+		"refresh":    {250 * time.Millisecond, time.Hour, "use 250 milliseconds to 1 hour"},
+	}
+)
+
+// DisplayOption validates an option of a dashboard or panel, and returns the value to store.
+func (s *Source) DisplayOption(o Option) (string, error) {
+	invalid := func(hint string) error {
+		return s.Fail(o.ValueAt, StateParameter, hint, "invalid value %q for option %s", Shorten(o.Value), o.Name)
+	}
+	if o.Value == "" {
+		return "", nil
+	}
+	if bounds, ok := integerOptions[o.Name]; ok {
+		n, err := strconv.Atoi(o.Value)
+		if err != nil || n < bounds[0] || n > bounds[1] {
+			return "", invalid("use an integer from " + strconv.Itoa(bounds[0]) + " to " + strconv.Itoa(bounds[1]))
+		}
+		return strconv.Itoa(n), nil
+	}
+	if most, ok := textOptions[o.Name]; ok {
+		if utf8.RuneCountInString(o.Value) > most || strings.ContainsFunc(o.Value, unicode.IsControl) {
+			return "", invalid("use one line of at most " + strconv.Itoa(most) + " characters")
+		}
+		return o.Value, nil
+	}
+	if bounds, ok := durationOptions[o.Name]; ok {
+		us, err := s.Duration(o.ValueAt, o.Value)
+		if err == nil && (us < bounds.least.Microseconds() || us > bounds.most.Microseconds() || len(o.Value) > MaxNameBytes) {
+			err = invalid(bounds.hint)
+		}
+		return o.Value, err
+	}
+	values := PanelTypes
+	if o.Name == "format" {
+		values = PanelFormats
+	}
+	if !slices.Contains(values, LowerASCII(o.Value)) {
+		return "", invalid("use one of " + strings.Join(values, ", "))
+	}
+	return LowerASCII(o.Value), nil
+}
+
+// ParseDuration returns the length of an interval such as '15 minutes'. It returns 0 for a text that is not one, or is longer than MaxTimeRange.
+func ParseDuration(text string) time.Duration {
+	us, err := (&Source{Text: text}).Duration(0, text)
+	if err != nil || us > MaxTimeRange.Microseconds() {
+		return 0
+	}
+	return time.Duration(us) * time.Microsecond
+}
+
+// withText returns a WITH clause with a leading space, or "" if no option has a value.
+func withText(known []string, options map[string]string) string {
+	var items []string
+	for _, name := range known {
+		value := options[name]
+		if value == "" {
+			continue
+		}
+		_, integer := integerOptions[name]
+		if _, err := strconv.ParseUint(value, 10, 16); !integer || err != nil {
+			value = LiteralText(value)
+		}
+		items = append(items, name+" = "+value)
+	}
+	if len(items) == 0 {
+		return ""
+	}
+	return " WITH (" + strings.Join(items, ", ") + ")"
+}
+
+// PanelDefinition returns the PANEL clause of a statement. The query is not reformatted, because its string literals may contain line breaks.
+func PanelDefinition(name string, options map[string]string, query string) string {
+	return "PANEL " + NameText(name) + withText(PanelOptions, options) + " AS (\n    " + query + "\n  )"
+}
+
+// DashboardDefinition returns the statement that creates a dashboard, with panels from PanelDefinition.
+func DashboardDefinition(name string, options map[string]string, panels []string) string {
+	text := "CREATE DASHBOARD " + NameText(name) + withText(DashboardOptions, options)
+	if len(panels) == 0 {
+		return text
+	}
+	return text + " (\n  " + strings.Join(panels, ",\n  ") + "\n)"
 }

@@ -1,10 +1,8 @@
-// Package syntax turns text into the tree of a statement: Parse and Parser.
+// Package syntax defines the syntax tree of statements and expressions, and the Source that the tree's positions refer to. It also writes names,
+// literals and options as SQL text. Package parser builds the trees.
 //
-// The dialect is PostgreSQL's. Its own grammar parses queries (through pg_query_go); the tree is converted at once into the small one of ast.go by one
-// type, the converter, so that the parser stays replaceable. Statements that PostgreSQL lacks are a small recursive descent, the cursor, over the same
-// library's tokens; a statement is a file.
+// A Source records how each name in its text was resolved, so that the text can be stored, or shared between sessions. It also formats errors: each is a
+// fault.Error with PostgreSQL's SQLSTATE, and names the line and the column (in characters, from 1) of the offending token.
 //
-// Nothing is looked up here but what Parser is given to tell names apart, and no expression is bound: that is package sql's. What can't be planned in any
-// case is refused by its name with SQLSTATE 0A000. Every error is a fault.Error with PostgreSQL's SQLSTATE, and names the line and column (in
-// characters, from 1) of the offending token.
+// The package never parses a statement or binds an expression, and the tree contains nothing of PostgreSQL's parse tree.
 package syntax

@@ -82,8 +82,8 @@ func (f *Function) ReadsBy(named func(name string) []*Function) bool {
 	return reads(f)
 }
 
-// reads tells whether one of the functions of a stored name reads something.
-func (f *Functions) reads(name string) bool {
+// Reads reports whether a function with the stored name runs a query, directly or through another function.
+func (f *Functions) Reads(name string) bool {
 	return slices.ContainsFunc(f.Named(name), func(fn *Function) bool { return fn.ReadsBy(f.Named) })
 }
 
@@ -153,28 +153,103 @@ func InFunction(name string, err error) error {
 	return fault.SQL(e.Kind, e.GetSQLState(), "in function %q: %s", name, err.Error()).WithReason(e.GetReason())
 }
 
-// isExpression tells whether a function's body is an expression over nothing but its arguments.
-func (s *Select) isExpression() bool {
-	queries := 0
-	for i, c := 0, newCursor(s.Src, s.Src.tokens); i < len(c.tokens); i++ {
-		if slices.Contains([]string{"select", "values", "table"}, c.word(i)) {
-			queries++
-		}
-	}
-	if queries != 1 || len(s.With) > 0 || s.Set != nil || s.Given != nil || len(s.From) > 0 || s.Where != nil || len(s.GroupBy) > 0 || s.Having != nil || len(s.OrderBy) > 0 ||
-		s.Limit != nil || s.Offset != nil || s.Lock != nil {
-		return false
-	}
-	if s.Values != nil {
-		return len(s.Values) == 1 && len(s.Values[0]) == 1
-	}
-	return len(s.Items) == 1 && !s.Distinct
-}
-
 // Expression is the one that the body of a function is which doesn't read.
 func (s *Select) Expression() Expr {
 	if s.Values != nil {
 		return s.Values[0][0]
 	}
 	return s.Items[0].Expr
+}
+
+// FunctionName is a function that DROP, ALTER and others name.
+type FunctionName struct {
+	At   int
+	Name string // as it is stored, without its arguments
+	Args []FunctionArg
+	All  bool // arguments aren't given: there must be one function of the name
+	// Written is how the statement names it, with parentheses.
+	Written string
+}
+
+// Signature is that of the function that is meant, of which only the name may be given.
+func (f *FunctionName) Signature() string {
+	return (&Function{Name: f.Name, Args: f.Args}).Signature()
+}
+
+// DropFunction is DROP FUNCTION [IF EXISTS] name [(types)], ... [CASCADE].
+type DropFunction struct {
+	Base
+	Functions []FunctionName
+	Aggregate bool // the statement is DROP AGGREGATE
+	IfExists  bool
+	Cascade   bool
+}
+
+// AlterFunction is ALTER FUNCTION name [(types)] RENAME TO name, SET SCHEMA schema or OWNER TO role.
+type AlterFunction struct {
+	Base
+	Function FunctionName
+	To       string // the name that it gets, as it is stored, without its arguments
+	Schema   string // of SET SCHEMA
+	Owner    *RoleRef
+}
+
+// CommentFunction is COMMENT ON FUNCTION name [(types)] IS 'text' | NULL.
+type CommentFunction struct {
+	Base
+	Function FunctionName
+	Remark   string // empty: none any more
+}
+
+// Aggregate is what CREATE AGGREGATE defines besides the name and the arguments. The function's Body is a query that is never run: it
+// selects the call of the transition function and the call of the final function, in which $1 is the state. The names are therefore
+// resolved, stored and tracked as those of any other body.
+type Aggregate struct {
+	State ColumnDef
+	Init  *string // INITCOND; nil: the state begins as NULL
+	// Step and Final are the names of the functions as the statement wrote them; Final may be empty.
+	Step, Final string
+}
+
+// CreateFunction is CREATE [OR REPLACE] FUNCTION name (arguments) RETURNS type LANGUAGE SQL ... with a body.
+type CreateFunction struct {
+	Base
+	Function
+	NameAt  int
+	Replace bool
+}
+
+// StoredBody returns the body as the catalog stores it, with the schemas of the objects that it names.
+func (s *CreateFunction) StoredBody() string {
+	if s.JavaScript {
+		return s.Written
+	}
+	return s.Body.Text()
+}
+
+// Tag returns the command tag of the statement.
+func (s *CreateFunction) Tag() string {
+	if s.Aggregate != nil {
+		return "CREATE AGGREGATE"
+	}
+	return "CREATE FUNCTION"
+}
+
+// JavaScriptSource returns the function as a JavaScript function expression. An argument without a name is called $1, $2 and so on.
+// The body begins on the first line, so that the line numbers of syntax errors are the user's.
+func (f *Function) JavaScriptSource() string {
+	names := make([]string, len(f.Args))
+	for i, a := range f.Args {
+		if names[i] = a.Name; a.Name == "" {
+			names[i] = "$" + Itoa(int32(i+1))
+		}
+	}
+	return "function (" + strings.Join(names, ", ") + ") {" + f.Written + "\n}"
+}
+
+// SetRowOf lets a function that returns SETOF a type that there isn't give the rows of the relation of that name.
+func (f *Function) SetRowOf() {
+	if len(f.Rows) == 1 && f.Rows[0].Name == "" && f.Rows[0].Of != nil && !f.Rows[0].Of.Array {
+		f.RowOf = f.Rows[0].Of.Name
+	}
 }

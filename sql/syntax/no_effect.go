@@ -1,14 +1,11 @@
 package syntax
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // SQLSTATEs of the messages about a clause that has no effect. docs/reference/ignored.md lists these clauses.
 const (
-	harmless   = "00000" // a notice: the clause only tunes PostgreSQL
-	misleading = "01000" // a warning: a program may rely on the clause
+	StateNotice  = "00000" // a notice: the clause only tunes PostgreSQL
+	StateWarning = "01000" // a warning: a program may rely on the clause
 )
 
 // ignoredClause is a message about the clause at a position.
@@ -17,21 +14,11 @@ type ignoredClause struct {
 	Notice
 }
 
-// noEffect records that the clause at a position is accepted but ignored.
-func (s *Source) noEffect(at int, state, clause, reason string) {
+// NoteIgnored records that the clause at a position is accepted but ignored.
+func (s *Source) NoteIgnored(at int, state, clause, reason string) {
 	if s.resolved { // stored texts have no client to notify
 		s.ignored = append(s.ignored, ignoredClause{at, Notice{state, clause + " has no effect: " + reason}})
 	}
-}
-
-// acceptIgnored is accept for a clause that has no effect.
-func (c *cursor) acceptIgnored(state, reason string, words ...string) bool {
-	at := c.Pos()
-	if !c.accept(words...) {
-		return false
-	}
-	c.src.noEffect(at, state, upper(strings.Join(words, " ")), reason)
-	return true
 }
 
 // Ignored returns a message for each kind of clause of a statement that has no effect.

@@ -3,26 +3,34 @@ package syntax
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/millrace/millrace/sql/token"
 )
 
 // Everything stands in one database. Names may be written with it, as PostgreSQL's may.
 
-// systemSchemas are those of PostgreSQL's catalog.
-var systemSchemas = []string{"pg_catalog", "information_schema"}
+// The schemas of PostgreSQL's system catalog.
+const (
+	CatalogSchema     = "pg_catalog"
+	InformationSchema = "information_schema"
+)
+
+// IsSystemSchema reports whether a schema belongs to PostgreSQL's system catalog.
+func IsSystemSchema(name string) bool { return name == CatalogSchema || name == InformationSchema }
 
 // withoutDatabase takes the session's database out of names such as database.public.name: there is no place that it could change the meaning of,
 // and texts are kept of which another session, with another name for it, makes something. What stands there becomes blanks, so that positions
 // stay.
-func (s *Source) withoutDatabase(tokens []token, database string) []token {
+func (s *Source) withoutDatabase(tokens []token.Token, database string) []token.Token {
 	if database == "" || !strings.Contains(s.Text, ".") || !strings.Contains(LowerASCII(s.Text), LowerASCII(database)) {
 		return tokens
 	}
 	text := []byte(s.Text)
 	out := tokens[:0:0]
 	for i := 0; i < len(tokens); i++ {
-		if i+4 < len(tokens) && tokens[i+1].tok == tokenDot && tokens[i+3].tok == tokenDot && (i == 0 || tokens[i-1].tok != tokenDot) &&
-			unquoted(s.Text[tokens[i].from:tokens[i].to]) == database && s.inDatabase(database, unquoted(s.Text[tokens[i+2].from:tokens[i+2].to])) {
-			for at := tokens[i].from; at < tokens[i+1].to; at++ {
+		if i+4 < len(tokens) && tokens[i+1].Kind == token.Dot && tokens[i+3].Kind == token.Dot && (i == 0 || tokens[i-1].Kind != token.Dot) &&
+			Unquote(s.Text[tokens[i].From:tokens[i].To]) == database && s.inDatabase(database, Unquote(s.Text[tokens[i+2].From:tokens[i+2].To])) {
+			for at := tokens[i].From; at < tokens[i+1].To; at++ {
 				text[at] = ' '
 			}
 			i++
@@ -36,19 +44,20 @@ func (s *Source) withoutDatabase(tokens []token, database string) []token {
 
 // inDatabase tells whether name, which stands behind the database's, is a schema, and not a relation in a schema that is called as the database is.
 func (s *Source) inDatabase(database, name string) bool {
-	if isSchema(name) || s.Names == nil {
-		return isSchema(name)
+	if IsBuiltInSchema(name) || s.Names == nil {
+		return IsBuiltInSchema(name)
 	}
 	s.apart = true
 	return s.Names.HasSchema(name) && (s.Known == nil || !s.Names.HasSchema(database) || !s.Known(StoredName(database, name)))
 }
 
-func isSchema(name string) bool {
-	return name == PublicSchema || name == systemSchemas[0] || name == systemSchemas[1]
+// IsBuiltInSchema reports whether a schema exists in every cluster: it is public, or a system schema.
+func IsBuiltInSchema(name string) bool {
+	return name == PublicSchema || IsSystemSchema(name)
 }
 
-// otherDatabase is the error for a name with a database that isn't the session's.
-func (s *Source) otherDatabase(pos int, name string) error {
+// CrossDatabaseError returns the error for a name that is qualified with another database than the session's.
+func (s *Source) CrossDatabaseError(pos int, name string) error {
 	return s.Unsupported(pos, "omit the database name", "cross-database references are not implemented: %q", name)
 }
 
@@ -72,19 +81,19 @@ type longName struct {
 }
 
 // findLong notes the names that are too long for PostgreSQL.
-func (s *Source) findLong(tokens []token) {
+func (s *Source) findLong(tokens []token.Token) {
 	for _, t := range tokens {
-		if t.to-t.from > MaxNameBytes && (t.tok == tokenName || s.Text[t.from] == '"') {
-			if name := unquoted(s.Text[t.from:t.to]); len(name) > MaxNameBytes {
+		if t.To-t.From > MaxNameBytes && (t.Kind == token.Name || s.Text[t.From] == '"') {
+			if name := Unquote(s.Text[t.From:t.To]); len(name) > MaxNameBytes {
 				s.apart = true
-				s.long = append(s.long, longName{from: t.from, Name: name, whole: s.Known != nil && s.Known(name)})
+				s.long = append(s.long, longName{from: t.From, Name: name, whole: s.Known != nil && s.Known(name)})
 			}
 		}
 	}
 }
 
-// tellCut calls tell for the names of which only the first bytes count.
-func (s *Source) tellCut(tell func(name, left string)) {
+// ReportTruncated calls a function for each name that was truncated to MaxNameBytes, with the full and the truncated name.
+func (s *Source) ReportTruncated(tell func(name, left string)) {
 	for _, l := range s.long {
 		if !l.whole {
 			tell(l.Name, CutName(l.Name))
@@ -101,53 +110,6 @@ func (s *Source) LongAt(pos int, left string) *longName {
 		}
 	}
 	return nil
-}
-
-// relation takes the name of a relation that is there: whole, unless only what PostgreSQL leaves of it is the name of one.
-func (c *cursor) relation(what string) (string, int, error) {
-	n, pos, err := c.existing(what)
-	return n.stored, pos, err
-}
-
-// existing is relation for who wants to know more of the name.
-func (c *cursor) existing(what string) (naming, int, error) {
-	n, pos, err := c.qualified(what, c.changed())
-	if err != nil {
-		return n, pos, err
-	}
-	n.name = c.relationAt(pos, n.schema, n.name)
-	n.stored = c.src.named(n)
-	return n, pos, nil
-}
-
-// relationAt returns the name of a relation of which PostgreSQL's parser may have cut the end off.
-func (c *cursor) relationAt(pos int, schema, name string) string {
-	if l := c.src.LongAt(pos, name); l != nil && (l.whole || c.src.Known != nil && !c.src.Known(StoredName(schema, name))) {
-		l.whole = true
-		return l.Name
-	}
-	return name
-}
-
-// newStream takes the name of a stream to be, which may be as long as a topic's.
-func (c *cursor) newStream(what string) (string, int, error) {
-	n, pos, err := c.qualified(what, nameNew)
-	if err != nil {
-		return "", pos, err
-	}
-	if c.src.Known == nil || !c.src.Known(StoredName(n.schema, n.name)) {
-		n.name = c.wholeName(pos, n.name)
-	}
-	return c.src.named(n), pos, nil
-}
-
-// wholeName returns the name at a position with all of its bytes, if a stream can be called so.
-func (c *cursor) wholeName(pos int, name string) string {
-	if l := c.src.LongAt(pos, name); l != nil && len(l.Name) <= MaxStreamName {
-		l.whole = true
-		return l.Name
-	}
-	return name
 }
 
 // unquotedName returns the name of a relation that stands at a position without the double quotes that it needs, such as that of the topic orders.v1;
@@ -171,4 +133,49 @@ func (s *Source) unquotedName(pos int, state string) string {
 		return ""
 	}
 	return name
+}
+
+// ExistingName returns the name of the existing relation at a position. It restores a truncated name, unless only the truncated name exists.
+func (s *Source) ExistingName(pos int, schema, name string) string {
+	if l := s.LongAt(pos, name); l != nil && (l.whole || s.Known != nil && !s.Known(StoredName(schema, name))) {
+		l.whole = true
+		return l.Name
+	}
+	return name
+}
+
+// UntruncatedName restores the truncated name at a position, if it is short enough for a stream.
+func (s *Source) UntruncatedName(pos int, name string) string {
+	if l := s.LongAt(pos, name); l != nil && len(l.Name) <= MaxStreamName {
+		l.whole = true
+		return l.Name
+	}
+	return name
+}
+
+// Identifier returns the name that an identifier token denotes: the result of Unquote, truncated to MaxNameBytes.
+func Identifier(text string) string { return CutName(Unquote(text)) }
+
+// Unquote removes the double quotes from an identifier, or folds it to lower case if it has none.
+func Unquote(text string) string {
+	if len(text) >= 2 && text[0] == '"' {
+		return strings.ReplaceAll(text[1:len(text)-1], `""`, `"`)
+	}
+	return LowerASCII(text)
+}
+
+// LowerASCII is s with the letters A to Z in lower case, as PostgreSQL has names.
+func LowerASCII(s string) string {
+	for i := range len(s) {
+		if 'A' <= s[i] && s[i] <= 'Z' {
+			b := []byte(s)
+			for j := i; j < len(b); j++ {
+				if 'A' <= b[j] && b[j] <= 'Z' {
+					b[j] += 'a' - 'A'
+				}
+			}
+			return string(b)
+		}
+	}
+	return s
 }

@@ -4,7 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	pgquery "github.com/pganalyze/pg_query_go/v6"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/token"
 )
 
 // LiteralText writes a text as a literal.
@@ -22,8 +23,8 @@ func NameList(names []string) string {
 // NameText writes a name as CREATE takes it: in quotes where the grammar would read something else.
 func NameText(s string) string {
 	src := &Source{Text: s}
-	if tokens, err := scan(src); err == nil && len(tokens) == 1 {
-		if name, _, err := newCursor(src, tokens).name(""); err == nil && name == s {
+	if tokens, err := src.Scan(); err == nil && len(tokens) == 1 {
+		if t := tokens[0]; t.IsName() && Identifier(s[t.From:t.To]) == s {
 			return s
 		}
 	}
@@ -45,25 +46,25 @@ func QuoteName(s string) string {
 
 // Renamed returns the text with another name for a column, which is named at some places. The table's name before it goes: that may change, too.
 func (s *Source) Renamed(places []int, from, to string) (*Source, error) {
-	tokens, err := scan(s)
+	tokens, err := s.Scan()
 	if err != nil {
 		return nil, err
 	}
-	named := func(i int) bool { return i < len(tokens) && identifier(s.Text[tokens[i].from:tokens[i].to]) == from }
+	named := func(i int) bool { return i < len(tokens) && Identifier(s.Text[tokens[i].From:tokens[i].To]) == from }
 	var out strings.Builder
 	end := 0
 	for i, t := range tokens {
-		if !slices.Contains(places, t.from) {
+		if !slices.Contains(places, t.From) {
 			continue
 		}
-		if i+2 < len(tokens) && tokens[i+1].tok == tokenDot && named(i+2) {
-			t.to = tokens[i+2].to
+		if i+2 < len(tokens) && tokens[i+1].Kind == token.Dot && named(i+2) {
+			t.To = tokens[i+2].To
 		} else if !named(i) {
 			continue
 		}
-		out.WriteString(s.Text[end:t.from])
+		out.WriteString(s.Text[end:t.From])
 		out.WriteString(NameText(to))
-		end = t.to
+		end = t.To
 	}
 	out.WriteString(s.Text[end:])
 	return s.Again(out.String()), nil
@@ -72,24 +73,29 @@ func (s *Source) Renamed(places []int, from, to string) (*Source, error) {
 // PlainNames returns an expression with its names as PostgreSQL writes them out: in lower case, and in quotes only where they need some.
 func PlainNames(text string) string {
 	src := &Source{Text: text}
-	tokens, err := scan(src)
+	tokens, err := src.Scan()
 	if err != nil {
 		return text
 	}
 	var out strings.Builder
 	at := 0
 	for _, t := range tokens {
-		word := text[t.from:t.to]
+		word := text[t.From:t.To]
 		switch {
-		case t.tok != pgquery.Token_IDENT && t.keyword == pgquery.KeywordKind_NO_KEYWORD:
+		case t.Kind != token.Name && !t.IsKeyword():
 			continue
 		case word[0] == '"':
 			word = NameText(strings.ReplaceAll(word[1:len(word)-1], `""`, `"`))
 		default:
 			word = LowerASCII(word)
 		}
-		out.WriteString(text[at:t.from] + word)
-		at = t.to
+		out.WriteString(text[at:t.From] + word)
+		at = t.To
 	}
 	return out.String() + text[at:]
+}
+
+// DurationText writes microseconds as an interval: 01:30:00.
+func DurationText(us int64) string {
+	return string(record.AppendTextValue(nil, record.Value{Type: record.IntervalT, Interval: record.Interval{Micros: us}}))
 }

@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	pgquery "github.com/pganalyze/pg_query_go/v6"
+
+	"github.com/millrace/millrace/sql/token"
 )
 
 // Redacted returns the text of a statement for a list of running statements. It never contains a secret: only queries and changes of rows keep
@@ -37,20 +39,20 @@ func writtenText(st Statement) string {
 // mask replaces the constants of a text and removes its comments. With options it also replaces whatever follows an equals sign, because the
 // value of an option needs no quotes.
 func mask(text string, options bool) string {
-	tokens, err := scan(&Source{Text: text})
+	tokens, err := (&Source{Text: text}).Scan()
 	if err != nil {
 		return ""
 	}
 	var out strings.Builder
 	for i, t := range tokens {
-		if i > 0 && t.from > tokens[i-1].to {
+		if i > 0 && t.From > tokens[i-1].To {
 			out.WriteByte(' ')
 		}
-		switch word := text[t.from:t.to]; {
-		case t.tok == pgquery.Token_ICONST, t.tok == pgquery.Token_FCONST:
+		switch word := text[t.From:t.To]; {
+		case t.Kind == token.Integer, t.Kind == token.Float:
 			out.WriteString("...")
-		case t.tok == pgquery.Token_SCONST, t.tok == pgquery.Token_USCONST, t.tok == pgquery.Token_BCONST, t.tok == pgquery.Token_XCONST,
-			options && i > 0 && tokens[i-1].tok == tokenEquals:
+		case t.Kind == token.String, t.Kind == pgquery.Token_USCONST, t.Kind == pgquery.Token_BCONST, t.Kind == pgquery.Token_XCONST,
+			options && i > 0 && tokens[i-1].Kind == token.Equals:
 			out.WriteString("'...'")
 		default:
 			out.WriteString(word)

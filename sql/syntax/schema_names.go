@@ -4,9 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	pgquery "github.com/pganalyze/pg_query_go/v6"
-
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/token"
 )
 
 // The catalog has one namespace. What is in a schema is stored there with the schema's name and a dot in front, and what is in public as it is. Parse puts
@@ -34,7 +33,7 @@ func SplitName(stored string, exists func(schema string) bool) (schema, name str
 	return PublicSchema, stored
 }
 
-// Names is what a session knows of schemas, for the texts that its client writes. All may change from one statement to the next; see Parser.Current.
+// Names is what a session knows of schemas, for the texts that its client writes. All may change from one statement to the next; see parser.Current.
 type Names interface {
 	// HasSchema tells whether there is a schema, those of PostgreSQL's catalog included.
 	HasSchema(name string) bool
@@ -50,83 +49,70 @@ type Names interface {
 	Functions() *Functions
 }
 
-// naming is a place in a text that names a relation, and what it was taken to mean.
-type naming struct {
-	from, to     int    // bytes of the text
-	schema, name string // as they are written
-	use          nameUse
-	literal      bool // it stands in a string
-	reads        bool // of a function: it reads something
-	stored       string
+// NameRef is an occurrence of the name of a relation, type or function in a text.
+type NameRef struct {
+	From, To     int    // bytes of the text
+	Schema, Name string // as they are written
+	Use          NameUse
+	Literal      bool   // the name is inside a string literal
+	reads        bool   // of a function: it reads something
+	Stored       string // the result of Source.Resolve
 }
 
-type nameUse uint8
+// NameUse is the way in which a statement uses a name. It decides how search_path applies.
+type NameUse uint8
 
+// The ways in which a statement uses a name. If a position is resolved twice, the later constant wins.
 const (
-	nameRead    nameUse = iota // in a query, or a change of rows
-	nameType                   // in a cast, where it may be the row type of a relation
-	nameChanged                // in ALTER, DROP and others
-	nameDropped                // with IF EXISTS
-	nameNew
-	nameTemporary // of a new temporary table
-	nameCalled    // of a function
-	nameCalledPerhaps
+	NameRead           NameUse = iota // in a query, or a change of rows
+	NameType                          // in a cast, where it may be the row type of a relation
+	NameChanged                       // in ALTER, DROP and others
+	NameIfExists                      // with IF EXISTS
+	NameNew                           // of a new object
+	NameTemporary                     // of a new temporary table
+	NameCalled                        // of a function
+	NameCalledIfExists                // of a function, with IF EXISTS
 )
 
 // meaning is the stored name that n has.
-func (n *naming) meaning(names Names) string {
+func (n *NameRef) meaning(names Names) string {
 	switch {
 	case names == nil:
-	case n.schema == TemporarySchema, n.schema == "" && n.use == nameTemporary:
-		return StoredName(names.Temporary(), n.name)
-	case n.schema != "":
-	case n.use == nameNew:
-		return StoredName(names.Creating(), n.name)
-	case n.use >= nameCalled:
-		return names.Function(n.name)
-	case n.use == nameType: // a relation that is not on the search path does not hide a type
-		return strings.TrimPrefix(names.Existing(n.name), "pg_catalog.")
+	case n.Schema == TemporarySchema, n.Schema == "" && n.Use == NameTemporary:
+		return StoredName(names.Temporary(), n.Name)
+	case n.Schema != "":
+	case n.Use == NameNew:
+		return StoredName(names.Creating(), n.Name)
+	case n.Use >= NameCalled:
+		return names.Function(n.Name)
+	case n.Use == NameType: // a relation that is not on the search path does not hide a type
+		return strings.TrimPrefix(names.Existing(n.Name), "pg_catalog.")
 	default:
-		return names.Existing(n.name)
+		return names.Existing(n.Name)
 	}
-	return StoredName(n.schema, n.name)
+	return StoredName(n.Schema, n.Name)
 }
 
-// named notes a name, and returns the one that is stored.
-func (s *Source) named(n naming) string {
-	n.stored = n.meaning(s.Names)
+// Resolve returns the stored name that a reference denotes, and records the reference.
+func (s *Source) Resolve(n NameRef) string {
+	n.Stored = n.meaning(s.Names)
 	if s.Names == nil {
-		return n.stored
+		return n.Stored
 	}
-	n.reads = n.use >= nameCalled && s.Names.Functions().reads(n.stored)
-	at, there := slices.BinarySearchFunc(s.namings, n.from, func(o naming, from int) int { return o.from - from })
+	n.reads = n.Use >= NameCalled && s.Names.Functions().Reads(n.Stored)
+	at, there := slices.BinarySearchFunc(s.namings, n.From, func(o NameRef, from int) int { return o.From - from })
 	if !there {
 		s.namings = slices.Insert(s.namings, at, n)
-	} else if n.use >= s.namings[at].use {
+	} else if n.Use >= s.namings[at].Use {
 		s.namings[at] = n
 	}
-	return n.stored
-}
-
-// naming is the name of a relation that PostgreSQL's parser has taken, and maybe cut: name is what counts of it.
-func (s *Source) naming(r *pgquery.RangeVar, pos int, name string, use nameUse) naming {
-	n := naming{from: pos, to: pos, schema: r.Schemaname, name: name, use: use}
-	at, ok := slices.BinarySearchFunc(s.tokens, pos, func(t token, pos int) int { return t.from - pos })
-	for _, before := range []string{r.Catalogname, r.Schemaname} {
-		if before != "" {
-			at += 2
-		}
-	}
-	if ok && at < len(s.tokens) {
-		n.to = s.tokens[at].to
-	}
-	return n
+	return n.Stored
 }
 
 // within returns the names that stand between two positions.
-func (s *Source) within(from, to int) []naming {
+func (s *Source) within(from, to int) []NameRef {
 	find := func(pos int) int {
-		at, _ := slices.BinarySearchFunc(s.namings, pos, func(o naming, pos int) int { return o.from - pos })
+		at, _ := slices.BinarySearchFunc(s.namings, pos, func(o NameRef, pos int) int { return o.From - pos })
 		return at
 	}
 	return s.namings[find(from):find(to)]
@@ -137,18 +123,18 @@ func (s *Source) Stored(from, to int) string {
 	var out strings.Builder
 	at := from
 	for _, n := range s.within(from, to) {
-		if n.stored == StoredName(n.schema, n.name) {
+		if n.Stored == StoredName(n.Schema, n.Name) {
 			continue
 		}
-		name := NameText(n.stored)
-		if schema, ok := strings.CutSuffix(n.stored, "."+n.name); ok {
-			name = NameText(schema) + "." + NameText(n.name)
+		name := NameText(n.Stored)
+		if schema, ok := strings.CutSuffix(n.Stored, "."+n.Name); ok {
+			name = NameText(schema) + "." + NameText(n.Name)
 		}
-		if n.literal {
-			name = LiteralText(n.stored)
+		if n.Literal {
+			name = LiteralText(n.Stored)
 		}
-		out.WriteString(s.Text[at:n.from] + name)
-		at = n.to
+		out.WriteString(s.Text[at:n.From] + name)
+		at = n.To
 	}
 	if at == from {
 		return s.Text[from:to]
@@ -156,19 +142,11 @@ func (s *Source) Stored(from, to int) string {
 	return out.String() + s.Text[at:to]
 }
 
-// Kept returns an expression as it is kept with a table: functions have their schemas.
-func (s *Source) Kept(at Span) string {
-	if s.Names != nil {
-		_, _ = ParseExpression(s, at, "expression") // notes what it calls; whether it is one is seen elsewhere
-	}
-	return s.Stored(at.From, at.To)
-}
-
 // Bare returns the name of a table or stream that is made, within its schema.
 func (s *CreateStream) Bare() string {
-	at, ok := slices.BinarySearchFunc(s.Src.tokens, s.NameAt, func(t token, pos int) int { return t.from - pos })
+	at, ok := slices.BinarySearchFunc(s.Src.tokens, s.NameAt, func(t token.Token, pos int) int { return t.From - pos })
 	if ok {
-		if name := identifier(s.Src.Text[s.Src.tokens[at].from:s.Src.tokens[at].to]); strings.HasSuffix(s.Name, "."+name) {
+		if name := Identifier(s.Src.Text[s.Src.tokens[at].From:s.Src.tokens[at].To]); strings.HasSuffix(s.Name, "."+name) {
 			return name
 		}
 	}
@@ -177,50 +155,16 @@ func (s *CreateStream) Bare() string {
 
 // Written tells whether the relation that is named at a position is written as name, without a schema.
 func (s *Source) Written(at int, name string) bool {
-	return slices.ContainsFunc(s.within(at, at+1), func(n naming) bool { return n.schema == "" && n.name == name })
+	return slices.ContainsFunc(s.within(at, at+1), func(n NameRef) bool { return n.Schema == "" && n.Name == name })
 }
 
-// Parser returns a parser to which names mean what they do in this text.
-func (s *Source) Parser() *Parser {
-	return &Parser{Database: s.database, Known: s.Known, Names: s.Names}
-}
-
-// base is for Current, which has a Statement of any type.
+// base gives access to the Base of a Statement of any type.
 func (s *Base) base() *Base { return s }
 
-// Current returns a statement as who runs it understands it now: itself, or, where a name in it means another relation than when it was parsed, one that is
-// parsed again. Errors: 3F000 for a schema that isn't there, and those of Parse.
-func Current(st Statement, names Names) (Statement, error) {
-	b, ok := st.(interface{ base() *Base })
-	if !ok || b.base().Src == nil || !b.base().Src.resolved || names == nil {
-		return st, nil
-	}
-	base := b.base()
-	src := base.Src
-	named := src.within(base.From, base.To)
-	for i := range named {
-		if err := src.missingSchema(&named[i], names); err != nil {
-			return nil, err
-		}
-	}
-	if !otherwise(named, names) {
-		return st, nil
-	}
-	again := &Source{Text: src.Text, Known: src.Known, Names: names, database: src.database, resolved: true}
-	tokens, err := scan(again)
-	if err != nil {
-		return nil, err
-	}
-	tokens = slices.DeleteFunc(tokens, func(t token) bool { return t.from < base.From || t.to > base.To })
-	again.tokens = tokens
-	again.findLong(tokens)
-	return newCursor(again, tokens).statement()
-}
-
 // otherwise tells whether any of named means another relation by now.
-func otherwise(named []naming, names Names) bool {
-	return slices.ContainsFunc(named, func(n naming) bool {
-		return n.meaning(names) != n.stored || n.use >= nameCalled && n.reads != names.Functions().reads(n.stored)
+func otherwise(named []NameRef, names Names) bool {
+	return slices.ContainsFunc(named, func(n NameRef) bool {
+		return n.meaning(names) != n.Stored || n.Use >= NameCalled && n.reads != names.Functions().Reads(n.Stored)
 	})
 }
 
@@ -260,97 +204,56 @@ func ValuesOf(st Statement) []record.Value {
 }
 
 // missingSchema is the error for a name whose schema isn't there; nil: it is, or needn't be.
-func (s *Source) missingSchema(n *naming, names Names) error {
+func (s *Source) missingSchema(n *NameRef, names Names) error {
 	switch {
-	case n.use == nameNew && slices.Contains(systemSchemas, n.schema):
-		return s.Fail(n.from, stateDenied, "omit the schema name", "permission denied to create %q", n.schema+"."+n.name)
-	case n.schema == "" && n.use == nameNew && names.Creating() == "":
-		return s.Fail(n.from, stateNoSchema, "", "no schema has been selected to create in")
-	case n.use == nameTemporary && n.schema != "" && n.schema != TemporarySchema:
-		return s.Fail(n.from, StateBadTable, "omit the schema name", "cannot create temporary relation in non-temporary schema")
-	case (n.use == nameTemporary || n.schema == TemporarySchema) && names.Temporary() == "" && (n.use == nameNew || n.use == nameTemporary):
-		return s.Unsupported(n.from, "connect with a PostgreSQL client", "temporary tables are not supported in a session that lasts for only one statement")
-	case n.schema == "" || n.schema == TemporarySchema || names.HasSchema(n.schema):
+	case n.Use == NameNew && IsSystemSchema(n.Schema):
+		return s.Fail(n.From, stateDenied, "omit the schema name", "permission denied to create %q", n.Schema+"."+n.Name)
+	case n.Schema == "" && n.Use == NameNew && names.Creating() == "":
+		return s.Fail(n.From, stateNoSchema, "", "no schema has been selected to create in")
+	case n.Use == NameTemporary && n.Schema != "" && n.Schema != TemporarySchema:
+		return s.Fail(n.From, StateBadTable, "omit the schema name", "cannot create temporary relation in non-temporary schema")
+	case (n.Use == NameTemporary || n.Schema == TemporarySchema) && names.Temporary() == "" && (n.Use == NameNew || n.Use == NameTemporary):
+		return s.Unsupported(n.From, "connect with a PostgreSQL client", "temporary tables are not supported in a session that lasts for only one statement")
+	case n.Schema == "" || n.Schema == TemporarySchema || names.HasSchema(n.Schema):
 		return nil
-	case n.use == nameRead:
-		return s.Fail(n.from, StateNoRelation, "", "relation %q does not exist", n.schema+"."+n.name)
-	case n.use == nameDropped && (s.Known == nil || !s.Known(n.stored)), n.use == nameCalledPerhaps:
+	case n.Use == NameRead:
+		return s.Fail(n.From, StateNoRelation, "", "relation %q does not exist", n.Schema+"."+n.Name)
+	case n.Use == NameIfExists && (s.Known == nil || !s.Known(n.Stored)), n.Use == NameCalledIfExists:
 		return nil
 	}
-	return s.Fail(n.from, stateNoSchema, "", "schema %q does not exist", n.schema)
+	return s.Fail(n.From, stateNoSchema, "", "schema %q does not exist", n.Schema)
 }
 
-// qualified takes the name of a relation with what may stand in front of it: [[database.]schema.]name.
-func (c *cursor) qualified(what string, use nameUse) (naming, int, error) {
-	n := naming{from: c.Pos(), use: use}
-	name, pos, err := c.part(what)
+// InSchemaOf returns the stored name of an object in the same schema as a resolved reference.
+func InSchemaOf(n NameRef, name string) string {
+	return strings.TrimSuffix(n.Stored, n.Name) + name
+}
+
+// Rescan returns a new source with the tokens of one statement if a name in it now denotes another object than when it was parsed, and otherwise nil. It
+// fails if the statement needs a schema that does not exist.
+func Rescan(st Statement, names Names) (*Source, error) {
+	b, ok := st.(interface{ base() *Base })
+	if !ok || b.base().Src == nil || !b.base().Src.resolved || names == nil {
+		return nil, nil
+	}
+	base := b.base()
+	src := base.Src
+	named := src.within(base.From, base.To)
+	for i := range named {
+		if err := src.missingSchema(&named[i], names); err != nil {
+			return nil, err
+		}
+	}
+	if !otherwise(named, names) {
+		return nil, nil
+	}
+	again := &Source{Text: src.Text, Known: src.Known, Names: names, database: src.database, resolved: true}
+	tokens, err := again.Scan()
 	if err != nil {
-		return n, pos, err
+		return nil, err
 	}
-	parts := []string{name}
-	for len(parts) < 3 && c.i+1 < len(c.tokens) && c.tokens[c.i].tok == tokenDot {
-		t := c.tokens[c.i+1]
-		if t.tok != tokenName && t.keyword == pgquery.KeywordKind_NO_KEYWORD {
-			c.i++
-			return n, pos, c.expect(what)
-		}
-		parts, pos = append(parts, identifier(c.text(c.i+1))), t.from
-		c.i += 2
-	}
-	if len(parts) == 3 {
-		if parts[0] != c.src.database {
-			return n, pos, c.src.otherDatabase(n.from, strings.Join(parts, "."))
-		}
-		parts = parts[1:]
-	}
-	if n.name = parts[len(parts)-1]; len(parts) == 2 {
-		n.schema = parts[0]
-	}
-	n.to = c.tokens[c.i-1].to
-	return n, pos, nil
-}
-
-// changed is how a statement that isn't a query uses the relation that is named next.
-func (c *cursor) changed() nameUse {
-	for i := 1; i < c.i; i++ {
-		if c.word(i-1) == "if" && c.word(i) == "exists" {
-			return nameDropped
-		}
-	}
-	return nameChanged
-}
-
-// newRelation takes the name of a relation to be.
-func (c *cursor) newRelation(what string) (string, int, error) {
-	use := nameNew
-	if c.temporary() {
-		use = nameTemporary
-	}
-	n, pos, err := c.qualified(what, use)
-	if err != nil {
-		return "", pos, err
-	}
-	return c.src.named(n), pos, nil
-}
-
-// beside returns the stored name of something in the schema of what n names.
-func beside(n naming, name string) string {
-	return strings.TrimSuffix(n.stored, n.name) + name
-}
-
-// nameIn returns the stored name of what a function's argument names as text: a stored name, or one as it is written in a query.
-func (s *Source) nameIn(text string, from, to int, use nameUse) string {
-	if s.Names == nil || s.Known != nil && strings.Contains(text, ".") && s.Known(text) {
-		return text
-	}
-	n := naming{from: from, to: to, name: text, use: use, literal: true}
-	part := &Source{Text: text, database: s.database}
-	s.apart = s.apart || strings.Contains(text, ".")
-	if tokens, err := scan(part); err == nil && len(tokens) > 0 && strings.ContainsAny(text, `."`) {
-		c := newCursor(part, tokens)
-		if in, _, err := c.qualified("", use); err == nil && c.done() {
-			n.schema, n.name = in.schema, in.name
-		}
-	}
-	return s.named(n)
+	tokens = slices.DeleteFunc(tokens, func(t token.Token) bool { return t.From < base.From || t.To > base.To })
+	again.tokens = tokens
+	again.findLong(tokens)
+	return again, nil
 }

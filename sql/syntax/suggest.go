@@ -68,9 +68,6 @@ var otherStatements = map[string]string{
 	"wait":  "omit it; SHOW VIEWS reports the progress of views",
 }
 
-// otherOptions are options of other systems, and what they are here.
-var otherOptions = map[string]string{"kafka_topic": "use the option topic", "value_format": "use the option format", "timestamp": "write WATERMARK FOR column AS column after the columns"}
-
 // OtherFunctions are functions of other systems, and what they are here.
 var OtherFunctions = map[string]string{
 	"ifnull": "coalesce", "nvl": "coalesce", "isnull": "IS NULL", "if": "CASE WHEN ... THEN ... ELSE ... END", "iff": "CASE WHEN ... THEN ... ELSE ... END",

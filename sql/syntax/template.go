@@ -18,11 +18,11 @@ type TemplatePart struct {
 // ParseTemplate splits a summary: {column} is a column's value, {{ and }} are braces. What no column can be, such as a brace that
 // isn't closed, is an error.
 func ParseTemplate(text string) ([]TemplatePart, error) {
-	return (&Source{Text: text}).template(Option{Value: text, ValueAt: -1})
+	return (&Source{Text: text}).Template(Option{Value: text, ValueAt: -1})
 }
 
-// template is ParseTemplate with errors that point at the option.
-func (s *Source) template(o Option) ([]TemplatePart, error) {
+// Template is ParseTemplate for the value of an option, at which its errors point.
+func (s *Source) Template(o Option) ([]TemplatePart, error) {
 	var out []TemplatePart
 	var plain strings.Builder
 	flush := func() {
@@ -52,7 +52,7 @@ func (s *Source) template(o Option) ([]TemplatePart, error) {
 				return nil, s.Fail(o.ValueAt+1+i, StateSyntax, "write {column}, or {{}} for braces", "summary contains {} without a column name")
 			}
 			flush()
-			out = append(out, TemplatePart{Column: identifier(name), at: i + 1})
+			out = append(out, TemplatePart{Column: Identifier(name), at: i + 1})
 			i += 1 + n
 		}
 	}
@@ -62,7 +62,7 @@ func (s *Source) template(o Option) ([]TemplatePart, error) {
 
 // CheckTemplate checks that the columns of a summary are there.
 func (s *Source) CheckTemplate(o Option, columns record.Schema) error {
-	parts, err := s.template(o)
+	parts, err := s.Template(o)
 	if err != nil {
 		return err
 	}

@@ -9,19 +9,19 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// typeName is the name of a type as it was written.
-type typeName struct {
+// TypeName is the name of a type as it was written.
+type TypeName struct {
 	Name  string // PostgreSQL's internal name or what the user wrote, in lower case
-	mods  []int32
-	shape string // the first modifier of GEOMETRY, for which mods has a zero
+	Mods  []int32
+	Shape string // the first modifier of GEOMETRY, for which mods has a zero
 	Array bool
 	At    int
 	// Relation is set in a cast to a type that is not built in: the stored name of the relation whose row type it may be.
 	Relation string
-	schema   string // as written; empty: none
+	Schema   string // as written; empty: none
 
-	row    bool // STRUCT<...>
-	fields record.Schema
+	Row    bool // STRUCT<...>
+	Fields record.Schema
 }
 
 // TypeNames are the names that mean one of our types: those of the standard, PostgreSQL's and its internal ones.
@@ -40,12 +40,12 @@ var TypeNames = map[string]record.Type{
 	"jsonb":    record.JSONB, "json": record.JSONB, "jsonpath": record.Text,
 	"date": record.Date, "time": record.Time, "time without time zone": record.Time,
 	"timestamp": record.Timestamp, "timestamp without time zone": record.Timestamp, "uuid": record.UUID,
-	"inet": record.Inet, "cidr": record.CIDR, "macaddr": record.MACAddr, geometryType: record.Geometry,
+	"inet": record.Inet, "cidr": record.CIDR, "macaddr": record.MACAddr, GeometryType: record.Geometry,
 	"record": record.Row,
 }
 
-// otherTypes are PostgreSQL's types that aren't supported, and what to take instead.
-var otherTypes = map[string]string{
+// UnsupportedTypes maps the unsupported types of PostgreSQL to their suggested replacements.
+var UnsupportedTypes = map[string]string{
 	"timetz": "TIME", "time with time zone": "TIME",
 	"char": "VARCHAR", "character": "VARCHAR", "name": "TEXT", "money": "NUMERIC",
 	"serial": "BIGINT", "bigserial": "BIGINT", "macaddr8": "MACADDR", "xml": "TEXT", "bit": "BYTEA", "varbit": "BYTEA",
@@ -54,15 +54,15 @@ var otherTypes = map[string]string{
 	"tsvector": "TEXT", "tsquery": "TEXT", "hstore": "JSONB", "vector": "REAL[]", "halfvec": "REAL[]",
 }
 
-// made tells whether it can only be the name of a type that somebody has made.
-func (n typeName) made() bool {
-	return !n.row && !n.known() && serialTypes[n.Name] == "" && len(n.mods) == 0
+// IsUserDefined reports whether the name can only be that of a user-defined type.
+func (n TypeName) IsUserDefined() bool {
+	return !n.Row && !n.IsBuiltIn() && SerialTypes[n.Name] == "" && len(n.Mods) == 0
 }
 
-// shadow returns n if a user-defined type of that name takes precedence over the built-in one, and otherwise nil. That holds for a qualified name,
+// Shadow returns n if a user-defined type of that name takes precedence over the built-in one, and otherwise nil. That holds for a qualified name,
 // and for GEOMETRY, which is not built into PostgreSQL.
-func (n typeName) shadow() *typeName {
-	if n.row || len(n.mods) > 0 || n.schema == systemSchemas[0] || n.schema == "" && n.Name != geometryType {
+func (n TypeName) Shadow() *TypeName {
+	if n.Row || len(n.Mods) > 0 || n.Schema == CatalogSchema || n.Schema == "" && n.Name != GeometryType {
 		return nil
 	}
 	return &n
@@ -71,14 +71,14 @@ func (n typeName) shadow() *typeName {
 // IsBuiltInType reports whether an unqualified name means a built-in type even if a user-defined type has it.
 func IsBuiltInType(name string) bool {
 	_, ofCatalog := CatalogTypes[name]
-	return name != geometryType && (ofCatalog || !typeName{Name: name}.made())
+	return name != GeometryType && (ofCatalog || !TypeName{Name: name}.IsUserDefined())
 }
 
-// Resolve returns the type, or an error that names what it lacks.
-func (n typeName) Resolve(src *Source) (record.Type, error) {
+// Resolve returns the built-in type with the name. It fails if the type is unknown or unsupported.
+func (n TypeName) Resolve(src *Source) (record.Type, error) {
 	t, ok := TypeNames[n.Name]
 	if !ok {
-		if instead, ok := otherTypes[n.Name]; ok {
+		if instead, ok := UnsupportedTypes[n.Name]; ok {
 			return t, src.Unsupported(n.At, "use "+instead, "type %s is not supported", n.Name)
 		}
 		names := make([]string, 0, len(TypeNames))
@@ -88,7 +88,7 @@ func (n typeName) Resolve(src *Source) (record.Type, error) {
 		slices.Sort(names)
 		return t, src.Fail(n.At, StateNoObject, Suggest(n.Name, names), "unknown type %q", n.Name)
 	}
-	if len(n.mods) > 0 && t != record.Double {
+	if len(n.Mods) > 0 && t != record.Double {
 		return t, src.Unsupported(n.At, "omit it", "a precision of %s is not supported here", t)
 	}
 	if n.Array {
@@ -108,11 +108,11 @@ var DeclaredKinds = map[string]record.DeclaredKind{
 	"smallint": record.DeclaredSmallint, "int2": record.DeclaredSmallint, "real": record.DeclaredReal, "float4": record.DeclaredReal,
 }
 
-// column resolves the type of a column, with what it declares beyond the type.
-func (n typeName) column(src *Source) (t record.Type, d record.Declared, err error) {
+// ResolveColumn returns the type of a column, and the length, precision or fields that its declaration adds.
+func (n TypeName) ResolveColumn(src *Source) (t record.Type, d record.Declared, err error) {
 	switch {
-	case n.row:
-		d = record.Declared{Kind: record.DeclaredRow, Fields: n.fields}
+	case n.Row:
+		d = record.Declared{Kind: record.DeclaredRow, Fields: n.Fields}
 		if err := d.Check(); err != nil {
 			return t, d, src.LiteralError(n.At, err)
 		}
@@ -120,22 +120,22 @@ func (n typeName) column(src *Source) (t record.Type, d record.Declared, err err
 			t = record.ArrayOf(t)
 		}
 		return t, d, nil
-	case n.Name == geometryType && len(n.mods) > 0:
+	case n.Name == GeometryType && len(n.Mods) > 0:
 		return n.geometryColumn(src)
 	case n.Name == "record":
 		return t, d, src.Fail(n.At, StateBadTable, "name the fields: STRUCT<a BIGINT, b TEXT>", "a column cannot be of the pseudo-type record")
 	}
-	if n.Name == "bpchar" && len(n.mods) > 0 { // what PostgreSQL's parser calls CHAR(n)
+	if n.Name == "bpchar" && len(n.Mods) > 0 { // what PostgreSQL's parser calls CHAR(n)
 		n.Name = "char"
 	}
 	d.Kind = DeclaredKinds[n.Name]
-	given := len(n.mods)
+	given := len(n.Mods)
 	first, second := int32(0), int32(0)
 	if given > 0 {
-		first = n.mods[0]
+		first = n.Mods[0]
 	}
 	if given > 1 {
-		second = n.mods[1]
+		second = n.Mods[1]
 	}
 	most := 1
 	switch d.Kind {
@@ -157,7 +157,7 @@ func (n typeName) column(src *Source) (t record.Type, d record.Declared, err err
 			if first <= 24 {
 				d.Kind = record.DeclaredReal
 			}
-			n.mods = nil
+			n.Mods = nil
 		}
 		most = 0
 	default:
@@ -167,7 +167,7 @@ func (n typeName) column(src *Source) (t record.Type, d record.Declared, err err
 		t, err = n.Resolve(src)
 		return t, d, err
 	}
-	if len(n.mods) > most {
+	if len(n.Mods) > most {
 		return t, d, src.Fail(n.At, StateSyntax, "", "too many modifiers for type %s: %d specified, at most %d allowed", n.Name, given, most)
 	}
 	if t = d.Kind.Type(); d.Kind == record.DeclaredNothing {
@@ -186,28 +186,6 @@ func (n typeName) column(src *Source) (t record.Type, d record.Declared, err err
 	return t, d, nil
 }
 
-// Bits of an interval's first modifier, as PostgreSQL's grammar sets them.
-const (
-	intervalMonth  = 1 << 1
-	intervalYear   = 1 << 2
-	intervalDay    = 1 << 3
-	intervalHour   = 1 << 10
-	intervalMinute = 1 << 11
-	intervalSecond = 1 << 12
-)
-
-// intervalUnits are the fields that may stand behind an interval's text.
-var intervalUnits = map[int32]string{
-	intervalYear: "year", intervalMonth: "month", intervalDay: "day", intervalHour: "hour", intervalMinute: "minute", intervalSecond: "second",
-	intervalYear | intervalMonth:                                 "year to month",
-	intervalDay | intervalHour:                                   "day to hour",
-	intervalDay | intervalHour | intervalMinute:                  "day to minute",
-	intervalDay | intervalHour | intervalMinute | intervalSecond: "day to second",
-	intervalHour | intervalMinute:                                "hour to minute",
-	intervalHour | intervalMinute | intervalSecond:               "hour to second",
-	intervalMinute | intervalSecond:                              "minute to second",
-}
-
 // intervalForms are the texts of intervals from one field to another, and how they are written without the fields.
 var intervalForms = map[string]struct {
 	form *regexp.Regexp
@@ -220,27 +198,6 @@ var intervalForms = map[string]struct {
 	"hour to minute":   {regexp.MustCompile(`^[+-]?\d+:\d+$`), "$0"},
 	"hour to second":   {regexp.MustCompile(`^[+-]?\d+:\d+:\d+(\.\d*)?$`), "$0"},
 	"minute to second": {regexp.MustCompile(`^([+-]?)(\d+:\d+(\.\d*)?)$`), "${1}0:$2"},
-}
-
-// intervalUnit returns the fields of INTERVAL '5' MINUTE and INTERVAL '1:30' MINUTE TO SECOND.
-func intervalUnit(src *Source, n typeName) (string, error) {
-	if u, ok := intervalUnits[n.mods[0]]; ok && len(n.mods) == 1 {
-		return u, nil
-	}
-	return "", src.Unsupported(n.At, "write the units inside the string: INTERVAL '1 hour 30 minutes'", "precisions of INTERVAL are not supported")
-}
-
-// timeUnits may stand behind the text of an INTERVAL where a statement takes one by itself.
-var timeUnits = []string{"year", "month", "day", "hour", "minute", "second"}
-
-// timeUnit adds the unit that stands behind an interval's text, if one does: INTERVAL '5' MINUTE.
-func (c *cursor) timeUnit(pos int, text string) (string, error) {
-	unit := c.word(c.i)
-	if !slices.Contains(timeUnits, unit) {
-		return text, nil
-	}
-	c.i++
-	return WithUnit(c.src, pos, text, unit)
 }
 
 // WithUnit adds the unit of INTERVAL '5' MINUTE to its text, which must be a number, or of the form of its fields.
@@ -259,3 +216,38 @@ func WithUnit(src *Source, pos int, text, unit string) (string, error) {
 
 // Itoa writes a number of PostgreSQL's tree.
 func Itoa(v int32) string { return strconv.FormatInt(int64(v), 10) }
+
+// IsBuiltIn reports whether the name is that of a built-in type. The name of an unsupported type is free for a user-defined one.
+func (n TypeName) IsBuiltIn() bool {
+	_, ours := TypeNames[n.Name]
+	return ours || DeclaredKinds[n.Name] != record.DeclaredNothing
+}
+
+// GeometryType is the name of the only type whose first modifier is a word: GEOMETRY(Point, 4326).
+const GeometryType = "geometry"
+
+// TakesShape reports whether the type's first modifier is a word. GEOGRAPHY is not supported, but the error should say that.
+func (n *TypeName) TakesShape() bool { return n.Name == GeometryType || n.Name == "geography" }
+
+// geometryColumn is TypeName.column for GEOMETRY with modifiers.
+func (n TypeName) geometryColumn(src *Source) (t record.Type, d record.Declared, err error) {
+	if len(n.Mods) > 2 {
+		return t, d, src.Fail(n.At, StateSyntax, "", "too many modifiers for type geometry: %d specified, at most 2 allowed", len(n.Mods))
+	}
+	srid := int32(0)
+	if len(n.Mods) == 2 {
+		srid = n.Mods[1]
+	}
+	if d, err = record.DeclareGeometry(n.Shape, srid); err != nil {
+		return t, d, src.LiteralError(n.At, err)
+	}
+	if n.Array {
+		return record.ArrayOf(record.Geometry), d, nil
+	}
+	return record.Geometry, d, nil
+}
+
+// SerialTypes maps the names of the serial types to their integer types.
+var SerialTypes = map[string]string{
+	"serial": "integer", "serial4": "integer", "bigserial": "bigint", "serial8": "bigint", "smallserial": "smallint", "serial2": "smallint",
+}

@@ -1,10 +1,6 @@
 package syntax
 
-import (
-	pgquery "github.com/pganalyze/pg_query_go/v6"
-
-	"github.com/millrace/millrace/record"
-)
+import "github.com/millrace/millrace/record"
 
 // WithChanges is SELECT, INSERT, UPDATE or DELETE after WITH queries that change rows. All parts see the rows as they were before the statement.
 type WithChanges struct {
@@ -19,31 +15,8 @@ type Given struct {
 	Rows    *record.Delta // of weight 1; nil: none
 }
 
-// changingQuery converts a WITH query that changes rows.
-func (c *converter) changingQuery(d *CteDef, w *pgquery.WithClause, n *pgquery.Node) (err error) {
-	if w != c.top {
-		return c.src.Fail(d.Pos(), StateUnsupported, "", "WITH clause containing a data-modifying statement must be at the top level")
-	}
-	if w.Recursive {
-		return c.src.Unsupported(d.Pos(), "omit RECURSIVE", "a WITH RECURSIVE query that changes data is not supported")
-	}
-	changed := c.changed
-	defer func() { c.changed = changed }()
-	switch s := n.GetNode().(type) {
-	case *pgquery.Node_InsertStmt:
-		d.Change, err = c.insertStmt(s.InsertStmt, d.Pos(), c.to)
-	case *pgquery.Node_UpdateStmt:
-		d.Change, err = c.updateStmt(s.UpdateStmt, d.Pos(), c.to)
-	case *pgquery.Node_DeleteStmt:
-		d.Change, err = c.deleteStmt(s.DeleteStmt, d.Pos(), c.to)
-	default:
-		err = c.src.Unsupported(d.Pos(), "", "a WITH query of this kind is not supported")
-	}
-	return err
-}
-
-// withChanges wraps a statement whose WITH queries change rows.
-func withChanges(st Statement, base Base) Statement {
+// WrapChanges returns a WithChanges if a WITH query of the statement modifies data, and otherwise the statement itself.
+func WrapChanges(st Statement, base Base) Statement {
 	for _, d := range *withOf(st) {
 		if d.Change != nil {
 			return &WithChanges{base, st}

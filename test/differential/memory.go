@@ -21,6 +21,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/views"
 )
@@ -113,7 +114,7 @@ func (m *memory) close() error {
 
 // create makes a stream or a table.
 func (m *memory) create(o *Object) error {
-	statements, err := syntax.Parse(o.SQL)
+	statements, err := parser.Parse(o.SQL)
 	if err != nil {
 		return err
 	}
@@ -163,7 +164,7 @@ func schemaOf(cols []*millracev1.Column) record.Schema {
 // createView plans a view and starts it.
 func (m *memory) createView(v *View, step int) (*shape, error) {
 	after := tickAfter(step - 1)
-	statements, err := syntax.Parse(v.SQL)
+	statements, err := parser.Parse(v.SQL)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -245,7 +246,7 @@ func missing(a, b zset) zset {
 }
 
 func planOf(t *testing.T, text string) *plan.Plan {
-	statements, err := syntax.Parse(text)
+	statements, err := parser.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}

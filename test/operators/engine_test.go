@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -38,7 +39,7 @@ func must[T any](v T, err error) T {
 // without a key.
 func newCatalog(ddl string) catalog {
 	c := catalog{}
-	for i, st := range must(syntax.Parse(ddl)) {
+	for i, st := range must(parser.Parse(ddl)) {
 		def := must(sql.StreamOf(st.(*syntax.CreateStream)))
 		o := &sql.Object{Kind: syntax.ObjectStream, ID: uint64(i + 1), Name: def.Name, Stream: def}
 		for _, col := range def.Columns {
@@ -202,7 +203,7 @@ func newEngine(p *plan.Plan, mode dataflow.Mode) *engine {
 }
 
 func (c catalog) tryView(query string) (*engine, error) {
-	statements, err := syntax.Parse("CREATE MATERIALIZED VIEW v AS " + query)
+	statements, err := parser.Parse("CREATE MATERIALIZED VIEW v AS " + query)
 	if err != nil {
 		return nil, err
 	}
@@ -223,7 +224,7 @@ func (c catalog) view(t testing.TB, query string) *engine {
 }
 
 func (c catalog) tryQuery(query string, in input) (bag, error) {
-	statements, err := syntax.Parse(query)
+	statements, err := parser.Parse(query)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 // directInputs finds the relations that each object reads directly. The catalog's dependencies are not enough, because they include
@@ -26,7 +26,7 @@ func (d *directInputs) of(c *catalogcache.Snapshot) map[string][]string {
 	namedIn := func(statement string) []string {
 		names, ok := previous[statement]
 		if !ok {
-			names, _ = syntax.RelationsRead(statement) // after an error, the path through the plain view is still shown
+			names, _ = parser.RelationsRead(statement) // after an error, the path through the plain view is still shown
 		}
 		d.named[statement] = names
 		return names

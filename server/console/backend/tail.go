@@ -27,6 +27,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -98,7 +99,7 @@ func tailPlan(def *millracev1.Stream, where string) (*plan.Plan, error) {
 	if strings.TrimSpace(where) != "" {
 		text += " WHERE (" + where + "\n)"
 	}
-	all, err := syntax.Parse(text)
+	all, err := parser.Parse(text)
 	if err != nil {
 		return nil, placeless(err)
 	}

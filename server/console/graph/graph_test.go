@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -37,7 +38,7 @@ func (c catalog) Names() (out []string) {
 func planned(t testing.TB, text string) (string, *plan.Plan) {
 	t.Helper()
 	c := catalog{}
-	stmts, err := syntax.Parse(text)
+	stmts, err := parser.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}

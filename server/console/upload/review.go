@@ -13,6 +13,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/infer"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -284,7 +285,7 @@ func (r *Review) read(ctx context.Context, to Destination) error {
 			event = infer.EventTimeOf(eventTime, times.disorder, times.latest, time.Now())
 		}
 		create := fileload.CreateStream(to.SQL, r.Schema, event)
-		if _, err := syntax.Parse(create); err != nil { // a reserved column name, for example
+		if _, err := parser.Parse(create); err != nil { // a reserved column name, for example
 			return err
 		}
 		statements = append(statements, create)

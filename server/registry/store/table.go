@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 const createRegistry = `CREATE TABLE _registry (number BIGINT PRIMARY KEY, entry JSONB NOT NULL)`
@@ -34,7 +34,7 @@ func (t *Table) Load(ctx context.Context, after int64, fresh bool, entry func(in
 	if there, err := t.SQL.HasInternal(ctx, registry.Table); err != nil || !there {
 		return err
 	}
-	parsed, err := syntax.Parse("SELECT number, entry FROM _registry WHERE number > $1 ORDER BY number")
+	parsed, err := parser.Parse("SELECT number, entry FROM _registry WHERE number > $1 ORDER BY number")
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,145 @@
+package parser
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/parser/clause"
+	"github.com/millrace/millrace/sql/parser/cursor"
+	"github.com/millrace/millrace/sql/parser/ddl"
+	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/token"
+)
+
+// SetFunctionBody replaces the body of a function with a text that CreateFunction.StoredBody returned.
+func SetFunctionBody(s *syntax.CreateFunction, text string) error {
+	if s.JavaScript {
+		return nil
+	}
+	return ddl.ParseFunctionBody(s, Parse, text)
+}
+
+// ReplaceRelations returns a stored statement with the current names of the relations that were renamed since it was stored. renamed is keyed by the stored
+// name that the text uses. If the text also uses the old name elsewhere, as in old.column, the relation gets it as an alias.
+func ReplaceRelations(text string, renamed map[string]syntax.QualifiedName) (string, error) {
+	list, err := (&Parser{Names: storedNames{}}).Parse(text)
+	if err != nil {
+		return "", err
+	}
+	return syntax.RenameRelations(list[0], renamed), nil
+}
+
+// RelationsRead returns the stored names of the relations that the queries in a stored statement name.
+func RelationsRead(text string) ([]string, error) {
+	list, err := (&Parser{Names: storedNames{}}).Parse(text)
+	if err != nil || len(list) == 0 {
+		return nil, err
+	}
+	return syntax.ReadNames(list[0]), nil
+}
+
+// storedNames resolves names as stored texts mean them: a name without a schema is in public.
+type storedNames struct{}
+
+func (storedNames) HasSchema(string) bool { return true }
+
+func (storedNames) Existing(name string) string { return name }
+
+func (storedNames) Creating() string { return syntax.PublicSchema }
+
+func (storedNames) Temporary() string { return syntax.TemporarySchema }
+
+func (storedNames) Function(name string) string { return name }
+
+func (storedNames) Functions() *syntax.Functions { return nil }
+
+// WithBarrier returns the stored definition of a plain view with security_barrier set or removed.
+func WithBarrier(text string, on bool) (string, error) {
+	statements, err := Parse(text)
+	if err != nil {
+		return "", err
+	}
+	v, ok := statements[0].(*syntax.CreatePlainView)
+	if !ok {
+		return "", fault.New(fault.Corrupted, "the stored definition of the view is not a CREATE VIEW statement")
+	}
+	options := ""
+	if on {
+		options = "WITH (security_barrier) "
+	}
+	return text[:v.OptionsAt.From] + options + text[v.OptionsAt.To:], nil
+}
+
+// IsBarrier reports whether the stored definition of a plain view has the option security_barrier.
+func IsBarrier(text string) bool {
+	if !strings.Contains(syntax.LowerASCII(text), "security_barrier") { // most views need no parsing
+		return false
+	}
+	statements, err := Parse(text)
+	if err != nil {
+		return false
+	}
+	v, ok := statements[0].(*syntax.CreatePlainView)
+	return ok && v.Barrier
+}
+
+// SequenceName is a call of nextval: the name of the sequence, and the span of the whole call.
+type SequenceName struct {
+	Name string
+	syntax.Span
+}
+
+// SequencesOf returns the calls of nextval with a constant name in a DEFAULT expression, from the last to the first.
+func SequencesOf(text string) []SequenceName {
+	src := &syntax.Source{Text: text}
+	tokens, err := src.Scan()
+	if err != nil {
+		return nil
+	}
+	c := cursor.New(src, tokens)
+	var out []SequenceName
+	for c.Index = 0; c.Index+2 < len(tokens); c.Index++ {
+		if c.Peek() != "nextval" || tokens[c.Index+1].Kind != token.Open {
+			continue
+		}
+		from := c.Index + 2
+		name, err := clause.StringValue(c, tokens[from])
+		if err != nil {
+			continue
+		}
+		to := from + 1
+		for to < len(tokens) && tokens[to].Kind != token.Close {
+			to++
+		}
+		if to < len(tokens) {
+			out = append(out, SequenceName{name, syntax.Span{From: tokens[c.Index].From, To: tokens[to].To}})
+		}
+	}
+	slices.Reverse(out) // so that one can be replaced after the other
+	return out
+}
+
+// RelationIn returns the stored name of the relation that a text such as schema."Name" denotes in a session, as a cast to regclass does.
+func RelationIn(text string, names syntax.Names) string {
+	return clause.NameInString((&syntax.Source{Text: text, Names: names}), text, 0, len(text), syntax.NameRead)
+}
+
+// ReplaceWord replaces each unquoted and unqualified occurrence of a word in an expression.
+func ReplaceWord(text, word, with string) string {
+	src := &syntax.Source{Text: text}
+	tokens, err := src.Scan()
+	if err != nil {
+		return text
+	}
+	c := cursor.New(src, tokens)
+	var out strings.Builder
+	at := 0
+	for i, t := range tokens {
+		if c.Word(i) == word && (i == 0 || tokens[i-1].Kind != token.Dot) {
+			out.WriteString(text[at:t.From] + with)
+			at = t.To
+		}
+	}
+	return out.String() + text[at:]
+}

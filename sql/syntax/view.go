@@ -1,0 +1,57 @@
+package syntax
+
+import "strings"
+
+// CreateView is CREATE [OR REPLACE] MATERIALIZED VIEW [IF NOT EXISTS] name [(columns)] [WITH (emit=, start=, history=, retention=, state_ttl=, partitions=)] AS SELECT ...
+type CreateView struct {
+	Base
+	Name        string
+	IfNotExists bool
+	Replace     bool
+	History     int64 // how far back rows can be read, in microseconds; 0: as the node says
+	EmitFinal   bool  // emit = 'final': a windowed row is held back until its window closes
+	Retention   int64 // how long a final row is kept, in microseconds; 0: permanently
+	StateTTL    int64 // how long the state of an idle key is kept, in microseconds; 0: permanently
+	StartNow    bool  // start = 'now': only records appended later; otherwise from the stream's beginning
+	Partitions  int   // 0: not given
+
+	NameAt      int
+	NameEnd     int
+	EmitAt      int
+	RetentionAt int
+	StateTTLAt  int
+	// PartitionsAt and PartitionsEnd delimit the value of the option partitions.
+	PartitionsAt, PartitionsEnd int
+
+	NoData  bool        // WITH NO DATA: a table is empty then; a view has its rows all the same
+	Columns []ColumnRef // names given to the query's columns; none: the query's own
+	Query   *Select
+	// Recursive says that Query has been wrapped in the WITH clause that CREATE RECURSIVE VIEW implies.
+	Recursive bool
+}
+
+// OptionStateTTL is how long a view keeps the state of a key for which no record arrives.
+const OptionStateTTL = "state_ttl"
+
+// CreatePlainView is CREATE [OR REPLACE] VIEW name [(columns)] AS SELECT ...: a name for a query, which becomes a part of each
+// statement that reads it.
+type CreatePlainView struct {
+	CreateView
+	Barrier bool // the option security_barrier
+
+	OptionsAt Span // of WITH (...); empty before AS if there is none
+}
+
+// QueryText returns the view's query as a statement that can run by itself, also after the view was renamed.
+func (v *CreateView) QueryText() string {
+	text := strings.TrimSpace(v.Query.Text())
+	if !v.Recursive {
+		return text
+	}
+	self := v.Query.With[0]
+	columns := make([]string, len(self.Columns))
+	for i, name := range self.Columns {
+		columns[i] = NameText(name)
+	}
+	return "WITH RECURSIVE " + NameText(self.Name) + " (" + strings.Join(columns, ", ") + ") AS (" + text + ") SELECT * FROM " + NameText(self.Name)
+}
