@@ -4,17 +4,36 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
 )
 
-// allStats returns the statistics of all logs, by stream, and of all views.
+// allStats returns the statistics of all logs, by stream, and of all views. Like a query, it waits for partitions that are being created or handed over.
 func (ex *Executor) allStats(ctx context.Context) (map[uint64]stats.LogTotals, map[uint64]*stats.ViewTotals, error) {
+	waiting, cancel := retry.WithinDeadline(ctx, min(ex.tx.Timeout(), maxPrimaryWait))
+	defer cancel()
+	for {
+		logs, views, err := ex.collectStats(ctx)
+		if fault.KindOf(err) != fault.Unavailable || retry.Pause(waiting, statsRetry) != nil {
+			return logs, views, err
+		}
+	}
+}
+
+const (
+	// maxPrimaryWait covers a failover. It is short because these statements are used to diagnose outages.
+	maxPrimaryWait = 5 * time.Second
+	statsRetry     = 100 * time.Millisecond
+)
+
+func (ex *Executor) collectStats(ctx context.Context) (map[uint64]stats.LogTotals, map[uint64]*stats.ViewTotals, error) {
 	if err := ex.catalog.Sync(ctx); err != nil {
 		return nil, nil, err
 	}
