@@ -35,12 +35,15 @@ func (s *sink) Position(ctx context.Context) (uint64, bool, error) {
 	if mongo.IsDuplicateKeyError(err) {
 		return 0, false, s.superseded()
 	}
+	if err == nil {
+		s.startSweeper()
+	}
 	return 0, false, explain(err, "cannot write to the collection %s", owners)
 }
 
-// Drop deletes the owner document. The rows remain.
+// Drop deletes the owner document and the tombstones. The rows remain.
 func (s *sink) Drop(ctx context.Context) error {
-	_, err := s.owners.DeleteOne(ctx, s.ownID())
+	_, err := s.owners.DeleteMany(ctx, bson.M{"$or": bson.A{s.ownID(), bson.M{"sink": s.spec.ID}}})
 	return explain(err, "the sink's document in %s cannot be deleted", owners)
 }
 

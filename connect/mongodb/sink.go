@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -26,6 +28,10 @@ type sink struct {
 	claimed bool     // see claim
 	notices []string // set by Check
 	pace    connect.Pace
+
+	lateUntil   time.Time // see tombstone
+	sweeper     sync.WaitGroup
+	stopSweeper context.CancelFunc // nil unless it was started
 }
 
 // names returns the database and the collection that the options name. The database is empty if they name none.
@@ -67,6 +73,10 @@ func openSink(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) {
 }
 
 func (s *sink) Close() error {
+	if s.stopSweeper != nil {
+		s.stopSweeper()
+		s.sweeper.Wait()
+	}
 	disconnect(s.client)
 	return nil
 }

@@ -114,10 +114,16 @@ func (w *writer) sendAndConfirm(ctx context.Context, ops []operation) error {
 		return err
 	}
 	w.pace.Observe(len(ops), time.Since(began))
+	ops = slices.DeleteFunc(ops, func(op operation) bool { return w.refusals.Has(op.change) })
+	if len(ops) > 0 && ops[0].document == nil {
+		if err := w.addTombstone(ctx, ops); err != nil {
+			return err
+		}
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, op := range ops {
-		if !w.deferred[op.change] && !w.refusals.Has(op.change) {
+		if !w.deferred[op.change] {
 			w.commit.Confirm(op.change)
 		}
 	}
@@ -289,6 +295,8 @@ func (w *writer) deleteOthers(ctx context.Context) error {
 		}
 		filter = bson.M{"$and": bson.A{listed, bson.M{tickField: bson.M{"$ne": w.tick}}}}
 	}
-	_, err := w.target.DeleteMany(ctx, filter)
-	return explain(err, "cannot delete old documents from the collection %s", w.target.Name())
+	if _, err := w.target.DeleteMany(ctx, filter); err != nil {
+		return explain(err, "cannot delete old documents from the collection %s", w.target.Name())
+	}
+	return w.addTombstone(ctx, nil)
 }

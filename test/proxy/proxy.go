@@ -20,6 +20,8 @@ type Proxy struct {
 	received atomic.Int64
 	lose     atomic.Pointer[func(request []byte) bool]
 	lost     atomic.Int64
+	hold     atomic.Pointer[hold]
+	held     atomic.Int64
 	workers  sync.WaitGroup
 
 	mu     sync.Mutex
@@ -75,11 +77,35 @@ func (p *Proxy) Fill(full bool) { p.full.Store(full) }
 // Received returns the number of bytes that the proxy has read from clients.
 func (p *Proxy) Received() int64 { return p.received.Load() }
 
-// admit waits until the server may receive a number of bytes.
-func (p *Proxy) admit(n int) {
+type hold struct {
+	match    func(request []byte) bool
+	released chan struct{}
+}
+
+// Hold delays the next chunk from a client for which match returns true. The chunk reaches the server when release is called, even if the client has
+// disconnected. The test must call release at least once.
+func (p *Proxy) Hold(match func(request []byte) bool) (release func()) {
+	h := &hold{match, make(chan struct{})}
+	p.hold.Store(h)
+	return sync.OnceFunc(func() { close(h.released) })
+}
+
+// Held returns the number of chunks that wait because of Hold or Throttle.
+func (p *Proxy) Held() int { return int(p.held.Load()) }
+
+// admit waits until the server may receive a chunk.
+func (p *Proxy) admit(chunk []byte) {
+	n := len(chunk)
 	p.received.Add(int64(n))
+	if h := p.hold.Load(); h != nil && h.match(chunk) && p.hold.CompareAndSwap(h, nil) {
+		p.held.Add(1)
+		<-h.released
+		p.held.Add(-1)
+	}
 	if rate := p.rate.Load(); rate > 0 {
+		p.held.Add(1)
 		time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
+		p.held.Add(-1)
 	}
 	for p.full.Load() {
 		time.Sleep(5 * time.Millisecond)
@@ -122,7 +148,7 @@ func (p *Proxy) serve(client net.Conn) {
 	var doomed atomic.Bool
 	p.workers.Go(func() {
 		p.forward(client, server, func(chunk []byte) bool {
-			p.admit(len(chunk))
+			p.admit(chunk)
 			if match := p.lose.Load(); match != nil && (*match)(chunk) && p.lose.CompareAndSwap(match, nil) {
 				doomed.Store(true)
 			}

@@ -50,6 +50,14 @@ func (r *run) slowTarget() {
 	r.alterSinks("RESUME")
 	r.check("after the target was slow")
 	r.Proxy.Throttle(0)
+	// An abandoned request must not be overtaken by later changes, because some targets are repaired only seconds after a late write.
+	process.Eventually(r.T, func() error {
+		if r.Proxy.Held() > 0 {
+			return errors.New("a request is still delayed")
+		}
+		return nil
+	})
+	r.check("after the abandoned requests had arrived")
 }
 
 // AwaitLag waits until some sink has been unable to write for many commit intervals.
