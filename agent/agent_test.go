@@ -16,7 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/leaks"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -35,11 +35,11 @@ func entries(t *testing.T, q *queue) []string {
 		if !ok {
 			return out
 		}
-		raw, err := record.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
+		raw, err := formats.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for it := record.NewIter(raw); it.Next(); {
+		for it := formats.NewIter(raw); it.Next(); {
 			out = append(out, string(it.Value()))
 		}
 		if err := q.sent(lines); err != nil {

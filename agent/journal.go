@@ -18,7 +18,7 @@ import (
 	"time"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // A journal's folder has the file state, and segments whose names are the numbers of their first entries. An entry is
@@ -206,7 +206,7 @@ func readEntry(in io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(in, body); err != nil {
 		return nil, err
 	}
-	if record.Checksum(body) != binary.LittleEndian.Uint32(head[4:]) {
+	if formats.Checksum(body) != binary.LittleEndian.Uint32(head[4:]) {
 		return nil, errDamaged
 	}
 	return body, nil
@@ -227,13 +227,13 @@ func (j *journal) path(first uint64) string {
 }
 
 // write appends an entry, which is on disk when it returns.
-func (j *journal) write(records *record.BatchBuilder, at positions) error {
+func (j *journal) write(records *formats.BatchBuilder, at positions) error {
 	where, err := json.Marshal(at)
 	if err != nil {
 		return err
 	}
 	raw := records.Payload()
-	packed, err := record.Compress(j.scratch[:0], raw, millracev1.Compression_COMPRESSION_ZSTD)
+	packed, err := formats.Compress(j.scratch[:0], raw, millracev1.Compression_COMPRESSION_ZSTD)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (j *journal) write(records *record.BatchBuilder, at positions) error {
 	binary.LittleEndian.PutUint32(out[16:], uint32(len(raw)))
 	out = append(append(out, where...), packed...)
 	binary.LittleEndian.PutUint32(out, uint32(len(out)-8))
-	binary.LittleEndian.PutUint32(out[4:], record.Checksum(out[8:]))
+	binary.LittleEndian.PutUint32(out[4:], formats.Checksum(out[8:]))
 
 	if j.out == nil || j.segments[len(j.segments)-1].size >= segmentBytes {
 		if err := j.begin(); err != nil {

@@ -3,7 +3,7 @@ package agent
 import (
 	"bytes"
 
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // markBytes is the number of bytes, at the start of a file and before its position, by which the agent recognizes the content.
@@ -51,7 +51,7 @@ type mark struct {
 	Sum  uint32 `json:"sum"`
 }
 
-func markOf(b []byte) mark { return mark{len(b), record.Checksum(b)} }
+func markOf(b []byte) mark { return mark{len(b), formats.Checksum(b)} }
 
 func (p *filePosition) finished() bool { return p.FinalSize > 0 }
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -33,9 +33,9 @@ type queue struct {
 	journal *journal
 
 	mu      sync.Mutex
-	records record.BatchBuilder // of the entry that is begun
-	at      positions           // that changed with them; nil: gone
-	stored  []func()            // told when they are on disk
+	records formats.BatchBuilder // of the entry that is begun
+	at      positions            // that changed with them; nil: gone
+	stored  []func()             // told when they are on disk
 	begun   time.Time
 	last    positions     // of all entries
 	room    chan struct{} // closed and renewed when entries were sent

@@ -15,8 +15,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -225,8 +225,8 @@ func (s *sender) describe(ctx context.Context, c *client.Client, e *entry) error
 		return err
 	}
 	s.key = nil
-	if record.HasKey(info.Stream) {
-		if s.key, err = record.NewKeyExtractor(info.Stream); err != nil {
+	if formats.HasKey(info.Stream) {
+		if s.key, err = formats.NewKeyExtractor(info.Stream); err != nil {
 			return err
 		}
 	}
@@ -258,12 +258,12 @@ func execute(ctx context.Context, c *client.Client, statement string) error {
 
 // unpacked returns the records.
 func (e *entry) unpacked() ([][]byte, error) {
-	raw, err := record.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
+	raw, err := formats.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
 	if err != nil {
 		return nil, err
 	}
 	records := make([][]byte, 0, e.count)
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for it.Next() {
 		records = append(records, it.Value())
 	}
@@ -327,12 +327,12 @@ func (s *sender) dropOversized(e *entry) error {
 
 // replace changes the records of an entry in memory.
 func (e *entry) replace(records [][]byte) (err error) {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	for _, r := range records {
 		b.Add(nil, false, r)
 	}
 	e.count, e.size = len(records), len(b.Payload())
-	e.records, err = record.Compress(nil, b.Payload(), millracev1.Compression_COMPRESSION_ZSTD)
+	e.records, err = formats.Compress(nil, b.Payload(), millracev1.Compression_COMPRESSION_ZSTD)
 	return err
 }
 
@@ -343,15 +343,15 @@ func (s *sender) batches(e *entry, by placement) ([]*millracev1.Batch, error) {
 	if s.key == nil {
 		return []*millracev1.Batch{{
 			Partition: uint32(e.number % uint64(partitions)), Count: uint32(e.count), Compression: millracev1.Compression_COMPRESSION_ZSTD,
-			UncompressedBytes: uint32(e.size), Crc32C: record.Checksum(e.records), Payload: e.records,
+			UncompressedBytes: uint32(e.size), Crc32C: formats.Checksum(e.records), Payload: e.records,
 		}}, nil
 	}
-	raw, err := record.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
+	raw, err := formats.Decompress(nil, e.records, millracev1.Compression_COMPRESSION_ZSTD, e.size)
 	if err != nil {
 		return nil, err
 	}
-	parts := make([]*record.BatchBuilder, partitions)
-	it := record.NewIter(raw)
+	parts := make([]*formats.BatchBuilder, partitions)
+	it := formats.NewIter(raw)
 	for it.Next() {
 		key, keyed := s.key(it.Value())
 		partitionAt := func(width int) uint32 {
@@ -365,7 +365,7 @@ func (s *sender) batches(e *entry, by placement) ([]*millracev1.Batch, error) {
 		}
 		at := partitionAt(by.Width)
 		if parts[at] == nil {
-			parts[at] = &record.BatchBuilder{}
+			parts[at] = &formats.BatchBuilder{}
 		}
 		parts[at].Add(nil, false, it.Value())
 	}
@@ -377,13 +377,13 @@ func (s *sender) batches(e *entry, by placement) ([]*millracev1.Batch, error) {
 		if p == nil {
 			continue
 		}
-		packed, err := record.Compress(nil, p.Payload(), millracev1.Compression_COMPRESSION_ZSTD)
+		packed, err := formats.Compress(nil, p.Payload(), millracev1.Compression_COMPRESSION_ZSTD)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, &millracev1.Batch{
 			Partition: uint32(i), Count: uint32(p.Count()), Compression: millracev1.Compression_COMPRESSION_ZSTD, UncompressedBytes: uint32(len(p.Payload())),
-			Crc32C: record.Checksum(packed), Payload: packed, PlacedBy: s.stream.Stream.Schema + 1,
+			Crc32C: formats.Checksum(packed), Payload: packed, PlacedBy: s.stream.Stream.Schema + 1,
 		})
 	}
 	return out, nil

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -34,11 +34,11 @@ func (a *application) pinAvroSchemas(c *internalv1.PinAvroSchemas) error {
 		return !pins.Full
 	}
 	for _, s := range c.Schemas {
-		if record.PinnedAvro(pins, s.Id) != nil || !hasRoom(s) {
+		if formats.PinnedAvro(pins, s.Id) != nil || !hasRoom(s) {
 			continue
 		}
 		s = proto.CloneOf(s)
-		s.AfterTick = uint64(record.AvroGapEnd(pins, s.Id))
+		s.AfterTick = uint64(formats.AvroGapEnd(pins, s.Id))
 		pins.Schemas = append(pins.Schemas, s)
 		slices.SortFunc(pins.Schemas, func(a, b *millracev1.AvroSchema) int { return cmp.Compare(a.Id, b.Id) })
 	}

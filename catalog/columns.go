@@ -14,6 +14,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // A stream's records keep the schema with which they were appended (see record.NewSchema). A table's rows have a fixed layout, so a change of columns
@@ -49,7 +50,7 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 		return err
 	}
 	e := &columnEdit{a: a, of: o, stream: old, key: addedKey(a.st.Streams[at]).GetColumns(), unaffected: a.unchangedViews(c.Unaffected)}
-	next, err := record.NewSchema(old, func(next *millracev1.Schema) error {
+	next, err := formats.NewSchema(old, func(next *millracev1.Schema) error {
 		for _, ch := range c.Changes {
 			if err := e.change(next, ch); err != nil {
 				return err
@@ -152,7 +153,7 @@ func checkColumnsAlterable(s *millracev1.Stream, c *internalv1.AlterColumns) err
 		return !quiet
 	}
 	switch {
-	case s.Log == 0 && s.Format != record.FormatRaw || c.Reading == nil && !slices.ContainsFunc(c.Changes, about):
+	case s.Log == 0 && s.Format != formats.Raw || c.Reading == nil && !slices.ContainsFunc(c.Changes, about):
 		return nil
 	case s.Log != 0:
 		return fault.SQL(fault.Unsupported, "0A000", "cannot alter the columns of stream %q, which reads a topic; drop the stream and create it with other columns (the topic keeps the records)", c.Name)

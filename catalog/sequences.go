@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // A sequence is an object without rows. Column defaults refer to it in the canonical form of NextvalOf, so that RENAME can rewrite them and DROP can
@@ -274,7 +274,7 @@ func (a *application) detachSequence(s *internalv1.SequenceDef, at int, cascade 
 
 // setDefault changes a column's default.
 func (a *application) setDefault(at, column int, text string) error {
-	next, err := record.NewSchema(a.st.Streams[at].Stream, func(s *millracev1.Schema) error {
+	next, err := formats.NewSchema(a.st.Streams[at].Stream, func(s *millracev1.Schema) error {
 		s.Columns[column].Default = text
 		return nil
 	})

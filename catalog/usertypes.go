@@ -13,6 +13,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Enums and domains are objects without rows. An enum column's declaration lists all labels, so that decoding a record needs no lookup. Adding a label
@@ -188,7 +189,7 @@ func (a *application) redeclare(was, is *internalv1.TypeDef) error {
 		if !used(s.Stream.Columns) || isLane(s) {
 			continue
 		}
-		next, err := record.NewSchema(s.Stream, func(n *millracev1.Schema) error { change(n.Columns); return nil })
+		next, err := formats.NewSchema(s.Stream, func(n *millracev1.Schema) error { change(n.Columns); return nil })
 		if err != nil {
 			return err
 		}

@@ -5,18 +5,18 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // batch is the records of one partition that travel together. The lane's mutex guards it, but for what prepare makes.
 type batch struct {
-	records   record.BatchBuilder // empty once they are compressed
-	tags      []uint64            // of the records that have one
-	lateTags  []int               // the records of the last tags, from the first one that follows a record without a tag
-	callbacks []func(Ack, error)  // one for each record, or none
-	count     int                 // records, once sealed
-	size      int                 // bytes of them
-	memory    int                 // bytes of the budget that it holds
+	records   formats.BatchBuilder // empty once they are compressed
+	tags      []uint64             // of the records that have one
+	lateTags  []int                // the records of the last tags, from the first one that follows a record without a tag
+	callbacks []func(Ack, error)   // one for each record, or none
+	count     int                  // records, once sealed
+	size      int                  // bytes of them
+	memory    int                  // bytes of the budget that it holds
 
 	seq    uint64
 	opened time.Time
@@ -71,7 +71,7 @@ func (b *batch) prepare(c Compression, memory *recordMemory, scratch *[]byte) er
 		b.sum(0)
 		return nil
 	}
-	out, err := record.Compress((*scratch)[:0], raw, c)
+	out, err := formats.Compress((*scratch)[:0], raw, c)
 	if err != nil {
 		b.failed = err
 		return err
@@ -81,9 +81,9 @@ func (b *batch) prepare(c Compression, memory *recordMemory, scratch *[]byte) er
 		b.packed = append(b.packed[:0], out...)
 		b.payload, b.compression = b.packed, c
 		memory.put(b.records)
-		b.records = record.BatchBuilder{}
+		b.records = formats.BatchBuilder{}
 	}
-	b.crc = record.Checksum(b.payload)
+	b.crc = formats.Checksum(b.payload)
 	return nil
 }
 

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // TestBatchChecksum: a batch has its payload's checksum, however its records came and whether or not they shrink, also when its memory is used again.
@@ -33,7 +33,7 @@ func TestBatchChecksum(t *testing.T) {
 			if err := b.prepare(c, memory, &scratch); err != nil {
 				t.Fatal(err)
 			}
-			if want := record.Checksum(b.payload); b.crc != want {
+			if want := formats.Checksum(b.payload); b.crc != want {
 				t.Fatalf("%d records, %d bytes, compression %s: checksum %x, want %x", count, len(b.payload), c, b.crc, want)
 			}
 			b.reset(memory)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // stored is one record as a fake cluster keeps it.
@@ -325,7 +325,7 @@ func (c *cluster) append(node int, req *millracev1.AppendRequest) (*millracev1.A
 	case c.streams[req.Stream] == nil:
 		refuse(fault.New(fault.NotFound, "unknown stream %q", req.Stream))
 		return resp, v
-	case record.Checksum(b.Payload) != b.Crc32C:
+	case formats.Checksum(b.Payload) != b.Crc32C:
 		refuse(fault.New(fault.Corrupted, "checksum"))
 		return resp, v
 	}
@@ -365,7 +365,7 @@ func (c *cluster) append(node int, req *millracev1.AppendRequest) (*millracev1.A
 
 func (c *cluster) store(req *millracev1.AppendRequest) (*millracev1.Appended, error) {
 	b := req.Batch
-	raw, err := record.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
+	raw, err := formats.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -374,7 +374,7 @@ func (c *cluster) store(req *millracev1.AppendRequest) (*millracev1.Appended, er
 	c.seen = append(c.seen, req.SeenTick)
 	log := c.logs[req.Stream][b.Partition]
 	a := &millracev1.Appended{Partition: b.Partition, BaseOffset: uint64(len(log)), Count: b.Count, Tick: c.tick}
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for it.Next() {
 		key, hasKey := it.Key()
 		if hasKey {

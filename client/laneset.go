@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // ReasonStaleWidth is the reason with which a batch is refused if its stream or table no longer has the number of partitions in Batch.Width. Such a
@@ -94,7 +94,7 @@ func (p *Producer) unsent(set *laneSet) (payloads map[*batch][]byte, ok bool) {
 		for _, b := range l.queue {
 			err := b.prepare(p.opts.compression, &p.recordMemory, &scratch) // a compressor may be working on it
 			if err == nil {
-				payloads[b], err = record.Decompress(nil, b.payload, b.compression, b.rawBytes)
+				payloads[b], err = formats.Decompress(nil, b.payload, b.compression, b.rawBytes)
 			}
 			if err != nil {
 				return nil, false
@@ -120,7 +120,7 @@ func (l *lane) retire() []*batch {
 // replace adds the records of a batch to the lanes of set, together with their share of the budget.
 func (p *Producer) replace(set *laneSet, b *batch, payload []byte) {
 	tags, late := b.tags, b.lateTags
-	for i, it := 0, record.NewIter(payload); it.Next(); i++ {
+	for i, it := 0, formats.NewIter(payload); it.Next(); i++ {
 		key, hasKey := it.Key()
 		if hasKey && key == nil {
 			key = []byte{}

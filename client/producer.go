@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -124,7 +124,7 @@ func (c *Client) Producer(ctx context.Context, stream string, opts ...ProducerOp
 	p.spare.New = func() any { return new(batch) }
 	p.recordMemory.most = 2 * o.batchBytes
 	p.compressor = newCompressor(o.compression, &p.recordMemory)
-	if record.HasKey(d.Stream) {
+	if formats.HasKey(d.Stream) {
 		if err := p.prepareKeys(); err != nil {
 			return nil, err
 		}
@@ -170,12 +170,12 @@ func (c *Client) Stream(ctx context.Context, name string) (StreamInfo, error) {
 }
 
 func (p *Producer) prepareKeys() error {
-	first, err := record.NewKeyExtractor(p.def)
+	first, err := formats.NewKeyExtractor(p.def)
 	if err != nil {
 		return err
 	}
 	p.extractors.New = func() any {
-		key, err := record.NewKeyExtractor(p.def)
+		key, err := formats.NewKeyExtractor(p.def)
 		if err != nil { // it was made from the same definition before
 			return &keyExtractor{key: func([]byte) ([]byte, bool) { return nil, false }}
 		}
@@ -220,7 +220,7 @@ func (p *Producer) send(ctx context.Context, key, value []byte, done func(Ack, e
 // addTo buffers a record, unless the set of lanes has been replaced.
 func (p *Producer) addTo(ctx context.Context, set *laneSet, key, value []byte, done func(Ack, error), tag uint64, tagged bool) (added bool, err error) {
 	l, hasKey := p.laneOf(set, key, value)
-	if record.HasKey(p.def) && !p.tombstone(value) {
+	if formats.HasKey(p.def) && !p.tombstone(value) {
 		key, hasKey = nil, false // the columns have it
 	}
 	size := len(key) + len(value) + recordOverhead
@@ -254,7 +254,7 @@ func (p *Producer) tombstone(value []byte) bool {
 
 // laneOf returns the record's lane and whether it has a key.
 func (p *Producer) laneOf(set *laneSet, key, value []byte) (*lane, bool) {
-	if record.HasKey(p.def) && !p.tombstone(value) {
+	if formats.HasKey(p.def) && !p.tombstone(value) {
 		x := p.extractors.Get().(*keyExtractor)
 		k, ok := x.key(value)
 		var l *lane

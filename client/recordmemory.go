@@ -3,7 +3,7 @@ package client
 import (
 	"sync"
 
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // recordMemory is what the records of open batches are put into. One that is compressed gives it back before it is sent: so few batches' records take turns in memory that is
@@ -13,15 +13,15 @@ type recordMemory struct {
 	free sync.Pool
 }
 
-func (m *recordMemory) get() record.BatchBuilder {
-	if r, ok := m.free.Get().(*record.BatchBuilder); ok {
+func (m *recordMemory) get() formats.BatchBuilder {
+	if r, ok := m.free.Get().(*formats.BatchBuilder); ok {
 		return *r
 	}
-	return record.BatchBuilder{}
+	return formats.BatchBuilder{}
 }
 
 // put takes the memory of records that nobody reads any more.
-func (m *recordMemory) put(r record.BatchBuilder) {
+func (m *recordMemory) put(r formats.BatchBuilder) {
 	if r.Bytes() > 0 && r.Bytes() <= m.most {
 		r.Reset()
 		m.free.Put(&r)

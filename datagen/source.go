@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // NexmarkName is what a stream's source calls Nexmark's generator.
@@ -157,8 +158,8 @@ func CheckStream(def *millracev1.Stream) error {
 	switch {
 	case def.Key != "" || len(def.PrimaryKey) > 0:
 		return fault.SQL(fault.Invalid, "0A000", "a stream with a source cannot have a key: its records are distributed by event number")
-	case def.Format != record.FormatJSON:
-		return fault.SQL(fault.Invalid, "0A000", "a stream with a source must have format %s, not %s", record.FormatJSON, def.Format)
+	case def.Format != formats.JSON:
+		return fault.SQL(fault.Invalid, "0A000", "a stream with a source must have format %s, not %s", formats.JSON, def.Format)
 	case def.WatermarkColumn != "" && !strings.EqualFold(def.WatermarkColumn, TimeColumn):
 		return fault.SQL(fault.Invalid, "0A000", "the WATERMARK of a stream with a source must be on %q, not %q", TimeColumn, def.WatermarkColumn)
 	}
@@ -174,11 +175,11 @@ func unknownColumn(name string, known record.Schema) error {
 }
 
 // NewDecoder returns a decoder of a stream's records, be they in its log or made by its source: see record.NewDecoder.
-func NewDecoder(def *millracev1.Stream, columns []string) (*record.Decoder, error) {
+func NewDecoder(def *millracev1.Stream, columns []string) (*formats.Decoder, error) {
 	if def.Source == nil {
-		return record.NewDecoder(def, columns)
+		return formats.NewDecoder(def, columns)
 	}
-	return record.NewGeneratedDecoder(def, columns, func(names []string) (record.Generator, error) {
+	return formats.NewGeneratedDecoder(def, columns, func(names []string) (formats.Generator, error) {
 		return newSource(def, names)
 	})
 }

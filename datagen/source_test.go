@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // TestShares holds that the partitions' records are each event of the kind once, in order in each, and that what has come of a
@@ -63,7 +64,7 @@ func TestShares(t *testing.T) {
 func testStream(kind string) *millracev1.Stream {
 	k, _ := ParseKind(kind)
 	def := &millracev1.Stream{
-		Name: "s", Format: record.FormatJSON, WatermarkColumn: TimeColumn, WatermarkDelayUs: 4_000_000,
+		Name: "s", Format: formats.JSON, WatermarkColumn: TimeColumn, WatermarkDelayUs: 4_000_000,
 		Source: &millracev1.Source{Generator: NexmarkName, Kind: kind, Events: 2777, EventRate: 3000, Partitions: 3},
 	}
 	for _, c := range Columns(k) {
@@ -124,11 +125,11 @@ func decode(t *testing.T, def, plain *millracev1.Stream, columns []string, lines
 		if to <= from {
 			continue
 		}
-		meta := record.Meta{Partition: p, BaseOffset: ids.Offset(from), Tick: ids.Tick(100 + i), TimeMicros: int64(7 * i)}
-		if err := a.Decode(record.GeneratedPayload(uint32(to-from)), meta, made, nil); err != nil {
+		meta := formats.Meta{Partition: p, BaseOffset: ids.Offset(from), Tick: ids.Tick(100 + i), TimeMicros: int64(7 * i)}
+		if err := a.Decode(formats.GeneratedPayload(uint32(to-from)), meta, made, nil); err != nil {
 			t.Fatal(err)
 		}
-		var batch record.BatchBuilder
+		var batch formats.BatchBuilder
 		for o := from; o < to; o++ {
 			batch.Add(nil, false, lines.Append(nil, p, ids.Offset(o)))
 		}
@@ -186,7 +187,7 @@ func TestCheckStream(t *testing.T) {
 
 func TestGeneratedPayload(t *testing.T) {
 	for _, bad := range [][]byte{nil, {}, {1}, {2, 5}, {1, 0}, {1, 5, 5}, {1, 0x80}, {1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1}} {
-		if n, err := record.GeneratedCount(bad); err == nil {
+		if n, err := formats.GeneratedCount(bad); err == nil {
 			t.Errorf("%v is taken for %d records", bad, n)
 		}
 	}

@@ -5,13 +5,13 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // TestToRecordBatch: Kafka's clients get the events that `millrace read` shows.
 func TestToRecordBatch(t *testing.T) {
 	def := testStream("bid")
-	body, err := ToRecordBatch(def, record.GeneratedPayload(70), record.Meta{Partition: 1, BaseOffset: 500, TimeMicros: 9_999})
+	body, err := ToRecordBatch(def, formats.GeneratedPayload(70), formats.Meta{Partition: 1, BaseOffset: 500, TimeMicros: 9_999})
 	if err != nil {
 		t.Fatal(err)
 	}

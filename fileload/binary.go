@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/avro"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
 	"github.com/millrace/millrace/record/parquetfile"
 )
@@ -60,7 +61,7 @@ func (w *walker) avro(s source, plain io.Reader) error {
 		return errTooManyColumns
 	}
 	if schema.Kind != avro.Record {
-		p.declared = record.Schema{{Name: record.AvroValueColumn, Type: avroType(schema)}}
+		p.declared = record.Schema{{Name: formats.AvroValueColumn, Type: avroType(schema)}}
 	}
 	var wrapped []byte
 	p.read = func() (err error) {
@@ -69,7 +70,7 @@ func (w *walker) avro(s source, plain io.Reader) error {
 			return err
 		}
 		if schema.Kind != avro.Record {
-			wrapped = append(append(appendKey(append(wrapped[:0], '{'), record.AvroValueColumn), p.object...), '}')
+			wrapped = append(append(appendKey(append(wrapped[:0], '{'), formats.AvroValueColumn), p.object...), '}')
 			p.object = wrapped
 		}
 		return w.charge(len(p.object))
@@ -79,7 +80,7 @@ func (w *walker) avro(s source, plain io.Reader) error {
 
 // avroType returns the column type for a field. Nested values are JSONB, as they are in other files.
 func avroType(t *avro.Type) record.Type {
-	if typ := record.AvroScalarType(t.Optional()); typ != record.Unknown {
+	if typ := formats.AvroScalarType(t.Optional()); typ != record.Unknown {
 		return typ
 	}
 	return record.JSONB

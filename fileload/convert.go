@@ -6,13 +6,14 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
 	"github.com/millrace/millrace/record/spelling"
 )
 
 // convert returns the current record of a part in the stream's format.
 func (r *Reader) convert(p *part) (value []byte, err error) {
-	if !p.hasHeader && r.def.Format == record.FormatRaw {
+	if !p.hasHeader && r.def.Format == formats.Raw {
 		return p.object, nil
 	}
 	// A JSON record that cannot be split is left for the stream to refuse.
@@ -59,7 +60,7 @@ func (r *Reader) appendCSV(dst []byte, p *part) ([]byte, error) {
 			r.cell = record.AppendTextValue(r.cell[:0], v)
 			text = r.cell
 		}
-		dst = record.AppendCSVField(dst, text)
+		dst = formats.AppendCSVField(dst, text)
 	}
 	return dst, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/datafile"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
 )
 
@@ -73,7 +74,7 @@ func (t *Table) NewReader(ctx context.Context, def *millracev1.Stream) (*Reader,
 }
 
 func newReader(ctx context.Context, files []File, def *millracev1.Stream, o *Options, t *Table) (*Reader, error) {
-	def = record.Stored(def)
+	def = formats.Stored(def)
 	r := &Reader{ctx: ctx, files: files, o: o, def: def, table: t, index: map[string]int{}, surveyed: t != nil}
 	stated := &o.infer.Stated
 	r.explicit = *stated != record.Reading{} || o.null != nil
@@ -111,7 +112,7 @@ func newReader(ctx context.Context, files []File, def *millracev1.Stream, o *Opt
 }
 
 func (r *Reader) walker(o *Options) *walker {
-	w := &walker{ctx: r.ctx, o: o, raw: r.def.Format == record.FormatRaw}
+	w := &walker{ctx: r.ctx, o: o, raw: r.def.Format == formats.Raw}
 	if r.table == nil { // otherwise the files must be read as they were for the inference
 		w.columns = r.finder
 	}
@@ -195,16 +196,16 @@ func (r *Reader) adviseHeader(err error) error {
 
 // begin binds a part's header, and looks at its first records.
 func (r *Reader) begin(p *part) (err error) {
-	r.transcoder, r.allQuoted, r.toCSV = nil, false, p.hasHeader && !p.at.Row && r.def.Format != record.FormatJSON
+	r.transcoder, r.allQuoted, r.toCSV = nil, false, p.hasHeader && !p.at.Row && r.def.Format != formats.JSON
 	r.rewrite = r.table != nil || r.explicit || p.declared != nil || len(p.partitions) > 0
-	if r.def.Format == record.FormatRaw && !p.hasHeader {
+	if r.def.Format == formats.Raw && !p.hasHeader {
 		return nil
 	}
-	from := record.FormatJSON
+	from := formats.JSON
 	if r.toCSV {
-		from = record.FormatCSV
+		from = formats.CSV
 	}
-	if from != r.def.Format && !(p.at.Row && r.def.Format == record.FormatRaw) {
+	if from != r.def.Format && !(p.at.Row && r.def.Format == formats.Raw) {
 		if r.transcoder, err = newTranscoderTo(r.def, from); err != nil {
 			return err
 		}
@@ -214,7 +215,7 @@ func (r *Reader) begin(p *part) (err error) {
 		if err := r.bind(p); err != nil {
 			return err
 		}
-		if r.table == nil && r.def.Format != record.FormatRaw {
+		if r.table == nil && r.def.Format != formats.Raw {
 			if err := r.checkHeader(p); err != nil {
 				return err
 			}
@@ -255,7 +256,7 @@ func (r *Reader) bind(p *part) (err error) {
 			}
 			r.bound = append(r.bound, at)
 		}
-	case r.def.Format == record.FormatRaw && p.at.Row:
+	case r.def.Format == formats.Raw && p.at.Row:
 		r.bound = slices.Repeat([]int{-1}, len(p.names))
 	default:
 		if r.bound, err = r.match(p); err != nil {

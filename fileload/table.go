@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -263,7 +264,7 @@ func CreateStream(name string, columns record.Schema, event infer.EventTime) str
 
 // Definition returns the format and the columns of the stream that Statement creates.
 func (t *Table) Definition(name string) *millracev1.Stream {
-	def := &millracev1.Stream{Name: name, Format: record.FormatJSON, Reading: record.NewestReading()}
+	def := &millracev1.Stream{Name: name, Format: formats.JSON, Reading: record.NewestReading()}
 	for _, c := range t.Columns {
 		def.Columns = append(def.Columns, &millracev1.Column{Name: c.Name, Type: c.Type.String(), Declared: c.Declared.String()})
 	}
@@ -278,7 +279,7 @@ func (t *Table) Preview(ctx context.Context, n int) ([][]record.Value, error) {
 		return nil, err
 	}
 	defer r.Close()
-	var batch record.BatchBuilder
+	var batch formats.BatchBuilder
 	for count := 0; count < n && batch.Bytes() < r.o.MaxRecord; {
 		value, _, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -290,12 +291,12 @@ func (t *Table) Preview(ctx context.Context, n int) ([][]record.Value, error) {
 			return nil, err
 		}
 	}
-	dec, err := record.NewDecoder(def, r.names)
+	dec, err := formats.NewDecoder(def, r.names)
 	if err != nil {
 		return nil, err
 	}
 	decoded := record.NewDelta(dec.Schema(), 0)
-	if err := dec.Decode(batch.Payload(), record.Meta{}, decoded, func(ids.Offset, []byte, bool, []byte, error) {}); err != nil {
+	if err := dec.Decode(batch.Payload(), formats.Meta{}, decoded, func(ids.Offset, []byte, bool, []byte, error) {}); err != nil {
 		return nil, err
 	}
 	rows := make([][]record.Value, decoded.N)

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/datafile"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
 )
 
@@ -198,7 +198,7 @@ func (w *walker) json(s source, in *datafile.Lines) error {
 // newJSONCheck returns a function that checks that a line is a JSON value. A value that is not an object is well-formed, although no stream
 // can decode it.
 func newJSONCheck() func(line []byte) error {
-	checkObject := record.NewJSONChecker()
+	checkObject := formats.NewJSONChecker()
 	return func(line []byte) error {
 		err := checkObject(line)
 		if err == nil {

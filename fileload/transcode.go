@@ -6,15 +6,16 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Transcoder converts records from one format to another, column by column.
 type Transcoder struct {
 	schema uint32 // of the records
 	to     string // the format
-	dec    *record.Decoder
-	enc    *record.Encoder
-	batch  record.BatchBuilder
+	dec    *formats.Decoder
+	enc    *formats.Encoder
+	batch  formats.BatchBuilder
 	row    *record.Delta
 	out    []byte
 }
@@ -32,11 +33,11 @@ func NewTranscoder(from, to *millracev1.Stream) (*Transcoder, error) {
 	for i, c := range from.Columns {
 		columns[i] = c.Name
 	}
-	dec, err := record.NewDecoder(from, columns)
+	dec, err := formats.NewDecoder(from, columns)
 	if err != nil {
 		return nil, err
 	}
-	enc, err := record.NewEncoder(to)
+	enc, err := formats.NewEncoder(to)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +50,7 @@ func (t *Transcoder) Convert(value []byte) ([]byte, error) {
 	t.batch.Add(nil, false, value)
 	t.row.Reset()
 	var bad error
-	err := t.dec.Decode(t.batch.Payload(), record.Meta{Schema: t.schema}, t.row, func(_ ids.Offset, _ []byte, _ bool, _ []byte, err error) { bad = err })
+	err := t.dec.Decode(t.batch.Payload(), formats.Meta{Schema: t.schema}, t.row, func(_ ids.Offset, _ []byte, _ bool, _ []byte, err error) { bad = err })
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // LSN numbers the entries of a partition's log, all streams together: 1, 2, ... 0 is before the first.
@@ -111,7 +111,7 @@ func (b *Batch) Raw(dst []byte) ([]byte, error) {
 	if b.Compression == millracev1.Compression_COMPRESSION_NONE {
 		return b.Payload, nil
 	}
-	return record.Decompress(dst[:0], b.Payload, b.Compression, int(b.UncompressedBytes))
+	return formats.Decompress(dst[:0], b.Payload, b.Compression, int(b.UncompressedBytes))
 }
 
 // LogEnd is the extent of a stream's log in a partition, as far as it is committed.

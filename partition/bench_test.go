@@ -12,7 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -27,7 +27,7 @@ func BenchmarkAppend(b *testing.B) {
 }
 
 func benchBatch(size, total int, rng *rand.Rand) *millracev1.Batch {
-	var bb record.BatchBuilder
+	var bb formats.BatchBuilder
 	value := make([]byte, size)
 	for bb.Bytes() < total {
 		for i := range value {
@@ -37,7 +37,7 @@ func benchBatch(size, total int, rng *rand.Rand) *millracev1.Batch {
 	}
 	payload := bb.Payload()
 	return &millracev1.Batch{
-		Count: uint32(bb.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload,
+		Count: uint32(bb.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // cleaner takes superseded records out of one log, in place: a batch keeps its offsets and its place in the partition's order.
@@ -126,7 +126,7 @@ func (c *cleaner) keys(b *Batch, fn func([]byte, ids.Offset)) error {
 	if err != nil {
 		return err
 	}
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for offset := b.BaseOffset; it.Next(); offset++ {
 		if key, ok := it.Key(); ok {
 			fn(key, offset)

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/invariants"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // A transaction of this cluster's own has batches in any logs, and counts in all of them at one tick. Its last batch in a log prepares it there: the
@@ -299,7 +299,7 @@ func (r *replica) mark(now time.Duration, x *ownTransaction) {
 
 // markerPayload is a record, so that a marker is a batch as any other to who reads logs raw.
 var markerPayload = func() []byte {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	b.Add(nil, false, []byte("end"))
 	return slices.Clone(b.Payload())
 }()
@@ -308,7 +308,7 @@ var markerPayload = func() []byte {
 func (r *replica) marker(now time.Duration, s ids.StreamID, st *streamLog, t *transaction, commits bool) *entry {
 	e := &entry{payload: markerPayload, at: now, header: header{
 		stream: s, base: st.next, count: 1, producer: t.producer, sequence: uint64(st.next - t.first), bound: t.bound, flags: flagTransactional | flagControl,
-		streamBytes: st.nextBytes, highest: st.highest, uncompressed: uint32(len(markerPayload)), payloadLen: uint32(len(markerPayload)), payloadCRC: record.Checksum(markerPayload),
+		streamBytes: st.nextBytes, highest: st.highest, uncompressed: uint32(len(markerPayload)), payloadLen: uint32(len(markerPayload)), payloadCRC: formats.Checksum(markerPayload),
 	}}
 	if commits {
 		e.flags |= flagCommits

@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // TestCommittedReads: the records of transactions as SQL has them, and in the order of their offsets.
@@ -192,7 +192,7 @@ func valuesOf(b *Batch) (out []string, err error) {
 		return out, err
 	}
 	raw, err := b.Raw(nil)
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for err == nil && it.Next() {
 		out = append(out, string(it.Value()))
 	}

@@ -7,14 +7,15 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // columnEraser encodes the records of a table again if they may contain a column that has been dropped.
 type columnEraser struct {
 	current uint32          // the table's schema
 	stale   map[uint32]bool // the schemas that have such a column
-	dec     *record.Decoder
-	enc     *record.Encoder
+	dec     *formats.Decoder
+	enc     *formats.Encoder
 	rows    *record.Delta
 }
 
@@ -39,7 +40,7 @@ func newColumnEraser(def *millracev1.Stream) (_ *columnEraser, err error) {
 		return nil, err
 	}
 	e.rows = record.NewDelta(e.dec.Schema(), 0)
-	e.enc, err = record.NewEncoder(def)
+	e.enc, err = formats.NewEncoder(def)
 	return e, err
 }
 
@@ -50,10 +51,10 @@ func (e *columnEraser) rewrite(b *Batch, key []byte, hasKey bool, value []byte) 
 		return value, b.Schema
 	}
 	row := func(value []byte, schema uint32) (encoded []byte) {
-		var one record.BatchBuilder
+		var one formats.BatchBuilder
 		one.Add(key, hasKey, value)
 		e.rows.Reset()
-		if err := e.dec.Decode(one.Payload(), record.Meta{Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: schema}, e.rows, nil); err != nil || e.rows.N != 1 {
+		if err := e.dec.Decode(one.Payload(), formats.Meta{Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: schema}, e.rows, nil); err != nil || e.rows.N != 1 {
 			return nil
 		}
 		for i := range e.rows.Cols {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -52,7 +53,7 @@ type compactionPass struct {
 
 	eraser *columnEraser // nil unless VACUUM FULL has to remove dropped columns
 
-	dec  *record.Decoder
+	dec  *formats.Decoder
 	rows *record.Delta
 	key  []record.Value
 	buf  []byte
@@ -201,7 +202,7 @@ func (p *compactionPass) decode(b *Batch, fn func(b *Batch, key []byte, gone boo
 		p.buf = raw
 	}
 	p.rows.Reset()
-	meta := record.Meta{Partition: p.hd.r.id, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	meta := formats.Meta{Partition: p.hd.r.id, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
 	if err := p.dec.Decode(raw, meta, p.rows, nil); err != nil {
 		return err
 	}
@@ -253,7 +254,7 @@ func (p *compactionPass) take(b *Batch) error {
 			return err
 		}
 		// The copies are not Kafka batches, so no reader would remove a serializer's envelope from them.
-		envelope := record.NewEnvelope(record.SchemaAt(p.l.def, b.Schema))
+		envelope := formats.NewEnvelope(formats.SchemaAt(p.l.def, b.Schema))
 		for it.Next() {
 			if value, err := envelope.Open(it.Value); err == nil { // else it is a dead letter, and not wanted
 				p.keep(b, b.BaseOffset+ids.Offset(it.OffsetDelta), it.Key, it.Key != nil, value)
@@ -261,7 +262,7 @@ func (p *compactionPass) take(b *Batch) error {
 		}
 		return it.Err()
 	}
-	it := record.NewIter(p.raw)
+	it := formats.NewIter(p.raw)
 	for offset := b.BaseOffset; it.Next(); offset++ {
 		k, has := it.Key()
 		p.keep(b, offset, k, has, it.Value())
@@ -412,7 +413,7 @@ func (p *compactionPass) settle(ctx context.Context) (bool, error) {
 
 // request makes the batch of the copies; nil: nothing is left to copy.
 func (p *compactionPass) request() (*appendReq, []byte, error) {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	for _, l := range p.pending {
 		switch at, ok := p.live[l.key]; {
 		case !ok || at != l.offset:
@@ -426,7 +427,7 @@ func (p *compactionPass) request() (*appendReq, []byte, error) {
 		return nil, nil, nil
 	}
 	payload, compression := b.Payload(), millracev1.Compression_COMPRESSION_NONE
-	small, err := record.Compress(nil, payload, millracev1.Compression_COMPRESSION_S2)
+	small, err := formats.Compress(nil, payload, millracev1.Compression_COMPRESSION_S2)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -436,7 +437,7 @@ func (p *compactionPass) request() (*appendReq, []byte, error) {
 	return &appendReq{
 		header: header{
 			stream: p.l.stream, count: uint32(b.Count()), compression: compression, uncompressed: uint32(b.Bytes()),
-			payloadLen: uint32(len(payload)), payloadCRC: record.Checksum(payload), schema: p.pending[0].schema,
+			payloadLen: uint32(len(payload)), payloadCRC: formats.Checksum(payload), schema: p.pending[0].schema,
 		},
 		payload: payload, wall: p.h.cfg.Now().UnixMicro(), copy: true, expect: p.seen, width: p.l.width,
 	}, payload, nil

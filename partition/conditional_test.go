@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 func changed(err error) bool {
@@ -94,9 +94,9 @@ func TestGeneratedAppend(t *testing.T) {
 	c.must(0, 1, batchOf(0, 0, "a")) // the partition is open
 	n := c.primary(0)
 	give := func(base ids.Offset, count uint32) (AppendResult, error) {
-		payload := record.GeneratedPayload(count)
+		payload := formats.GeneratedPayload(count)
 		return n.request(AppendRequest{Stream: 2, Generated: true, Base: base, Batch: &millracev1.Batch{
-			Count: count, UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload,
+			Count: count, UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
 		}})
 	}
 	if _, err := give(7, 1); !changed(err) {
@@ -119,7 +119,7 @@ func TestGeneratedAppend(t *testing.T) {
 		if err != nil {
 			return false, err
 		}
-		k, err := record.GeneratedCount(raw)
+		k, err := formats.GeneratedCount(raw)
 		counts = append(counts, k)
 		return true, err
 	})

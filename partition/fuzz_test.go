@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 func sampleHeader() header {
@@ -87,7 +87,7 @@ func FuzzPeer(f *testing.F) {
 	h := sampleHeader()
 	h.partition, h.lsn, h.term, h.base = 0, 1, term{1, 1}, 0
 	payload := []byte("hello")
-	h.payloadCRC = record.Checksum(payload)
+	h.payloadCRC = formats.Checksum(payload)
 	head := make([]byte, headerLen)
 	h.encode(head)
 	req := &internalv1.ReplicateRequest{

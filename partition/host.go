@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -495,7 +495,7 @@ func checkBatch(req *AppendRequest, limit int) error {
 	if req.Checked {
 		return nil
 	}
-	if sum := record.Checksum(b.Payload); sum != b.Crc32C {
+	if sum := formats.Checksum(b.Payload); sum != b.Crc32C {
 		return fault.New(fault.Corrupted, "the batch was corrupted in transit: its checksum is %08x, expected %08x; send it again", sum, b.Crc32C)
 	}
 	return nil

@@ -24,7 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -451,14 +451,14 @@ func (f *fakeCoordinator) RequestTick() { poke(f.tickWanted) }
 
 // batchOf makes a batch of records with the given values.
 func batchOf(producer, sequence uint64, values ...string) *millracev1.Batch {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	for _, v := range values {
 		b.Add(nil, false, []byte(v))
 	}
 	payload := slices.Clone(b.Payload())
 	return &millracev1.Batch{
 		ProducerId: producer, Sequence: sequence, Count: uint32(len(values)), UncompressedBytes: uint32(len(payload)),
-		Crc32C: record.Checksum(payload), Payload: payload,
+		Crc32C: formats.Checksum(payload), Payload: payload,
 	}
 }
 
@@ -528,7 +528,7 @@ func (n *node) readAll(p ids.PartitionID, s ids.StreamID, from ids.Offset) (out 
 		if err != nil {
 			return false, err
 		}
-		it := record.NewIter(raw)
+		it := formats.NewIter(raw)
 		for i := ids.Offset(0); it.Next(); i++ {
 			out = append(out, readRecord{b.BaseOffset + i, b.Tick, string(it.Value())})
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // A segment is an object in the archive that holds consecutive batches of one stream in one partition:
@@ -87,7 +87,7 @@ func decodeSegment(h *header, payload []byte) (*segment, error) {
 		if g.last[i].decode(b.LastHeader) != nil || ids.Offset(b.Base) > g.last[i].base || i > 0 && ids.Offset(b.Base) != g.last[i-1].end() {
 			return nil, bad()
 		}
-		if g.Name != "" && (b.Size == 0 || b.Size > b.RawSize || b.RawSize > record.MaxUncompressedBytes) {
+		if g.Name != "" && (b.Size == 0 || b.Size > b.RawSize || b.RawSize > formats.MaxUncompressedBytes) {
 			return nil, bad()
 		}
 	}
@@ -142,7 +142,7 @@ func (w *segmentWriter) seal() (err error) {
 		return nil
 	}
 	at := len(w.object)
-	if w.object, err = record.Compress(w.object, w.raw, millracev1.Compression_COMPRESSION_ZSTD); err != nil {
+	if w.object, err = formats.Compress(w.object, w.raw, millracev1.Compression_COMPRESSION_ZSTD); err != nil {
 		return err
 	}
 	if len(w.object)-at >= len(w.raw)-len(w.raw)/16 { // not worth decompressing
@@ -186,7 +186,7 @@ func decodeBlock(b *internalv1.SegmentBlock, stored []byte) (*block, error) {
 	out := &block{raw: stored}
 	if b.Size != b.RawSize {
 		var err error
-		if out.raw, err = record.Decompress(nil, stored, millracev1.Compression_COMPRESSION_ZSTD, int(b.RawSize)); err != nil {
+		if out.raw, err = formats.Decompress(nil, stored, millracev1.Compression_COMPRESSION_ZSTD, int(b.RawSize)); err != nil {
 			return nil, fault.Wrap(fault.Corrupted, err, "the block at byte %d", b.Position)
 		}
 	}

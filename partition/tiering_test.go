@@ -25,7 +25,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/objstore"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -487,7 +487,7 @@ func FuzzSegment(f *testing.F) {
 		if n, ok := parseSegmentName(g.Name); ok && (!filepath.IsLocal(g.Name) || n.String() != g.Name) {
 			t.Fatalf("accepted the name %q", g.Name)
 		}
-		g.Blocks[0].Crc32C = record.Checksum(stored)
+		g.Blocks[0].Crc32C = formats.Checksum(stored)
 		if b, err := decodeBlock(g.Blocks[0], stored); err == nil {
 			if last, _ := b.batch(len(b.starts) - 1); last != g.last[0] {
 				t.Fatalf("the block ends with %+v, its description with %+v", last, g.last[0])

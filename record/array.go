@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -151,8 +152,8 @@ func badArray(t Type) error {
 	return fault.New(fault.Corrupted, "stored array cannot be decoded as %s", ArrayOf(t))
 }
 
-// elements returns an array's elements. What doesn't decode, which no array made here does, has none.
-func elements(t Type, src []byte) Column {
+// ElementsOf returns the elements of an array of type t, or none if its bytes are damaged. DecodeArray reports the damage.
+func ElementsOf(t Type, src []byte) Column {
 	c := NewColumn(t.Elem(), 0)
 	if DecodeArray(src, &c) != nil {
 		c.Reset()
@@ -163,7 +164,7 @@ func elements(t Type, src []byte) Column {
 // compareArrays compares as PostgreSQL does: element by element, NULL last and equal to NULL, then by length, then by dimensions. Unlike there, an
 // array of several dimensions sorts behind a longer one that begins with the same elements: see orderedShapeEnd.
 func compareArrays(t Type, a, b []byte) int {
-	x, y := elements(t, a), elements(t, b)
+	x, y := ElementsOf(t, a), ElementsOf(t, b)
 	dimsX, dimsY := shapeOf(a), shapeOf(b)
 	for i := 0; ; i++ {
 		mark := orderedMark(&x, dimsX, i)
@@ -212,7 +213,7 @@ func orderedMark(elems *Column, dims []int, i int) byte {
 }
 
 func appendOrderedArray(dst []byte, t Type, src []byte) []byte {
-	c, dims := elements(t, src), shapeOf(src)
+	c, dims := ElementsOf(t, src), shapeOf(src)
 	for i := range c.N {
 		dst = AppendOrdered(dst, &c, i)
 	}
@@ -275,7 +276,7 @@ func AppendNormal(dst []byte, t Type, src []byte) []byte {
 // appendArrayText appends an array as PostgreSQL prints it: {1,NULL,"a b"}.
 func appendArrayText(dst []byte, t Type, src []byte) []byte {
 	var text []byte
-	c := elements(t, src)
+	c := ElementsOf(t, src)
 	return appendNested(dst, shapeOf(src), &c, "{}", func(dst []byte, i int) []byte {
 		text = AppendText(text[:0], &c, i)
 		return AppendArrayElement(dst, text)
@@ -339,7 +340,7 @@ func AppendArrayElement(dst, text []byte) []byte {
 
 // appendArrayJSON appends an array as a JSON array, of arrays if it has several dimensions.
 func appendArrayJSON(dst []byte, t Type, src []byte) []byte {
-	c := elements(t, src)
+	c := ElementsOf(t, src)
 	return AppendArrayJSON(dst, src, &c, func(dst []byte, i int) []byte { return AppendJSON(dst, &c, i) })
 }
 
@@ -349,7 +350,7 @@ func AppendArrayJSON(dst, src []byte, c *Column, elem func(dst []byte, i int) []
 }
 
 func malformedArray(s string) error {
-	return fault.SQL(fault.Invalid, "22P02", "malformed array literal: %s", quote(s))
+	return fault.SQL(fault.Invalid, "22P02", "malformed array literal: %s", excerpt.Quote(s))
 }
 
 // parseArray appends the bytes of the array of f's type that s is in PostgreSQL's syntax, and its elements by r.
@@ -440,7 +441,7 @@ func (p *arrayParser) bounds() ([]int, error) {
 		case err != nil || err2 != nil || to < from:
 			return nil, malformedArray(p.text)
 		case from != 1:
-			return nil, fault.SQL(fault.Unsupported, "0A000", "arrays whose subscripts do not begin at 1 are not supported: %s", quote(p.text))
+			return nil, fault.SQL(fault.Unsupported, "0A000", "arrays whose subscripts do not begin at 1 are not supported: %s", excerpt.Quote(p.text))
 		}
 		dims = append(dims, to)
 	}

@@ -2,8 +2,8 @@ package record
 
 // Range of a DATE, in days since the Unix epoch: that of TIMESTAMPTZ.
 const (
-	MinDate = MinTimestamp / microsPerDay
-	MaxDate = MaxTimestamp / microsPerDay
+	MinDate = MinTimestamp / MicrosPerDay
+	MaxDate = MaxTimestamp / MicrosPerDay
 )
 
 // appendDateText appends days as PostgreSQL prints a date.
@@ -23,14 +23,14 @@ func appendLocal(dst []byte, micros int64, sep byte, all bool) []byte {
 	if IsInfinite(micros) {
 		return appendInfinity(dst, micros)
 	}
-	days := floorDiv(micros, microsPerDay)
+	days := floorDiv(micros, MicrosPerDay)
 	year, month, day := civilDate(days)
 	bc := year <= 0
 	if bc {
 		year = 1 - year
 	}
 	dst = append(appendDate(dst, year, month, day), sep)
-	dst = appendClock(dst, micros-days*microsPerDay, all)
+	dst = appendClock(dst, micros-days*MicrosPerDay, all)
 	if bc {
 		dst = append(dst, " BC"...)
 	}
@@ -97,7 +97,7 @@ func parseDate(s []byte) (int64, error) {
 	}
 	p.offset = 0
 	micros, err := p.result()
-	return floorDiv(micros, microsPerDay), err
+	return floorDiv(micros, MicrosPerDay), err
 }
 
 // parseTime parses a time of day; a date before it and an offset behind it mean nothing, as in PostgreSQL.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -233,7 +234,7 @@ func (d Declared) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 func (d *Declared) UnmarshalText(text []byte) error {
 	var ok bool
 	if *d, ok = ParseDeclared(string(text)); !ok {
-		return fault.New(fault.Invalid, "unknown declared type %s", quote(string(text)))
+		return fault.New(fault.Invalid, "unknown declared type %s", excerpt.Quote(string(text)))
 	}
 	return nil
 }
@@ -317,7 +318,7 @@ func (d Declared) Fit(buf []byte, v *Value) ([]byte, error) {
 	default:
 		rounded := RoundTimestamp(v.Int, int(d.Size))
 		if rounded < 0 && v.Int > 0 {
-			return buf, timestampRange(string(AppendTextValue(nil, *v)))
+			return buf, TimestampRangeError(string(AppendTextValue(nil, *v)))
 		}
 		v.Int = rounded
 	}
@@ -371,7 +372,7 @@ func (d Declared) fitReal(v *Value) error {
 
 // fitArray fits each element.
 func (d Declared) fitArray(buf []byte, v *Value) ([]byte, error) {
-	from := elements(v.Type, v.Bytes)
+	from := ElementsOf(v.Type, v.Bytes)
 	to := NewColumn(from.Type, from.N)
 	for i := range from.N {
 		elem := from.Value(i)
@@ -453,7 +454,7 @@ func AppendRounded(dst, t []byte, precision, scale int) ([]byte, error) {
 	switch n := len(digits) - zeros; {
 	case n > precision:
 		return dst[:start], fault.SQL(fault.Invalid, "22003", "numeric field overflow: a value of numeric(%d,%d) must round to less than 10^%d, but the value is %s",
-			precision, scale, precision-scale, quote(string(t)))
+			precision, scale, precision-scale, excerpt.Quote(string(t)))
 	case n == 0: // zero has no sign
 		first = start
 		dst = append(dst[:start], digits...)

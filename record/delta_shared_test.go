@@ -36,7 +36,7 @@ func TestMarshalShared(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sameDelta(t, got, d)
+		SameDelta(t, got, d)
 		for _, n := range []int{0, len(src) / 2, len(src) - 1} {
 			if _, err := UnmarshalDelta(src[:n], s); err == nil {
 				t.Fatalf("the first %d of %d bytes are taken for a delta", n, len(src))

@@ -1,9 +1,8 @@
-// Package record is the data model: types, schemas, values, and columnar deltas; and the codecs between them and
-// what clients send (JSON, CSV, Avro, protobuf) and what is stored (ordered keys, rows).
+// Package record is the data model: types, schemas, values and columnar deltas, with their text and storage encodings. Package formats converts
+// whole records of clients.
 //
 // A Delta is a batch of rows by column in Arrow's memory layout, each row with an integer weight: +1 appears,
-// -1 disappears. Nothing here does I/O or starts a goroutine, and only a Decoder keeps state between calls (the highest event
-// time), which its user may read and set.
+// -1 disappears. Nothing here does I/O or starts a goroutine.
 //
 // A value has four encodings, and they promise different things:
 //

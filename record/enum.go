@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -70,7 +71,7 @@ func (e *Enum) fit(v *Value) error {
 	if slices.ContainsFunc(e.Labels, func(l string) bool { return l == string(v.Bytes) }) {
 		return nil
 	}
-	return fault.SQL(fault.Invalid, "22P02", "invalid input value for enum %s: %s", e.Name, quote(string(v.Bytes)))
+	return fault.SQL(fault.Invalid, "22P02", "invalid input value for enum %s: %s", e.Name, excerpt.Quote(string(v.Bytes)))
 }
 
 // Order returns the labels as a value of TEXT[], in which a value's place tells how it compares.

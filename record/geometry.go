@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/geometry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -39,7 +40,7 @@ func DeclareGeometry(kind string, srid int32) (Declared, error) {
 		if err := geometry.CheckKindName(kind); err != nil {
 			return Declared{}, err
 		}
-		return Declared{}, fault.SQL(fault.Invalid, "22023", "invalid geometry type modifier %s; write, for example, GEOMETRY(Point, 4326)", quote(kind))
+		return Declared{}, fault.SQL(fault.Invalid, "22023", "invalid geometry type modifier %s; write, for example, GEOMETRY(Point, 4326)", excerpt.Quote(kind))
 	}
 	if srid > geometry.MaxSRID {
 		return Declared{}, fault.SQL(fault.Invalid, "22023", "SRID %d is out of range; the maximum is %d", srid, geometry.MaxSRID)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -58,11 +59,12 @@ func appendInterval(dst []byte, v Interval) []byte {
 }
 
 func intervalSyntax(s string) error {
-	return fault.SQL(fault.Invalid, "22007", "invalid input syntax for type interval: %s", quote(s))
+	return fault.SQL(fault.Invalid, "22007", "invalid input syntax for type interval: %s", excerpt.Quote(s))
 }
 
-func intervalRange(s string) error {
-	return fault.SQL(fault.Invalid, "22015", "interval field value out of range: %s", quote(s))
+// IntervalRangeError is PostgreSQL's error for an interval that is out of range.
+func IntervalRangeError(s string) error {
+	return fault.SQL(fault.Invalid, "22015", "interval field value out of range: %s", excerpt.Quote(s))
 }
 
 // intervalSum adds up an interval's fields, each with its overflow check; ok becomes false for good.
@@ -102,7 +104,7 @@ func (s *intervalSum) addDays(frac float64, days int64) {
 	d := frac * float64(days)
 	whole := math.Trunc(d)
 	s.add(&s.days, int64(whole), 1)
-	s.addMicros(d-whole, microsPerDay)
+	s.addMicros(d-whole, MicrosPerDay)
 }
 
 // intervalUnit is a unit's name and what one of it is; exactly one of the parts is set.
@@ -176,7 +178,7 @@ func parseInterval(s string) (Interval, error) {
 	}
 	switch t {
 	case "infinity", "+infinity", "-infinity":
-		return Interval{}, fault.SQL(fault.Invalid, "22007", "the interval %s is not supported, because intervals are finite; declare the column as TEXT to keep it", quote(s))
+		return Interval{}, fault.SQL(fault.Invalid, "22007", "the interval %s is not supported, because intervals are finite; declare the column as TEXT to keep it", excerpt.Quote(s))
 	}
 	p := intervalParser{text: s, rest: t, sum: intervalSum{ok: true}}
 	var err error
@@ -191,7 +193,7 @@ func parseInterval(s string) (Interval, error) {
 	}
 	v, ok := p.sum.interval()
 	if !ok {
-		return Interval{}, intervalRange(s)
+		return Interval{}, IntervalRangeError(s)
 	}
 	return v, nil
 }
@@ -252,7 +254,7 @@ func (p *intervalParser) number() (number, error) {
 	w := digitsLen(p.rest)
 	whole, err := strconv.ParseInt("0"+p.rest[:w], 10, 64)
 	if err != nil {
-		return n, intervalRange(p.text)
+		return n, IntervalRangeError(p.text)
 	}
 	n.whole, p.rest = whole, p.rest[w:]
 	f := 0
@@ -350,7 +352,7 @@ func (p *intervalParser) clock(h number) error {
 		p.rest = p.rest[1+n:]
 	}
 	if minute > 59 || sec > 60 {
-		return intervalRange(p.text)
+		return IntervalRangeError(p.text)
 	}
 	sign := int64(1)
 	if h.neg {
@@ -371,7 +373,7 @@ func (p *intervalParser) yearMonth(y number) error {
 		return intervalSyntax(p.text)
 	}
 	if n > 2 || atoi(p.rest[:n]) > 11 {
-		return intervalRange(p.text)
+		return IntervalRangeError(p.text)
 	}
 	months := int64(atoi(p.rest[:n]))
 	p.rest = p.rest[n:]

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 var errJSONNUL = fault.SQL(fault.Unsupported, "22P05", `unsupported Unicode escape sequence: \u0000 cannot be converted to text`)
@@ -19,13 +20,13 @@ func parseJSONB(s []byte) ([]byte, error) {
 
 // JSONBParser reads texts as jsonb, one after the other, and keeps its memory for the next one. The zero value is ready.
 type JSONBParser struct {
-	reader jsonReader
+	reader jsonscan.Reader
 	writer jsonbWriter
 }
 
 // Append appends the canonical text of the JSON document s. Errors are those of ParseText; dst is then as before.
 func (p *JSONBParser) Append(dst, s []byte) ([]byte, error) {
-	doc, err := p.reader.document(s)
+	doc, err := p.reader.Document(s)
 	if err != nil {
 		return dst, fault.SQL(fault.Invalid, "22P02", "invalid input syntax for type json: %s", err.Error())
 	}
@@ -96,10 +97,10 @@ func (w *jsonbWriter) scan(i int) int {
 		}
 		i++
 	case '{', '[':
-		for i = skipSpace(w.b, i+1); w.b[i] != c+2; { // the closing one is two after the opening one, in ASCII
-			i = skipSpace(w.b, w.scan(i))
+		for i = jsonscan.SkipSpace(w.b, i+1); w.b[i] != c+2; { // the closing one is two after the opening one, in ASCII
+			i = jsonscan.SkipSpace(w.b, w.scan(i))
 			if w.b[i] == ',' || w.b[i] == ':' {
-				i = skipSpace(w.b, i+1)
+				i = jsonscan.SkipSpace(w.b, i+1)
 			}
 		}
 		i++
@@ -133,9 +134,9 @@ func (w *jsonbWriter) str(dst []byte, n jsonNode) []byte {
 	if bytes.IndexByte(s, '\\') < 0 {
 		return append(dst, s...)
 	}
-	w.scratch = appendUnescaped(w.scratch[:0], s[1:len(s)-1])
+	w.scratch = jsonscan.AppendUnescaped(w.scratch[:0], s[1:len(s)-1])
 	w.nul = w.nul || bytes.IndexByte(w.scratch, 0) >= 0
-	return appendJSONString(dst, w.scratch)
+	return AppendJSONString(dst, w.scratch)
 }
 
 func (w *jsonbWriter) array(dst []byte, k int32) ([]byte, errNumeric) {
@@ -158,7 +159,7 @@ func (w *jsonbWriter) object(dst []byte, k int32) ([]byte, errNumeric) {
 		n := w.nodes[c]
 		m := jsonbMember{key: w.b[n.start+1 : n.end-1], name: c, value: c + 1}
 		if bytes.IndexByte(m.key, '\\') >= 0 {
-			m.key = appendUnescaped(nil, m.key)
+			m.key = jsonscan.AppendUnescaped(nil, m.key)
 		}
 		sorted = sorted && (len(w.members) == base || compareKeys(w.members[len(w.members)-1].key, m.key) < 0)
 		w.members = append(w.members, m)
@@ -204,7 +205,7 @@ func (w *jsonbWriter) check(k int32) errNumeric {
 		case first == '"':
 			s := w.b[n.start+1 : n.end-1]
 			if bytes.IndexByte(s, '\\') >= 0 {
-				w.scratch = appendUnescaped(w.scratch[:0], s)
+				w.scratch = jsonscan.AppendUnescaped(w.scratch[:0], s)
 				w.nul = w.nul || bytes.IndexByte(w.scratch, 0) >= 0
 			}
 		case first == '-' || isDigit(first):

@@ -12,7 +12,7 @@ func IsLater(t Type, b []byte) bool {
 	case t == Numeric:
 		return NumericInfinity(b) != 0
 	case t == Row:
-		for _, f := range rowFields(b) {
+		for _, f := range FieldsOf(b) {
 			if !f.Null && IsLater(f.Type, f.Bytes) {
 				return true
 			}
@@ -24,7 +24,7 @@ func IsLater(t Type, b []byte) bool {
 		if t.Elem() != Numeric && t.Elem() != Row {
 			return false
 		}
-		elems := elements(t, b)
+		elems := ElementsOf(t, b)
 		for i := range elems.N {
 			if !elems.Null(i) && IsLater(elems.Type, elems.At(i)) {
 				return true
@@ -34,8 +34,8 @@ func IsLater(t Type, b []byte) bool {
 	return false
 }
 
-// laterValue refuses a value for which IsLater holds, where records are read by older rules.
-func laterValue(t Type) error {
+// ExtendedValueError is the error for a value for which IsLater is true, in a stream whose parsing rules do not allow such values.
+func ExtendedValueError(t Type) error {
 	what := "infinite numbers and multidimensional arrays"
 	if t == Numeric {
 		what = "infinite numbers"

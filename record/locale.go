@@ -62,13 +62,13 @@ func (l *Locale) ZoneName(t int64) string {
 // ZoneOffset returns by how many microseconds a zone is ahead of UTC at a time.
 func ZoneOffset(l *time.Location, t int64) int64 {
 	_, seconds := time.UnixMicro(t).In(l).Zone()
-	return int64(seconds) * microsPerSecond
+	return int64(seconds) * MicrosPerSecond
 }
 
 // ZoneInstant returns when a zone's clocks show a time. Where they show it twice, or never, as they are changed, PostgreSQL
 // takes the offset after the change, or before it.
 func ZoneInstant(l *time.Location, local int64) int64 {
-	before, after := ZoneOffset(l, local-microsPerDay), ZoneOffset(l, local+microsPerDay)
+	before, after := ZoneOffset(l, local-MicrosPerDay), ZoneOffset(l, local+MicrosPerDay)
 	if before == after {
 		return local - before
 	}
@@ -148,8 +148,8 @@ func (l *Locale) append(dst []byte, v Value) []byte {
 	case TimestampTZ:
 		local += l.Offset(v.Int)
 	}
-	days := floorDiv(local, microsPerDay)
-	clock := local - days*microsPerDay
+	days := floorDiv(local, MicrosPerDay)
+	clock := local - days*MicrosPerDay
 	year, month, day := civilDate(days)
 	if l.Dates == DatesPostgres {
 		dst = l.appendWordy(dst, year, month, day, clock, days)
@@ -225,7 +225,7 @@ func appendYear(dst []byte, year int) []byte {
 
 // appendOffset appends an offset from UTC with as few parts as it needs: +01, -03:30.
 func appendOffset(dst []byte, micros int64) []byte {
-	sign, s := byte('+'), int(micros/microsPerSecond)
+	sign, s := byte('+'), int(micros/MicrosPerSecond)
 	if s < 0 {
 		sign, s = '-', -s
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -82,7 +83,7 @@ func appendNetworkFrom(dst []byte, t Type, s string) ([]byte, error) {
 		return dst, syntaxError(t, s)
 	}
 	if t == CIDR && p != p.Masked() {
-		return dst, fault.SQL(fault.Invalid, "22P02", "invalid cidr value: %s; it has bits set to right of mask", quote(s))
+		return dst, fault.SQL(fault.Invalid, "22P02", "invalid cidr value: %s; it has bits set to right of mask", excerpt.Quote(s))
 	}
 	return AppendNetwork(dst, p), nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/apd/v3"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -174,7 +175,7 @@ func (e errNumeric) err(s string) error {
 	case numericOK:
 		return nil
 	case numericRange:
-		return numericOverflow(quote(s))
+		return numericOverflow(excerpt.Quote(s))
 	}
 	return syntaxError(Numeric, s)
 }
@@ -248,7 +249,7 @@ func parseLongNumeric(d *apd.Decimal, text []byte) error {
 		return e.err(string(text))
 	}
 	if _, _, err := d.SetString(string(canon)); err != nil {
-		return fault.Wrap(fault.Internal, err, "numeric %s", quote(string(canon)))
+		return fault.Wrap(fault.Internal, err, "numeric %s", excerpt.Quote(string(canon)))
 	}
 	return nil
 }

@@ -3,6 +3,8 @@ package record
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // The ordered encoding of jsonb is a kind and then
@@ -102,7 +104,7 @@ func orderedJSONBString(dst, text []byte, i int) ([]byte, int) {
 	}
 	s := text[i+1 : end]
 	if escaped {
-		s = appendUnescaped(nil, s)
+		s = jsonscan.AppendUnescaped(nil, s)
 	}
 	return appendOrderedBytes(dst, s), end + 1
 }
@@ -142,7 +144,7 @@ func orderedJSONBList(dst, text []byte, i int) ([]byte, int) {
 
 // decodeOrderedJSONB appends the canonical text of the value that src begins with.
 func decodeOrderedJSONB(dst, src []byte, depth int) (out, rest []byte, ok bool) {
-	if len(src) == 0 || depth > maxJSONDepth {
+	if len(src) == 0 || depth > jsonscan.MaxDepth {
 		return dst, nil, false
 	}
 	kind, src := src[0], src[1:]
@@ -175,13 +177,13 @@ func decodeOrderedJSONB(dst, src []byte, depth int) (out, rest []byte, ok bool) 
 func decodeOrderedJSONString(dst, src []byte) (out, rest []byte, ok bool) {
 	// Most strings have no zero byte inside and are written from src.
 	if n := bytes.IndexByte(src, orderedEscape); n >= 0 && n+1 < len(src) && src[n+1] == orderedTerminator {
-		return appendJSONString(dst, src[:n]), src[n+2:], true
+		return AppendJSONString(dst, src[:n]), src[n+2:], true
 	}
 	s, rest, ok := decodeOrderedBytes(nil, src)
 	if !ok {
 		return dst, nil, false
 	}
-	return appendJSONString(dst, s), rest, true
+	return AppendJSONString(dst, s), rest, true
 }
 
 func decodeOrderedJSONList(dst, src []byte, object bool, depth int) (out, rest []byte, ok bool) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/geometry"
 )
@@ -34,7 +35,7 @@ func ParseText(t Type, s string) (Value, error) {
 		err = e.err(s)
 	case Text:
 		v.Bytes = []byte(s)
-		err = checkText(v.Bytes)
+		err = CheckText(v.Bytes)
 	case Bytea:
 		v.Bytes, err = appendByteaText(nil, s)
 	case TimestampTZ:
@@ -72,22 +73,13 @@ func ParseText(t Type, s string) (Value, error) {
 	return v, nil
 }
 
-// quote puts s in double quotes for an error: as UTF-8, as errors travel in protobuf strings, and shortened, as a
-// field of a record may have megabytes.
-func quote(s string) string {
-	const most = 200 // bytes
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "") + "..."
-	}
-	return `"` + strings.ToValidUTF8(s, "\ufffd") + `"`
-}
-
 func syntaxError(t Type, s string) error {
-	return fault.SQL(fault.Invalid, "22P02", "invalid input syntax for type %s: %s", t, quote(s))
+	return fault.SQL(fault.Invalid, "22P02", "invalid input syntax for type %s: %s", t, excerpt.Quote(s))
 }
 
-func rangeError(t Type, s string) error {
-	return fault.SQL(fault.Invalid, "22003", "value %s is out of range for type %s", quote(s), t)
+// RangeError is PostgreSQL's error for a value that is out of the range of its type.
+func RangeError(t Type, s string) error {
+	return fault.SQL(fault.Invalid, "22003", "value %s is out of range for type %s", excerpt.Quote(s), t)
 }
 
 func isSpace(c byte) bool { return c == ' ' || (c >= '\t' && c <= '\r') }
@@ -113,7 +105,7 @@ func parseBigInt(s string) (int64, error) {
 		return n, nil
 	}
 	if errors.Is(err, strconv.ErrRange) {
-		return 0, rangeError(BigInt, s)
+		return 0, RangeError(BigInt, s)
 	}
 	return 0, syntaxError(BigInt, s)
 }
@@ -133,7 +125,7 @@ func parseDouble(s string) (float64, error) {
 		return 0, syntaxError(Double, s)
 	}
 	if err != nil || (f == 0 && !isZero(t)) {
-		return 0, fault.SQL(fault.Invalid, "22003", "%s is out of range for type double precision", quote(s))
+		return 0, fault.SQL(fault.Invalid, "22003", "%s is out of range for type double precision", excerpt.Quote(s))
 	}
 	return f, nil
 }
@@ -151,8 +143,8 @@ func isZero(s string) bool {
 	return true
 }
 
-// checkText returns an error unless s is UTF-8 without NUL, which is all that PostgreSQL's text can hold.
-func checkText(s []byte) error {
+// CheckText returns an error unless s is UTF-8 without NUL, which is all that PostgreSQL's text can hold.
+func CheckText(s []byte) error {
 	if !utf8.Valid(s) {
 		return fault.SQL(fault.Invalid, "22021", "invalid byte sequence for encoding \"UTF8\"")
 	}
@@ -212,7 +204,7 @@ func appendHex(dst []byte, s string) ([]byte, error) {
 
 func hexDigitError(s string) error {
 	_, n := utf8.DecodeRuneInString(s)
-	return fault.SQL(fault.Invalid, "22023", "invalid hexadecimal digit: %s", quote(s[:n]))
+	return fault.SQL(fault.Invalid, "22023", "invalid hexadecimal digit: %s", excerpt.Quote(s[:n]))
 }
 
 func unhex(c byte) (byte, bool) {

@@ -6,24 +6,20 @@ import (
 	"math"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/apd/v3"
 	"pgregory.net/rapid"
-
-	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
-var allTypes = Types()
+var AllTypes = Types()
 
 // declaredRow is what the tests' rows are.
 const declaredRow = `struct<i bigint,"T "",x" text,n numeric,d double precision,at timestamptz,list numeric[],inner struct<s text,v interval,b boolean,e bytea>>`
 
-// fieldOf returns a column of a type.
-func fieldOf(name string, typ Type) Field {
+// FieldOf returns a column of a type.
+func FieldOf(name string, typ Type) Field {
 	f := Field{Name: name, Type: typ}
 	if typ.Elem() == Row {
 		f.Declared, _ = ParseDeclared(declaredRow)
@@ -41,7 +37,7 @@ func someRow(t *rapid.T, fields Schema) []byte {
 			}
 			continue
 		}
-		values[i] = someValue(t, f.Type, true)
+		values[i] = SomeValue(t, f.Type, true)
 		if v := &values[i]; v.Float != v.Float {
 			v.Float = math.NaN() // the one that text has
 		}
@@ -49,8 +45,8 @@ func someRow(t *rapid.T, fields Schema) []byte {
 	return AppendRowValue(nil, values)
 }
 
-// someValue draws a value of type t, NULL now and then, with a liking for the edges.
-func someValue(t *rapid.T, typ Type, nulls bool) Value {
+// SomeValue draws a value of type t, NULL now and then, with a liking for the edges.
+func SomeValue(t *rapid.T, typ Type, nulls bool) Value {
 	v := Value{Type: typ}
 	if nulls && rapid.IntRange(0, 5).Draw(t, "null") == 0 {
 		v.Null = true
@@ -64,18 +60,18 @@ func someValue(t *rapid.T, typ Type, nulls bool) Value {
 			n *= d
 		}
 		for range n {
-			elems.AppendValue(someValue(t, typ.Elem(), true))
+			elems.AppendValue(SomeValue(t, typ.Elem(), true))
 		}
 		v.Bytes = AppendShaped(nil, dims, &elems)
 		return v
 	}
 	switch typ {
 	case Row:
-		v.Bytes = someRow(t, fieldOf("", typ).Declared.Fields)
+		v.Bytes = someRow(t, FieldOf("", typ).Declared.Fields)
 	case Date:
 		v.Int = rapid.OneOf(rapid.Int64Range(MinDate, MaxDate), rapid.Int64Range(-100_000, 100_000)).Draw(t, "date")
 	case Time:
-		v.Int = rapid.Int64Range(0, microsPerDay).Draw(t, "clock")
+		v.Int = rapid.Int64Range(0, MicrosPerDay).Draw(t, "clock")
 	case UUID:
 		v.Bytes = rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "uuid")
 	case Inet, CIDR:
@@ -194,16 +190,16 @@ func same(a, b Value) bool {
 		return a.Type == b.Type && (math.Float64bits(a.Float) == math.Float64bits(b.Float) || (a.Float != a.Float && b.Float != b.Float))
 	}
 	if a.Type == ArrayOf(Double) && a.Type == b.Type {
-		return bytes.Equal(asText(a.Type, a.Bytes, FormatCSV), asText(b.Type, b.Bytes, FormatCSV))
+		return bytes.Equal(AsText(a.Type, a.Bytes, false), AsText(b.Type, b.Bytes, false))
 	}
 	return a.Type == b.Type && a.Int == b.Int && a.Interval == b.Interval && bytes.Equal(a.Bytes, b.Bytes)
 }
 
 func TestTextRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		v := someValue(t, rapid.SampledFrom(allTypes).Draw(t, "type"), false)
+		v := SomeValue(t, rapid.SampledFrom(AllTypes).Draw(t, "type"), false)
 		text := string(AppendTextValue(nil, v))
-		f := fieldOf("", v.Type)
+		f := FieldOf("", v.Type)
 		got, err := f.Parse(text)
 		if err != nil || !same(got, v) {
 			t.Fatalf("%+v prints as %q, which reads as %+v, %v", v, text, got, err)
@@ -231,7 +227,7 @@ func TestTextRoundTrip(t *testing.T) {
 
 func TestValueJSON(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		v := someValue(t, rapid.SampledFrom(append(allTypes, Unknown)).Draw(t, "type"), true)
+		v := SomeValue(t, rapid.SampledFrom(append(AllTypes, Unknown)).Draw(t, "type"), true)
 		b, err := json.Marshal(&v)
 		if err != nil {
 			t.Fatal(err)
@@ -247,8 +243,8 @@ func TestValueJSON(t *testing.T) {
 // bytes, and it decodes to an equal value and to nothing of what follows.
 func TestOrdered(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		typ := rapid.SampledFrom(allTypes).Draw(t, "type")
-		a, b := someValue(t, typ, true), someValue(t, typ, true)
+		typ := rapid.SampledFrom(AllTypes).Draw(t, "type")
+		a, b := SomeValue(t, typ, true), SomeValue(t, typ, true)
 		if rapid.Bool().Draw(t, "near") {
 			b = nearTo(t, a)
 		}
@@ -320,8 +316,8 @@ func nearTo(t *rapid.T, v Value) Value {
 	case Text, Bytea:
 		v.Bytes = append(bytes.Clone(v.Bytes), rapid.SampledFrom([]string{"\x01", "a", "a\x01"}).Draw(t, "tail")...)
 	case IntervalT:
-		if n := v.Interval; n.Days > -1000 && n.Days < 1000 && n.Months > -1000 && n.Months < 1000 && n.Micros < math.MaxInt64-microsPerDay {
-			v.Interval = Interval{Months: n.Months + 1, Days: n.Days - 31, Micros: n.Micros + microsPerDay}
+		if n := v.Interval; n.Days > -1000 && n.Days < 1000 && n.Months > -1000 && n.Months < 1000 && n.Micros < math.MaxInt64-MicrosPerDay {
+			v.Interval = Interval{Months: n.Months + 1, Days: n.Days - 31, Micros: n.Micros + MicrosPerDay}
 		}
 	}
 	return v
@@ -331,7 +327,7 @@ func nearTo(t *rapid.T, v Value) Value {
 func someDelta(t *rapid.T) (*Delta, Schema) {
 	var s Schema
 	for range rapid.IntRange(0, 5).Draw(t, "columns") {
-		s = append(s, Field{Name: "c", Type: rapid.SampledFrom(allTypes).Draw(t, "type")})
+		s = append(s, Field{Name: "c", Type: rapid.SampledFrom(AllTypes).Draw(t, "type")})
 	}
 	d := NewDelta(s, 0)
 	if rapid.Bool().Draw(t, "weights") {
@@ -339,7 +335,7 @@ func someDelta(t *rapid.T) (*Delta, Schema) {
 	}
 	for range rapid.IntRange(0, 20).Draw(t, "rows") {
 		for k := range d.Cols {
-			d.Cols[k].AppendValue(someValue(t, s[k].Type, rapid.Bool().Draw(t, "nulls")))
+			d.Cols[k].AppendValue(SomeValue(t, s[k].Type, rapid.Bool().Draw(t, "nulls")))
 		}
 		if d.Weights != nil {
 			d.Weights = append(d.Weights, rapid.Int64().Draw(t, "weight"))
@@ -349,7 +345,7 @@ func someDelta(t *rapid.T) (*Delta, Schema) {
 	return d, s
 }
 
-func sameDelta(t *rapid.T, got, want *Delta) {
+func SameDelta(t *rapid.T, got, want *Delta) {
 	t.Helper()
 	if got.N != want.N || len(got.Cols) != len(want.Cols) || (got.Weights == nil) != (want.Weights == nil) {
 		t.Fatalf("%d rows, %d columns; want %d, %d", got.N, len(got.Cols), want.N, len(want.Cols))
@@ -392,7 +388,7 @@ func TestPieces(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sameDelta(t, whole, d)
+		SameDelta(t, whole, d)
 	})
 }
 
@@ -409,7 +405,7 @@ func TestMarshalDelta(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sameDelta(t, got, d)
+		SameDelta(t, got, d)
 		for k := range got.Cols {
 			if got.Cols[k].N != d.N {
 				t.Fatalf("column %d has N %d, want %d", k, got.Cols[k].N, d.N)
@@ -452,7 +448,7 @@ func TestRows(t *testing.T) {
 		if d.Weights != nil && back.Weights == nil {
 			back.Weights = []int64{}
 		}
-		sameDelta(t, back, d)
+		SameDelta(t, back, d)
 	})
 }
 
@@ -467,7 +463,7 @@ func indices(n int) []int {
 // TestColumn runs appends, NULLs, truncations and resets against a slice of values.
 func TestColumn(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		typ := rapid.SampledFrom(allTypes).Draw(t, "type")
+		typ := rapid.SampledFrom(AllTypes).Draw(t, "type")
 		c := NewColumn(typ, rapid.IntRange(0, 4).Draw(t, "room"))
 		var model []Value
 		for range rapid.IntRange(1, 150).Draw(t, "steps") {
@@ -492,12 +488,12 @@ func TestColumn(t *testing.T) {
 				more := make([]Value, rapid.IntRange(0, 20).Draw(t, "values"))
 				nulls := rapid.Bool().Draw(t, "nulls")
 				for i := range more {
-					more[i] = someValue(t, typ, nulls)
+					more[i] = SomeValue(t, typ, nulls)
 				}
 				c.AppendAll(columnOf(typ, more...))
 				model = append(model, more...)
 			default:
-				v := someValue(t, typ, false)
+				v := SomeValue(t, typ, false)
 				c.AppendValue(v)
 				model = append(model, v)
 			}
@@ -516,7 +512,7 @@ func TestColumn(t *testing.T) {
 // TestNullAfterMany is the case of a first NULL far behind: the bitmap is made with its bits set.
 func TestNullAfterMany(t *testing.T) {
 	for n := range 200 {
-		for _, typ := range allTypes {
+		for _, typ := range AllTypes {
 			c := NewColumn(typ, n)
 			for range n {
 				c.AppendValue(Value{Type: typ})
@@ -531,90 +527,6 @@ func TestNullAfterMany(t *testing.T) {
 				t.Fatalf("%s: value %d is not NULL", typ, n)
 			}
 		}
-	}
-}
-
-// asText returns the array that the text of one stands for: there is one NaN, and JSON's null is SQL's NULL.
-func asText(typ Type, src []byte, format string) []byte {
-	c := elements(typ, src)
-	out := NewColumn(typ.Elem(), 0)
-	for i := range c.N {
-		v := c.Value(i)
-		if v.Type == Double && v.Float != v.Float {
-			v.Float = math.NaN()
-		}
-		if v.Type == JSONB && string(v.Bytes) == "null" && format == FormatJSON {
-			v.Null = true
-		}
-		out.AppendValue(v)
-	}
-	return AppendReshaped(nil, src, &out)
-}
-
-// TestEncodeDecode writes rows as records of each format and reads them back.
-func TestEncodeDecode(t *testing.T) {
-	set := compile(t, `syntax = "proto3"; package test; import "google/protobuf/timestamp.proto"; import "google/protobuf/struct.proto";
-		message M { optional bool c0 = 1; optional sint64 c1 = 2; optional double c2 = 3; optional string c3 = 4; optional string c4 = 5;
-		optional bytes c5 = 6; google.protobuf.Timestamp c6 = 7; optional string c7 = 8; optional string c8 = 9;
-		optional string c9 = 10; optional string c10 = 11; optional string c11 = 12; optional string c12 = 13;
-		optional string c14 = 14; optional string c15 = 15; optional string c16 = 16; optional string c17 = 17; }`)
-	for _, format := range []string{FormatJSON, FormatCSV, FormatProtobuf} {
-		t.Run(format, func(t *testing.T) {
-			s := &millracev1.Stream{Name: "s", Format: format, DescriptorSet: set, Message: "test.M", Reading: NewestReading()}
-			var schema Schema
-			var names []string
-			for i, typ := range allTypes {
-				if (typ.IsArray() || typ == Row) && format == FormatProtobuf {
-					continue
-				}
-				name := "c" + strconv.Itoa(i)
-				s.Columns = append(s.Columns, &millracev1.Column{Name: name, Type: typ.String(), Declared: fieldOf(name, typ).Declared.String()})
-				schema = append(schema, fieldOf(name, typ))
-				names = append(names, name)
-			}
-			enc, err := NewEncoder(s)
-			if err != nil {
-				t.Fatal(err)
-			}
-			dec, err := NewDecoder(s, names)
-			if err != nil {
-				t.Fatal(err)
-			}
-			rapid.Check(t, func(t *rapid.T) {
-				d := NewDelta(schema, 0)
-				for k := range d.Cols {
-					v := someValue(t, schema[k].Type, true)
-					if v.Type == JSONB && string(v.Bytes) == "null" && format == FormatJSON {
-						v.Null = true // JSON's null is SQL's NULL
-					}
-					if v.Type.IsArray() && !v.Null {
-						v.Bytes = asText(v.Type, v.Bytes, format)
-					}
-					d.Cols[k].AppendValue(v)
-				}
-				d.N = 1
-				value, err := enc.Encode([]byte("before"), d, 0)
-				if err != nil {
-					t.Fatal(err)
-				}
-				value = value[len("before"):]
-				if format == FormatJSON {
-					if err := CheckJSON(value); err != nil {
-						t.Fatalf("%s: %v", value, err)
-					}
-				}
-				var b BatchBuilder
-				b.Add(nil, false, value)
-				got := NewDelta(schema, 0)
-				err = dec.Decode(b.Payload(), Meta{}, got, func(_ ids.Offset, _ []byte, _ bool, value []byte, err error) {
-					t.Fatalf("%q is dead: %v", value, err)
-				})
-				if err != nil {
-					t.Fatal(err)
-				}
-				sameDelta(t, got, d)
-			})
-		})
 	}
 }
 
@@ -640,4 +552,21 @@ func TestNumericDecimal(t *testing.T) {
 			}
 		}
 	})
+}
+
+// AsText returns the array that the text of one stands for: there is one NaN, and JSON's null is SQL's NULL.
+func AsText(typ Type, src []byte, json bool) []byte {
+	c := ElementsOf(typ, src)
+	out := NewColumn(typ.Elem(), 0)
+	for i := range c.N {
+		v := c.Value(i)
+		if v.Type == Double && v.Float != v.Float {
+			v.Float = math.NaN()
+		}
+		if v.Type == JSONB && string(v.Bytes) == "null" && json {
+			v.Null = true
+		}
+		out.AppendValue(v)
+	}
+	return AppendReshaped(nil, src, &out)
 }

@@ -22,8 +22,8 @@ type Reading struct {
 	flat   bool    // GeoJSON with an altitude is invalid
 }
 
-// hasAllValues tells whether records may have all values that their columns' types have.
-func (r *Reading) hasAllValues() bool { return r != nil && !r.older }
+// AllowsExtendedValues reports whether records may contain infinite numbers and multidimensional arrays.
+func (r *Reading) AllowsExtendedValues() bool { return r != nil && !r.older }
 
 // TimeUnit is what a number counts that stands for a time, since the Unix epoch.
 type TimeUnit uint8
@@ -151,8 +151,8 @@ func SetReadingVersion(def *millracev1.Reading, version int) {
 	def.Version, def.AllValues = uint32(min(version, ReadingLenient)), version == ReadingWhole
 }
 
-// readingOf returns how s's records are read; nil for ReadingExact.
-func readingOf(s *millracev1.Stream) (*Reading, error) {
+// ReadingOf returns the parsing rules of a stream, or nil for ReadingExact.
+func ReadingOf(s *millracev1.Stream) (*Reading, error) {
 	def := s.Reading
 	if def.GetVersion() > ReadingLenient {
 		return nil, fault.New(fault.Invalid, "stream %q uses version %d of the decoding rules, but this program supports up to version %d; upgrade it",

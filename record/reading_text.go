@@ -20,7 +20,7 @@ func (r *Reading) meant(t Type, s string, err error) (Value, error) {
 				v.Int = n
 				return v, nil
 			}
-			return v, rangeError(t, s)
+			return v, RangeError(t, s)
 		}
 	case Boolean:
 		if b, ok := sheetBooleans[strings.ToLower(word)]; ok {

@@ -7,7 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // instant reads a TIMESTAMPTZ or TIMESTAMP, in microseconds, or a DATE, in days since the Unix epoch.
@@ -19,7 +21,7 @@ func (r *Reading) instant(t Type, s []byte) (int64, error) {
 		return v, nil
 	}
 	if number := bytes.TrimSpace(s); isDecimal(number) {
-		return r.epoch(t, number)
+		return r.ParseEpoch(t, number)
 	}
 	return r.spelled(t, string(s))
 }
@@ -41,8 +43,8 @@ func isDecimal(s []byte) bool {
 	return isDigits(whole) && (frac == "" || isDigits(frac))
 }
 
-// epoch reads a number in JSON's syntax as instant does text.
-func (r *Reading) epoch(t Type, number []byte) (int64, error) {
+// ParseEpoch converts a JSON number that counts time since 1970 to a date or timestamp.
+func (r *Reading) ParseEpoch(t Type, number []byte) (int64, error) {
 	if t != Date {
 		if micros, ok := r.wholeEpoch(number); ok {
 			return micros, nil
@@ -77,7 +79,7 @@ func (r *Reading) epoch(t Type, number []byte) (int64, error) {
 			}
 			return 0, fault.SQL(fault.Invalid, "22007",
 				"%s could be seconds, milliseconds or another unit since 1970; write the time as %s, or set the stream's time_unit: 's', 'ms', 'us', 'ns' or 'days'",
-				quote(string(number)), example(t))
+				excerpt.Quote(string(number)), example(t))
 		}
 	}
 	micros, ok := microsIn(unit, whole, frac)
@@ -85,7 +87,7 @@ func (r *Reading) epoch(t Type, number []byte) (int64, error) {
 		micros = -micros
 	}
 	if !ok || micros < MinTimestamp || micros > MaxTimestamp {
-		return 0, fault.SQL(fault.Invalid, "22008", "timestamp out of range: %s, in the unit %s", quote(string(number)), unit)
+		return 0, fault.SQL(fault.Invalid, "22008", "timestamp out of range: %s, in the unit %s", excerpt.Quote(string(number)), unit)
 	}
 	return inUnit(t, micros), nil
 }
@@ -95,51 +97,51 @@ func (r *Reading) wholeEpoch(number []byte) (micros int64, ok bool) {
 	if len(number) > 16 || number[0] == '0' {
 		return 0, false
 	}
-	n, ok := wholeNumber(number)
+	n, ok := jsonscan.ParseDigits(number)
 	if !ok {
 		return 0, false
 	}
-	return r.scaleEpoch(n, len(number))
+	return r.ScaleEpoch(n, len(number))
 }
 
-// scaleEpoch is wholeEpoch for a positive integer n of up to 16 digits.
-func (r *Reading) scaleEpoch(n int64, digits int) (micros int64, ok bool) {
+// ScaleEpoch is a fast path of ParseEpoch for a positive integer of up to 16 digits. If ok is false, ParseEpoch must decide.
+func (r *Reading) ScaleEpoch(n int64, digits int) (micros int64, ok bool) {
 	unit := r.Unit
 	if unit == UnitBySize {
 		unit = unitOfDigits(digits)
 	}
 	switch unit {
 	case Seconds:
-		return n * microsPerSecond, n <= MaxTimestamp/microsPerSecond
+		return n * MicrosPerSecond, n <= MaxTimestamp/MicrosPerSecond
 	case Milliseconds:
 		return n * 1000, n <= MaxTimestamp/1000
 	}
 	return n, unit == Microseconds
 }
 
-// number returns the integer that epoch reads as a time, which is in microseconds. Not ok: there is none.
-func (r *Reading) number(micros int64) (n int64, ok bool) {
+// ToEpoch returns the integer that ParseEpoch converts to the given time. If there is none, ok is false.
+func (r *Reading) ToEpoch(micros int64) (n int64, ok bool) {
 	if IsInfinite(micros) {
 		return micros, true
 	}
 	switch n = micros; r.Unit {
 	case Nanoseconds:
-		n *= nanosPerMicro
+		n *= NanosPerMicro
 	case Milliseconds:
 		n /= 1000
 	case Seconds:
-		n /= microsPerSecond
+		n /= MicrosPerSecond
 	case Days:
-		n /= microsPerDay
+		n /= MicrosPerDay
 	}
-	again, err := r.epoch(TimestampTZ, strconv.AppendInt(nil, n, 10))
+	again, err := r.ParseEpoch(TimestampTZ, strconv.AppendInt(nil, n, 10))
 	return n, err == nil && again == micros
 }
 
 // inUnit returns microseconds as a value of type t has them.
 func inUnit(t Type, micros int64) int64 {
 	if t == Date {
-		return floorDiv(micros, microsPerDay)
+		return floorDiv(micros, MicrosPerDay)
 	}
 	return micros
 }
@@ -164,9 +166,9 @@ func microsIn(unit TimeUnit, whole, frac []byte) (int64, bool) {
 	shift, scale := 0, int64(1)
 	switch unit {
 	case Days:
-		scale = microsPerDay
+		scale = MicrosPerDay
 	case Seconds:
-		shift, scale = 6, microsPerSecond
+		shift, scale = 6, MicrosPerSecond
 	case Milliseconds:
 		shift, scale = 3, 1000
 	case Nanoseconds:
@@ -222,19 +224,19 @@ func compactTime(s []byte) (int64, bool) {
 	if year < 1800 || year > 2199 || month < 1 || month > 12 || day < 1 || day > daysIn(year, month) {
 		return 0, false
 	}
-	micros := civilDays(year, month, day) * microsPerDay
+	micros := civilDays(year, month, day) * MicrosPerDay
 	if len(s) == 8 {
 		return micros, true
 	}
 	h, m, sec := atoi(f[8:10]), atoi(f[10:12]), atoi(f[12:])
-	return micros + int64(h*3600+m*60+sec)*microsPerSecond, h < 24 && m < 60 && sec < 60
+	return micros + int64(h*3600+m*60+sec)*MicrosPerSecond, h < 24 && m < 60 && sec < 60
 }
 
 // spelled reads a date and time in one of the spellings of PostgreSQL and of programming languages.
 func (r *Reading) spelled(t Type, s string) (int64, error) {
 	if n, ok := strings.CutPrefix(trimSpace(s), "/Date("); ok { // .NET
 		if n, ok = strings.CutSuffix(n, ")/"); ok && isDecimal([]byte(n)) {
-			return (&Reading{Unit: Milliseconds}).epoch(t, []byte(n))
+			return (&Reading{Unit: Milliseconds}).ParseEpoch(t, []byte(n))
 		}
 	}
 	text := strings.NewReplacer("\u00a0", " ", "\u202f", " ").Replace(s)
@@ -250,7 +252,7 @@ func (r *Reading) spelled(t Type, s string) (int64, error) {
 		return 0, r.adviseTime(t, err)
 	}
 	if named && !p.hasZone {
-		return 0, fault.SQL(fault.Unsupported, "0A000", "%s has a time zone name without an offset; write it as %s", quote(s), example(t))
+		return 0, fault.SQL(fault.Unsupported, "0A000", "%s has a time zone name without an offset; write it as %s", excerpt.Quote(s), example(t))
 	}
 	if t != TimestampTZ {
 		p.offset = 0
@@ -297,10 +299,10 @@ func (p *timestampParser) dayAndMonth(f [3]string) error {
 		switch {
 		case len(f[2]) < 3:
 			return fault.SQL(fault.Invalid, "22007", "%s is ambiguous because it has no four-digit year; write it as 2024-12-31, or set the stream's date_order: 'dmy', 'mdy' or 'ymd'",
-				quote(p.text)).WithReason(reasonSeveralDates)
+				excerpt.Quote(p.text)).WithReason(reasonSeveralDates)
 		case dayFirst && monthFirst && a != b:
 			return fault.SQL(fault.Invalid, "22007", "%s could be %04d-%02d-%02d or %04d-%02d-%02d; write it in that format, or set the stream's date_order: 'dmy' or 'mdy'",
-				quote(p.text), c, b, a, c, a, b).WithReason(reasonSeveralDates)
+				excerpt.Quote(p.text), c, b, a, c, a, b).WithReason(reasonSeveralDates)
 		}
 		if order = MonthFirst; dayFirst {
 			order = DayFirst

@@ -161,11 +161,11 @@ func AppendPartitionKey(dst []byte, d *Delta, cols []int, i int) []byte {
 	case BigInt, TimestampTZ, Boolean, Bytea, Timestamp, Date, Time, UUID, Inet, CIDR, MACAddr, Geometry:
 		return AppendText(dst, c, i)
 	}
-	return appendKeyText(dst, c.Value(i))
+	return AppendKeyText(dst, c.Value(i))
 }
 
-// appendKeyText appends the text of v, not NULL, that stands for all values equal to v.
-func appendKeyText(dst []byte, v Value) []byte {
+// AppendKeyText appends a text that is the same for all values equal to v, which must not be NULL.
+func AppendKeyText(dst []byte, v Value) []byte {
 	switch v.Type {
 	case Double:
 		if v.Float == 0 {
@@ -195,4 +195,25 @@ func AppendPartitionValues(dst []byte, values []Value) []byte {
 		dst = AppendOrderedValue(dst, v)
 	}
 	return dst
+}
+
+// AppendKey appends the key of a record with these values of the stream's key columns, none of them NULL: what
+// NewKeyExtractor finds in the record, and what a tombstone must bear.
+func AppendKey(dst []byte, key []Value) []byte {
+	if len(key) == 1 {
+		if key[0].Type == Text {
+			return append(dst, key[0].Bytes...)
+		}
+		return AppendKeyText(dst, key[0])
+	}
+	dst = append(dst, '[')
+	var text []byte
+	for i, v := range key {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		text = AppendKeyText(text[:0], v)
+		dst = AppendJSONString(dst, text)
+	}
+	return append(dst, ']')
 }

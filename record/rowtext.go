@@ -3,6 +3,7 @@ package record
 import (
 	"strconv"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -10,7 +11,7 @@ import (
 func appendRowText(dst, src []byte) []byte {
 	dst = append(dst, '(')
 	var text []byte
-	for i, f := range rowFields(src) {
+	for i, f := range FieldsOf(src) {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
@@ -73,7 +74,7 @@ func parseRow(fields Schema, s string, r *Reading) ([]byte, error) {
 		return nil, fault.SQL(fault.Unsupported, "0A000", "input of anonymous composite types is not implemented")
 	}
 	malformed := func(why string) error {
-		return fault.SQL(fault.Invalid, "22P02", "malformed record literal: %s: %s", quote(s), why)
+		return fault.SQL(fault.Invalid, "22P02", "malformed record literal: %s: %s", excerpt.Quote(s), why)
 	}
 	rest := trimSpace(s)
 	if len(rest) == 0 || rest[0] != '(' {
@@ -146,16 +147,16 @@ func (f Field) AppendJSON(dst []byte, v Value) []byte {
 		return AppendJSONValue(dst, v)
 	}
 	if v.Type.IsArray() {
-		elems, elem := elements(v.Type, v.Bytes), Field{Type: Row, Declared: f.Declared}
+		elems, elem := ElementsOf(v.Type, v.Bytes), Field{Type: Row, Declared: f.Declared}
 		return appendNested(dst, shapeOf(v.Bytes), &elems, "[]", func(dst []byte, i int) []byte { return elem.AppendJSON(dst, elems.Value(i)) })
 	}
 	dst = append(dst, '{')
-	for i, v := range rowFields(v.Bytes) {
+	for i, v := range FieldsOf(v.Bytes) {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
 		field := f.Declared.Field(i, v.Type)
-		dst = append(appendJSONString(dst, []byte(field.Name)), ':')
+		dst = append(AppendJSONString(dst, []byte(field.Name)), ':')
 		dst = field.AppendJSON(dst, v)
 	}
 	return append(dst, '}')

@@ -109,8 +109,8 @@ func (v *Value) takeStored(src []byte) int {
 	return size
 }
 
-// rowFields returns the fields of a row. What doesn't decode, which no row made here does, has none.
-func rowFields(src []byte) []Value {
+// FieldsOf returns the fields of a row, or none if its bytes are damaged. RowFields reports the damage.
+func FieldsOf(src []byte) []Value {
 	fields, _ := RowFields(nil, src)
 	return fields
 }
@@ -118,7 +118,7 @@ func rowFields(src []byte) []Value {
 // compareRows compares as PostgreSQL compares records: field by field, NULL last and equal to NULL. Rows of one column have fields of the
 // same types; others are in the order of those.
 func compareRows(a, b []byte) int {
-	x, y := rowFields(a), rowFields(b)
+	x, y := FieldsOf(a), FieldsOf(b)
 	for i := range min(len(x), len(y)) {
 		f, g := x[i], y[i]
 		switch {
@@ -143,7 +143,7 @@ const orderedRowEnd byte = 0x00
 
 // appendOrderedRow appends each field's type and its ordered encoding, then the end.
 func appendOrderedRow(dst, src []byte) []byte {
-	for _, f := range rowFields(src) {
+	for _, f := range FieldsOf(src) {
 		dst = AppendOrderedValue(append(dst, byte(f.Type)), f)
 	}
 	return append(dst, orderedRowEnd)

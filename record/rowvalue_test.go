@@ -2,12 +2,10 @@ package record
 
 import (
 	"bytes"
-	"strings"
 	"testing"
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 func rowColumn(t testing.TB, declared string) Field {
@@ -55,43 +53,6 @@ func TestRowText(t *testing.T) {
 	}
 }
 
-func TestRowJSON(t *testing.T) {
-	f := rowColumn(t, `struct<a bigint,"B c" struct<x numeric(5,1)[],y timestamptz>[]>`)
-	format := newJSONFormat([]declared{{name: f.Name, typ: f.Type, limit: f.Declared, need: needValue}}, nil)
-	for _, c := range []struct{ in, out string }{
-		{`{"a":1,"B c":[{"x":[1.5,null],"y":"2026-01-01T00:00:00Z"},null,{}]}`, `{"a":1,"B c":[{"x":[1.5,null],"y":"2026-01-01T00:00:00.000000Z"},null,{"x":null,"y":null}]}`},
-		{`{"other":{"a":5},"\u0061":2,"a":3}`, `{"a":3,"B c":null}`},
-		{`"(7,\"{\"\"({1.25},)\"\"}\")"`, `{"a":7,"B c":[{"x":[1.3],"y":null}]}`},
-		{`{"a":"x"}`, ""},
-		{`[1]`, ""},
-		{`{"B c":{}}`, ""},
-	} {
-		values := []Value{{Type: Row}}
-		err := format.read([]byte(`{"r":`+c.in+`}`), values)
-		if err != nil {
-			if c.out != "" || fault.KindOf(err) != fault.Invalid {
-				t.Errorf("%s: %v", c.in, err)
-			}
-			continue
-		}
-		if got := string(f.AppendJSON(nil, values[0])); got != c.out {
-			t.Errorf("%s reads as %s, not %s", c.in, got, c.out)
-		}
-	}
-}
-
-// A message of protobuf is no row: the definition is refused, and says so.
-func TestRowProtobuf(t *testing.T) {
-	set := compile(t, `syntax = "proto3"; package test; message M { Inner r = 1; string s = 2; } message Inner { int64 a = 1; }`)
-	for _, name := range []string{"r", "s"} {
-		s := &millracev1.Stream{Name: "s", Format: FormatProtobuf, DescriptorSet: set, Message: "test.M",
-			Columns: []*millracev1.Column{{Name: name, Type: "record", Declared: "struct<a bigint>"}}}
-		if _, err := NewDecoder(s, nil); fault.KindOf(err) != fault.Invalid || !strings.Contains(err.Error(), "of type record does not match the field of type") {
-			t.Errorf("column %s: %v", name, err)
-		}
-	}
-}
-
 func FuzzRowFields(f *testing.F) {
 	one := AppendRowValue(nil, []Value{{Type: BigInt, Int: 5}, {Type: Text, Null: true}, {Type: Numeric, Bytes: []byte("1.50")}})
 	f.Add(one)
@@ -123,7 +84,7 @@ func FuzzParseRow(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		row := fieldOf("r", Row)
+		row := FieldOf("r", Row)
 		v, err := row.Parse(s)
 		if err != nil {
 			if k := fault.KindOf(err); k != fault.Invalid && k != fault.Unsupported || !utf8.ValidString(err.Error()) || sqlState(err) == "?" {

@@ -23,7 +23,7 @@ func AppendText(dst []byte, c *Column, i int) []byte {
 	case BigInt:
 		return strconv.AppendInt(dst, c.Ints[i], 10)
 	case TimestampTZ:
-		return appendTimestamp(dst, c.Ints[i])
+		return AppendTimestamp(dst, c.Ints[i])
 	case Double:
 		return appendDouble(dst, c.Floats[i])
 	case Numeric, Text, JSONB:
@@ -43,7 +43,7 @@ func AppendTextValue(dst []byte, v Value) []byte {
 	case BigInt:
 		return strconv.AppendInt(dst, v.Int, 10)
 	case TimestampTZ:
-		return appendTimestamp(dst, v.Int)
+		return AppendTimestamp(dst, v.Int)
 	case Timestamp:
 		return appendLocal(dst, v.Int, ' ', false)
 	case Date:
@@ -93,7 +93,7 @@ func AppendJSON(dst []byte, c *Column, i int) []byte {
 	case Double:
 		return appendDoubleJSON(dst, c.Floats[i])
 	case Text:
-		return appendJSONString(dst, c.At(i))
+		return AppendJSONString(dst, c.At(i))
 	case JSONB:
 		return append(dst, c.At(i)...)
 	}
@@ -118,7 +118,7 @@ func AppendJSONValue(dst []byte, v Value) []byte {
 		}
 		return append(dst, v.Bytes...)
 	case Text:
-		return appendJSONString(dst, v.Bytes)
+		return AppendJSONString(dst, v.Bytes)
 	case JSONB:
 		return append(dst, v.Bytes...)
 	case Bytea:
@@ -255,9 +255,9 @@ func hasByte(b []byte, c byte) bool {
 
 const hexDigits = "0123456789abcdef"
 
-// appendJSONString appends s as a JSON string with no more escapes than JSON demands. Bytes that aren't UTF-8, which
+// AppendJSONString appends s as a JSON string with no more escapes than JSON demands. Bytes that aren't UTF-8, which
 // a Text never holds, become U+FFFD, so that the result is valid JSON whatever s is.
-func appendJSONString(dst, s []byte) []byte {
+func AppendJSONString(dst, s []byte) []byte {
 	dst = append(dst, '"')
 	start := 0
 	for i := 0; i < len(s); {

@@ -56,7 +56,7 @@ func (s TextStyle) Append(dst []byte, v Value) []byte {
 }
 
 func (s TextStyle) appendArray(dst []byte, v Value) []byte {
-	elems := elements(v.Type, v.Bytes)
+	elems := ElementsOf(v.Type, v.Bytes)
 	return appendNested(dst, shapeOf(v.Bytes), &elems, "{}", func(dst []byte, i int) []byte {
 		return AppendArrayElement(dst, s.Append(nil, elems.Value(i)))
 	})

@@ -1,11 +1,11 @@
 package record
 
 import (
-	"encoding/binary"
 	"math"
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -97,12 +97,12 @@ func daysIn(year, month int) int {
 	return 31
 }
 
-// appendTimestamp appends micros as PostgreSQL prints a timestamptz in time zone UTC.
-func appendTimestamp(dst []byte, micros int64) []byte {
+// AppendTimestamp appends micros as PostgreSQL prints a timestamptz in time zone UTC.
+func AppendTimestamp(dst []byte, micros int64) []byte {
 	if IsInfinite(micros) {
 		return appendInfinity(dst, micros)
 	}
-	days := floorDiv(micros, microsPerDay)
+	days := floorDiv(micros, MicrosPerDay)
 	year, month, day := civilDate(days)
 	bc := year <= 0
 	if bc {
@@ -110,7 +110,7 @@ func appendTimestamp(dst []byte, micros int64) []byte {
 	}
 	dst = appendDate(dst, year, month, day)
 	dst = append(dst, ' ')
-	dst = appendClock(dst, micros-days*microsPerDay, false)
+	dst = appendClock(dst, micros-days*MicrosPerDay, false)
 	dst = append(dst, "+00"...)
 	if bc {
 		dst = append(dst, " BC"...)
@@ -124,7 +124,7 @@ func appendRFC3339(dst []byte, micros int64) []byte {
 	if IsInfinite(micros) {
 		return appendInfinity(dst, micros)
 	}
-	days := floorDiv(micros, microsPerDay)
+	days := floorDiv(micros, MicrosPerDay)
 	year, month, day := civilDate(days)
 	if year < 0 {
 		dst = append(dst, '-')
@@ -132,7 +132,7 @@ func appendRFC3339(dst []byte, micros int64) []byte {
 	}
 	dst = appendDate(dst, year, month, day)
 	dst = append(dst, 'T')
-	dst = appendClock(dst, micros-days*microsPerDay, true)
+	dst = appendClock(dst, micros-days*MicrosPerDay, true)
 	return append(dst, 'Z')
 }
 
@@ -174,67 +174,12 @@ func two(s []byte, i int) (int, bool) {
 // offset of ±hh, ±hh:mm or ±hhmm, or nothing (UTC). ok is false for any other text, which may still be a timestamp in
 // another spelling or out of range.
 func parseRFC3339(s []byte) (micros int64, ok bool) {
-	var c minuteCache
+	var c TimestampParser
 	return c.parseRFC3339(s)
-}
-
-// minuteCache remembers the date, hour and minute of the last timestamp, which consecutive records mostly share.
-type minuteCache struct {
-	text   [2]uint64 // the first 16 bytes
-	micros int64
-	valid  bool
-}
-
-// set parses yyyy-mm-ddThh:mm at the start of s.
-func (c *minuteCache) set(s []byte) bool {
-	century, ok1 := two(s, 0)
-	year, ok2 := two(s, 2)
-	month, ok3 := two(s, 5)
-	day, ok4 := two(s, 8)
-	hour, ok5 := two(s, 11)
-	minute, ok6 := two(s, 14)
-	year += century * 100
-	if s[4] != '-' || s[7] != '-' || s[13] != ':' || (s[10]|0x20 != 't' && s[10] != ' ') || !(ok1 && ok2 && ok3 && ok4 && ok5 && ok6) ||
-		year == 0 || month > 12 || month == 0 || day == 0 || day > daysIn(year, month) || hour > 23 || minute > 59 {
-		return false
-	}
-	c.text = [2]uint64{binary.LittleEndian.Uint64(s), binary.LittleEndian.Uint64(s[8:])}
-	c.micros, c.valid = civilDays(year, month, day)*microsPerDay+int64(hour*3600+minute*60)*1_000_000, true
-	return true
 }
 
 // fractionUnits are the microseconds of the last digit of a fraction, by the number of digits.
 var fractionUnits = [...]int64{1: 100_000, 10_000, 1000, 100, 10, 1}
-
-// parseRFC3339 is the function of that name, and is faster if s is in the same minute as the last text.
-func (c *minuteCache) parseRFC3339(s []byte) (micros int64, ok bool) {
-	if len(s) < 19 || s[16] != ':' {
-		return 0, false
-	}
-	cached := c.valid && c.text[0] == binary.LittleEndian.Uint64(s) && c.text[1] == binary.LittleEndian.Uint64(s[8:])
-	sec, ok := two(s, 17)
-	if !ok || sec > 59 || !cached && !c.set(s) {
-		return 0, false
-	}
-	micros = c.micros + int64(sec)*1_000_000
-	i := 19
-	if i < len(s) && s[i] == '.' {
-		var fraction int64
-		for i++; i < len(s) && isDigit(s[i]); i++ {
-			fraction = fraction*10 + int64(s[i]-'0')
-		}
-		digits := i - 20
-		if digits == 0 || digits >= len(fractionUnits) {
-			return 0, false // more than six digits are rounded by the slow path
-		}
-		micros += fraction * fractionUnits[digits]
-	}
-	if i == len(s) || (i == len(s)-1 && s[i]|0x20 == 'z') {
-		return micros, true
-	}
-	offset, ok := parseOffset(s[i:])
-	return micros - offset*1_000_000, ok
-}
 
 // parseOffset parses ±hh, ±hh:mm and ±hhmm to seconds east of UTC.
 func parseOffset(s []byte) (seconds int64, ok bool) {
@@ -279,13 +224,20 @@ func timeSyntax(t Type, s string) error {
 	if t == TimestampTZ {
 		name = "timestamp with time zone"
 	}
-	return fault.SQL(fault.Invalid, "22007", "invalid input syntax for type %s: %s", name, quote(s))
+	return fault.SQL(fault.Invalid, "22007", "invalid input syntax for type %s: %s", name, excerpt.Quote(s))
 }
 
 func fieldRange(s string) error {
-	return fault.SQL(fault.Invalid, "22008", "date/time field value out of range: %s", quote(s))
+	return fault.SQL(fault.Invalid, "22008", "date/time field value out of range: %s", excerpt.Quote(s))
 }
 
-func timestampRange(s string) error {
-	return fault.SQL(fault.Invalid, "22008", "timestamp out of range: %s", quote(s))
+// TimestampRangeError is PostgreSQL's error for a timestamp that is out of range.
+func TimestampRangeError(s string) error {
+	return fault.SQL(fault.Invalid, "22008", "timestamp out of range: %s", excerpt.Quote(s))
 }
+
+// Timestamps and intervals count microseconds.
+const (
+	MicrosPerSecond = 1_000_000
+	NanosPerMicro   = 1000
+)

@@ -4,6 +4,7 @@ import (
 	"math/bits"
 	"strings"
 
+	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -54,7 +55,7 @@ func parseFields(s string, typ Type, r *Reading) (*timestampParser, error) {
 	case "epoch":
 		p.rest = "1970-01-01z" // in UTC, whatever the session's zone is
 	case "now", "today", "tomorrow", "yesterday":
-		return nil, fault.SQL(fault.Unsupported, "0A000", "%s as a %s depends on the current time; write an explicit time, or use now()", quote(s), strings.TrimSuffix(typ.String(), "tz"))
+		return nil, fault.SQL(fault.Unsupported, "0A000", "%s as a %s depends on the current time; write an explicit time, or use now()", excerpt.Quote(s), strings.TrimSuffix(typ.String(), "tz"))
 	}
 	if p.rest == "" || len(p.rest) > 128 { // PostgreSQL's limit is near that too
 		return nil, p.syntax()
@@ -273,7 +274,7 @@ func (p *timestampParser) zone() error {
 		return p.syntax()
 	}
 	if h > 15 || m > 59 || s > 59 {
-		return fault.SQL(fault.Invalid, "22009", "time zone displacement out of range: %s", quote(p.text))
+		return fault.SQL(fault.Invalid, "22009", "time zone displacement out of range: %s", excerpt.Quote(p.text))
 	}
 	p.offset = int64(h*3600 + m*60 + s)
 	if neg {
@@ -344,7 +345,7 @@ func (p *timestampParser) word() error {
 		return nil
 	}
 	if p.hasTime && n >= 3 {
-		return fault.SQL(fault.Unsupported, "0A000", "time zone %s is not supported in %s; write an offset such as +02, or UTC", quote(w), quote(p.text))
+		return fault.SQL(fault.Unsupported, "0A000", "time zone %s is not supported in %s; write an offset such as +02, or UTC", excerpt.Quote(w), excerpt.Quote(p.text))
 	}
 	return p.syntax()
 }
@@ -408,17 +409,17 @@ func (p *timestampParser) meridiem() error {
 // micros0 returns the microseconds since the Unix epoch.
 func (p *timestampParser) micros0() (int64, error) {
 	if p.year > 300_000 || p.year < -4800 {
-		return 0, timestampRange(p.text)
+		return 0, TimestampRangeError(p.text)
 	}
 	days := civilDays(p.year, p.month, p.day)
-	hi, lo := bits.Mul64(uint64(max(days, -days)), microsPerDay)
+	hi, lo := bits.Mul64(uint64(max(days, -days)), MicrosPerDay)
 	if hi != 0 || lo > MaxTimestamp {
-		return 0, timestampRange(p.text)
+		return 0, TimestampRangeError(p.text)
 	}
-	micros, rest := days*microsPerDay, p.micros-p.offset*1_000_000
+	micros, rest := days*MicrosPerDay, p.micros-p.offset*1_000_000
 	sum := micros + rest
 	if (rest > 0 && sum < micros) || sum < MinTimestamp || sum > MaxTimestamp {
-		return 0, timestampRange(p.text)
+		return 0, TimestampRangeError(p.text)
 	}
 	return sum, nil
 }

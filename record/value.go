@@ -101,8 +101,8 @@ func CompareDouble(a, b float64) int {
 }
 
 const (
-	microsPerDay   = 24 * 60 * 60 * 1_000_000
-	microsPerMonth = 30 * microsPerDay
+	MicrosPerDay   = 24 * 60 * 60 * 1_000_000
+	microsPerMonth = 30 * MicrosPerDay
 )
 
 // span is an interval's length for comparison, as PostgreSQL takes it: months of 30 days, days of 24 hours; a
@@ -114,14 +114,20 @@ type span struct {
 
 func spanOf(v Interval) span {
 	days := int64(v.Months)*30 + int64(v.Days)
-	hi, lo := bits.Mul64(uint64(days), microsPerDay)
+	hi, lo := bits.Mul64(uint64(days), MicrosPerDay)
 	if days < 0 { // Mul64 is unsigned
-		hi -= microsPerDay
+		hi -= MicrosPerDay
 	}
 	var carry uint64
 	lo, carry = bits.Add64(lo, uint64(v.Micros), 0)
 	hi, _ = bits.Add64(hi, uint64(v.Micros>>63), carry)
 	return span{int64(hi), lo}
+}
+
+// TotalMicros returns the length of the interval with months of 30 days and days of 24 hours. If that overflows, ok is false.
+func (v Interval) TotalMicros() (micros int64, ok bool) {
+	s := spanOf(v)
+	return int64(s.lo), s.hi == int64(s.lo)>>63
 }
 
 // CompareInterval compares as PostgreSQL does, with months of 30 days and days of 24 hours.
@@ -145,7 +151,7 @@ func normalInterval(s span) Interval {
 	}
 	// Months and days are clamped to what an int32 holds; what is over stays for the next smaller part.
 	var parts [2]uint64
-	for i, unit := range [2]uint64{microsPerMonth, microsPerDay} {
+	for i, unit := range [2]uint64{microsPerMonth, MicrosPerDay} {
 		q := uint64(math.MaxInt32)
 		if hi < unit {
 			q, _ = bits.Div64(hi, lo, unit)

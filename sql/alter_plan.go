@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -323,7 +324,7 @@ func (x *alteration) options() error {
 		switch o.Name {
 		case syntax.OptionSubject:
 			switch {
-			case x.obj.Stream.Format != record.FormatAvro || o.Value == "":
+			case x.obj.Stream.Format != formats.Avro || o.Value == "":
 				return x.s.Src.Fail(o.At, syntax.StateParameter, "", "option subject requires a subject name and a stream or table with format avro")
 			case x.obj.Stream.Log != 0:
 				return x.s.Src.Unsupported(o.At, "drop the stream and create it again", "changing the subject of a stream that reads a topic is not supported")

@@ -8,6 +8,7 @@ import (
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -117,7 +118,7 @@ func TypeText(c *millracev1.Column, f record.Field) string {
 func optionsOf(s *millracev1.Stream) []string {
 	var out []string
 	add := func(name, value string) { out = append(out, name+" = "+syntax.LiteralText(value)) }
-	if s.Format != record.FormatJSON {
+	if s.Format != formats.JSON {
 		add("format", s.Format)
 	}
 	if s.Log == 0 && s.Topic != nil && s.Source == nil {
@@ -130,7 +131,7 @@ func optionsOf(s *millracev1.Stream) []string {
 		add("message", s.Message)
 		add("descriptor", base64.StdEncoding.EncodeToString(s.DescriptorSet))
 	}
-	if s.Source == nil && s.Format != record.FormatRaw {
+	if s.Source == nil && s.Format != formats.Raw {
 		out = append(out, syntax.ReadingText(s.Reading)...)
 	}
 	if len(s.PrimaryKey) > 0 {
@@ -145,7 +146,7 @@ func optionsOf(s *millracev1.Stream) []string {
 	if s.RetentionBytes != 0 {
 		out = append(out, "retention_bytes = "+strconv.FormatInt(s.RetentionBytes, 10))
 	}
-	if s.IdleUs != syntax.DefaultIdle && (s.IdleUs != 0 || s.Format != record.FormatRaw) { // topics of Kafka's clients have none
+	if s.IdleUs != syntax.DefaultIdle && (s.IdleUs != 0 || s.Format != formats.Raw) { // topics of Kafka's clients have none
 		out = append(out, "idle = "+syntax.LiteralText(syntax.DurationText(s.IdleUs)))
 	}
 	if s.QuietAfterUs != 0 {

@@ -6,14 +6,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/datagen"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql/syntax"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/millrace/millrace/datagen"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // StreamOf returns the definition that s makes, checked, with id 0. Errors: 42701 (a column twice), 42703 (key or
@@ -79,11 +81,11 @@ func relationOf(s *syntax.CreateStream, table bool) (*millracev1.Stream, error) 
 	if err := checkProtobuf(s, out, message); err != nil {
 		return nil, err
 	}
-	if out.Format == record.FormatAvro {
+	if out.Format == formats.Avro {
 		subject, _ := s.Option(syntax.OptionSubject)
 		out.Avro = &millracev1.Avro{Subject: subject.Value}
 	}
-	if out.Source == nil && out.Format != record.FormatRaw {
+	if out.Source == nil && out.Format != formats.Raw {
 		var err error
 		if out.Reading, err = s.Src.Reading(record.NewestReading(), s.Options); err != nil {
 			return nil, err
@@ -94,7 +96,7 @@ func relationOf(s *syntax.CreateStream, table bool) (*millracev1.Stream, error) 
 			return nil, src.LiteralError(s.NameAt, err)
 		}
 	}
-	if _, err := record.NewDecoder(out, nil); err != nil {
+	if _, err := formats.NewDecoder(out, nil); err != nil {
 		pos := s.NameAt
 		if message != nil {
 			pos = message.ValueAt
@@ -118,7 +120,7 @@ func setWatermark(s *syntax.CreateStream, out *millracev1.Stream) error {
 		return nil
 	}
 	col, err := s.Find(w.Column, w.At)
-	if err != nil && (w.Column != record.TimestampColumn || s.Made != nil) {
+	if err != nil && (w.Column != formats.TimestampColumn || s.Made != nil) {
 		return err
 	}
 	switch {
@@ -145,9 +147,9 @@ func setStreamOption(s *syntax.CreateStream, out *millracev1.Stream, o syntax.Op
 	case "format":
 		out.Format = syntax.LowerASCII(o.Value)
 		if s.Connector != nil && (out.Format == "parquet" || out.Format == "avro") {
-			out.Format = record.FormatJSON // as which the connector hands over such rows
+			out.Format = formats.JSON // as which the connector hands over such rows
 		}
-		if formats := []string{"json", "csv", record.FormatAvro, "protobuf", record.FormatRaw}; !slices.Contains(formats, out.Format) {
+		if formats := []string{"json", "csv", formats.Avro, "protobuf", formats.Raw}; !slices.Contains(formats, out.Format) {
 			hint := syntax.Suggest(out.Format, formats)
 			if hint == "" {
 				hint = "use json, csv, avro, protobuf or raw"
@@ -301,7 +303,7 @@ func TableOf(t *syntax.CreateTable) (*millracev1.Stream, error) {
 // addRowNumbers gives a table without a primary key one: its identity column if it has one, else RowColumn.
 func addRowNumbers(t *syntax.CreateTable) error {
 	for _, o := range t.Options {
-		if o.Name == "format" && syntax.LowerASCII(o.Value) != record.FormatJSON {
+		if o.Name == "format" && syntax.LowerASCII(o.Value) != formats.JSON {
 			return t.Src.Fail(t.NameAt, syntax.StateBadTable, "add PRIMARY KEY after a column", "table %q with format %s requires a primary key", t.Name, o.Value)
 		}
 	}

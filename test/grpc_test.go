@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // plainConn is a connection of a client that knows nothing but the .proto files.
@@ -338,12 +338,12 @@ func misplacedKeys(t *testing.T, addr string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	b.Add(nil, false, []byte(`{"ID":"5"}`))
 	taken := 0
 	for _, r := range def.Routes {
 		_, err := ingest.Append(ctx, &millracev1.AppendRequest{Stream: "placed", Batch: &millracev1.Batch{
-			Partition: r.Partition, Count: 1, UncompressedBytes: uint32(len(b.Payload())), Crc32C: record.Checksum(b.Payload()), Payload: b.Payload(),
+			Partition: r.Partition, Count: 1, UncompressedBytes: uint32(len(b.Payload())), Crc32C: formats.Checksum(b.Payload()), Payload: b.Payload(),
 		}})
 		if err == nil {
 			taken++

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -30,7 +31,7 @@ func benchLog(n, keys, perTick int, tick ids.Tick) *memLogs {
 	rng := rand.New(rand.NewPCG(1, 1))
 	pad := "abcdefghijklmnopqrstuvwxyzabcdefghij"
 	for i, p := 0, 0; i < n; p = (p + 1) % benchPartitions {
-		var b record.BatchBuilder
+		var b formats.BatchBuilder
 		for ; i < n && b.Bytes() < 64<<10; i++ {
 			v := fmt.Sprintf(`{"k":"key%07d","n":%d,"ts":%d,"pad":"%s"}`, rng.IntN(keys), i%1000, 1_700_000_000_000_000+int64(i), pad)
 			b.Add(nil, false, []byte(v))

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // pushRows is how many decoded rows go to the operators at a time.
@@ -131,7 +132,7 @@ func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd 
 		return atEnd()
 	}
 	var f *fault.Error
-	c.logErr = err != nil && (own == nil || c.logErr || errors.As(own, &f) && f.GetReason() == record.ReasonNewSchema)
+	c.logErr = err != nil && (own == nil || c.logErr || errors.As(own, &f) && f.GetReason() == formats.ReasonNewSchema)
 	return err
 }
 

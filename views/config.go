@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -169,8 +169,8 @@ type LogBatch struct {
 }
 
 // meta is what a decoder has to know of the batch.
-func (b *LogBatch) meta(p ids.PartitionID) record.Meta {
-	return record.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+func (b *LogBatch) meta(p ids.PartitionID) formats.Meta {
+	return formats.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
 }
 
 // LogReader reads the logs of the partitions that this node holds. Calls may run at once.
@@ -219,7 +219,7 @@ type Deps struct {
 	// created_tick any more: what it reads of another view isn't retained. Without it such a view fails.
 	Restart func(ctx context.Context, view ids.StreamID, created ids.Tick) error
 	// AvroSource supplies the schemas of Avro records, and must not block. It may be nil.
-	AvroSource record.AvroSource
+	AvroSource formats.AvroSource
 	// Valid, if not nil, is notified of offsets of a stream's own log, from up to to, whose records have all been decoded. It must not block.
 	Valid func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 	// Tracer may be nil.

@@ -12,13 +12,14 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // decodedBatches remembers, within a bound, what the newest batches of the logs decode to, so that a record which many
 // views read as it comes is decoded once. What only one source reads isn't kept.
 type decodedBatches struct {
 	limit int64 // bytes
-	avro  record.AvroSource
+	avro  formats.AvroSource
 	valid func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) // see Deps.Valid
 
 	mu      sync.Mutex
@@ -41,10 +42,10 @@ func (d *decodedBatches) learn(st *internalv1.ClusterState) {
 
 // decoder returns one for a log that knows all schemas of the stream that this node has heard of; the columns are those of the
 // schema that the view was compiled with.
-func (d *decodedBatches) decoder(l *logPlan, columns []string) (*record.Decoder, error) {
+func (d *decodedBatches) decoder(l *logPlan, columns []string) (*formats.Decoder, error) {
 	def := l.stream
 	if streams := d.streams.Load(); streams != nil && (*streams)[l.id] != nil {
-		def = record.SchemaAt((*streams)[l.id], def.Schema)
+		def = formats.SchemaAt((*streams)[l.id], def.Schema)
 	}
 	dec, err := dataflow.NewDecoder(def, columns)
 	if err == nil {
@@ -80,7 +81,7 @@ type sharedLog struct {
 	columns *columnSet     // all that are wanted; nil after a change
 
 	mu      sync.Mutex // held while a batch is decoded
-	dec     *record.Decoder
+	dec     *formats.Decoder
 	decodes *columnSet // what dec makes
 }
 

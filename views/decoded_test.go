@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -15,7 +16,7 @@ func decodedRows(t *testing.T, d *decodedBatches, l *memLogs, log *logPlan, from
 	t.Helper()
 	s := &source{rt: &Runtime{decoded: d}, plan: &sourcePlan{log: log, ops: nil}, desk: &desk{}}
 	sc := &scan{pos: progress.Position{Offset: from}}
-	dec, err := record.NewDecoder(log.stream, log.columns)
+	dec, err := formats.NewDecoder(log.stream, log.columns)
 	if err != nil {
 		t.Fatal(err)
 	}

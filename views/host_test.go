@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -180,13 +181,13 @@ func appendAll(t *testing.T, host *partition.Host, m *model, rng *rand.Rand, tic
 		}
 		n++
 		a := answer{p: ids.PartitionID(p), events: randomEvents(rng, tick, 1+rng.IntN(30))}
-		var b record.BatchBuilder
+		var b formats.BatchBuilder
 		for _, e := range a.events {
 			b.Add(nil, false, e.json())
 		}
 		host.Append(partition.AppendRequest{Partition: a.p, Stream: testStream, Batch: &millracev1.Batch{
 			Partition: uint32(p), Count: uint32(b.Count()), UncompressedBytes: uint32(b.Bytes()),
-			Crc32C: record.Checksum(b.Payload()), Payload: b.Payload(),
+			Crc32C: formats.Checksum(b.Payload()), Payload: b.Payload(),
 		}}, func(res partition.AppendResult, err error) {
 			a.res, a.err = res, err
 			answers <- a

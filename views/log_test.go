@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // memLogs is the committed logs of one stream in all partitions, shared by all nodes of a test.
@@ -67,7 +67,7 @@ func (e event) json() []byte {
 }
 
 func (l *memLogs) append(p ids.PartitionID, tick ids.Tick, events []event) {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	for _, e := range events {
 		b.Add(nil, false, e.json())
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -203,7 +204,7 @@ func (r *nexmarkRun) newSource(s *sourcePlan, p ids.PartitionID, rate int64) *ne
 	}
 	out.made = record.NewDelta(out.gen.Schema(), 0)
 	if !s.log.marks {
-		dec, err := record.NewDecoder(s.log.stream, s.log.columns)
+		dec, err := formats.NewDecoder(s.log.stream, s.log.columns)
 		if err != nil {
 			r.t.Fatal(err)
 		}

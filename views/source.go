@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -79,7 +80,7 @@ type source struct {
 // scan is a place in the log from which steps are being made, and the readers that get them.
 type scan struct {
 	pos      progress.Position
-	dec      *record.Decoder
+	dec      *formats.Decoder
 	in       *record.Delta // decoded, not yet pushed
 	readers  []*reader
 	notTill  time.Time // when the scan begins

@@ -7,6 +7,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // PlanOf returns the plan of a view, or of a table's rows, which follows from the table's log.
@@ -27,7 +28,7 @@ func PlanOf(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.Stream
 	if log == nil {
 		return nil, fault.New(fault.NotFound, "table %q has no log", def.Name)
 	}
-	columns, key, err := tableColumns(record.SchemaAt(log.Stream, def.Schema))
+	columns, key, err := tableColumns(formats.SchemaAt(log.Stream, def.Schema))
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/store"
 )
@@ -96,9 +96,9 @@ func compileView(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.S
 		if s == nil {
 			return nil, fault.New(fault.NotFound, "view %q reads stream %d, which does not exist", def.Name, id)
 		}
-		l := &logPlan{stream: record.SchemaAsOf(s.Stream, catalog.PlannedTick(def)), id: id, born: ids.Tick(s.CreatedTick), layout: catalog.Layout(st, s.Stream)}
+		l := &logPlan{stream: formats.SchemaAsOf(s.Stream, catalog.PlannedTick(def)), id: id, born: ids.Tick(s.CreatedTick), layout: catalog.Layout(st, s.Stream)}
 		if def.Table == uint64(id) {
-			l.stream = record.SchemaAt(s.Stream, def.Schema)
+			l.stream = formats.SchemaAt(s.Stream, def.Schema)
 		}
 		return l, nil
 	}}

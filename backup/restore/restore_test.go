@@ -28,7 +28,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -140,12 +140,12 @@ func makeArchive(t *testing.T) (dir string, from backup.Store, m *internalv1.Bac
 
 func appendOne(t *testing.T, host *partition.Host, p ids.PartitionID, sequence uint64) {
 	t.Helper()
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	b.Add(nil, false, fmt.Appendf(nil, "%d/%d", p, sequence))
 	payload := slices.Clone(b.Payload())
 	done := make(chan error, 1)
 	host.Append(partition.AppendRequest{Partition: p, Stream: 1, Batch: &millracev1.Batch{
-		ProducerId: 7, Sequence: sequence, Count: 1, UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload,
+		ProducerId: 7, Sequence: sequence, Count: 1, UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
 	}}, func(_ partition.AppendResult, err error) { done <- err })
 	if err := <-done; err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -219,7 +220,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 	if v.Table != 0 {
 		o.Kind, o.Columns = syntax.ObjectTable, SchemaOf(v.Columns)
 		o.Functions, o.LaterFunctions = c.functions.all, laterFunctions(c.Streams[ids.StreamID(v.Table)])
-		o.Stream = record.SchemaAt(c.Streams[ids.StreamID(v.Table)].Stream, v.Schema)
+		o.Stream = formats.SchemaAt(c.Streams[ids.StreamID(v.Table)].Stream, v.Schema)
 		o.Connector = ConnectorOf(c.Streams[ids.StreamID(v.Table)].Connector)
 		c.setKeys(o, c.Streams[ids.StreamID(v.Table)])
 	}

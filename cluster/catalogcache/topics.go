@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -37,7 +37,7 @@ func RecordsOf(def *millracev1.Stream) ids.StreamID { return ids.StreamID(cmp.Or
 
 // AlwaysDecodes tells that a stream has no dead letters: its records are made here, or are taken as they are.
 func AlwaysDecodes(def *millracev1.Stream) bool {
-	return def.Source != nil || def.Format == record.FormatRaw
+	return def.Source != nil || def.Format == formats.Raw
 }
 
 // OriginalPartitions returns the partition count with which the cluster was created.

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // ClaimsStream is the internal stream that has an entry for each transaction with claims, which partition.Claims are.
@@ -60,13 +60,13 @@ func (s *Server) ownLog(ctx context.Context, name string) (ids.StreamID, error) 
 
 // emptyPayload is a record, as every batch has one.
 var emptyPayload = func() []byte {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	b.Add(nil, false, nil)
 	return slices.Clone(b.Payload())
 }()
 
 func emptyBatch(p ids.PartitionID) *millracev1.Batch {
-	return &millracev1.Batch{Partition: uint32(p), Count: 1, UncompressedBytes: uint32(len(emptyPayload)), Crc32C: record.Checksum(emptyPayload), Payload: emptyPayload}
+	return &millracev1.Batch{Partition: uint32(p), Count: 1, UncompressedBytes: uint32(len(emptyPayload)), Crc32C: formats.Checksum(emptyPayload), Payload: emptyPayload}
 }
 
 // claim returns what the partitions of the facts are to be told: in each at least a batch for every tick as of which some are known.

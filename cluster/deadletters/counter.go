@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -43,7 +44,7 @@ type Counter struct {
 	host  *partition.Host
 	store *storage.Store
 	log   *slog.Logger
-	avro  func(context.Context) record.AvroSource
+	avro  func(context.Context) formats.AvroSource
 	valid *Valid
 
 	mu   sync.Mutex
@@ -80,7 +81,7 @@ func countKey(id logID) []byte {
 }
 
 // New returns a Counter that starts from the stored counts. It skips the ranges that other readers add to valid.
-func New(self ids.NodeID, host *partition.Host, store *storage.Store, avro func(context.Context) record.AvroSource, valid *Valid, log *slog.Logger) (*Counter, error) {
+func New(self ids.NodeID, host *partition.Host, store *storage.Store, avro func(context.Context) formats.AvroSource, valid *Valid, log *slog.Logger) (*Counter, error) {
 	d := &Counter{self: self, avro: avro, valid: valid, host: host, store: store, log: log, logs: map[logID]*logCount{}, arrivals: newArrivals(self, time.Now())}
 	lo := storage.MetaKey(deadCountKey)
 	hi := storage.MetaKey(deadCountKey)
@@ -237,14 +238,14 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 			return false, err
 		}
 		rows.Reset()
-		meta := record.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+		meta := formats.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
 		var dead []ids.Offset
 		err = dec.Decode(raw, meta, rows, func(offset ids.Offset, _ []byte, _ bool, _ []byte, _ error) {
 			if offset >= c.next && offset < to {
 				dead = append(dead, offset)
 			}
 		})
-		if fault.HasReason(err, record.ReasonNewSchema) {
+		if fault.HasReason(err, formats.ReasonNewSchema) {
 			return false, nil // the batch is counted next time
 		}
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -92,7 +92,7 @@ func (b *batcher) place(def *millracev1.Stream, records []*millracev1.Record, pa
 		if key, ok := extract(r.Value); ok {
 			r.Key = append([]byte(nil), key...)
 			p = ring.Partition(r.Key, partitions)
-		} else if r.Key != nil && (!record.HasKey(def) || tombstone(def, r.Value)) {
+		} else if r.Key != nil && (!formats.HasKey(def) || tombstone(def, r.Value)) {
 			p = ring.Partition(r.Key, partitions)
 		}
 		parts[p] = append(parts[p], r)
@@ -107,7 +107,7 @@ func tombstone(def *millracev1.Stream, value []byte) bool {
 
 // extractor lends a key extractor for a stream. The caller must call release.
 func (b *batcher) extractor(def *millracev1.Stream) (extract func([]byte) ([]byte, bool), release func(), err error) {
-	if !record.HasKey(def) {
+	if !formats.HasKey(def) {
 		return func([]byte) ([]byte, bool) { return nil, false }, func() {}, nil
 	}
 	id := ids.StreamID(def.Id)
@@ -121,7 +121,7 @@ func (b *batcher) extractor(def *millracev1.Stream) (extract func([]byte) ([]byt
 	pool := x.pool
 	ke, _ := pool.Get().(func([]byte) ([]byte, bool))
 	if ke == nil {
-		if ke, err = record.NewKeyExtractor(def); err != nil {
+		if ke, err = formats.NewKeyExtractor(def); err != nil {
 			return nil, nil, err
 		}
 	}

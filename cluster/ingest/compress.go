@@ -7,7 +7,7 @@ import (
 	"time"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -82,12 +82,12 @@ func Compress(b *millracev1.Batch, replicas int, pending int64) {
 		return // leave the batch uncompressed
 	}
 	b.Payload = bytes.Clone(*buf)
-	b.Compression, b.Crc32C = millracev1.Compression_COMPRESSION_S2, record.Checksum(b.Payload)
+	b.Compression, b.Crc32C = millracev1.Compression_COMPRESSION_S2, formats.Checksum(b.Payload)
 }
 
 // compressed compresses src into buf and reports whether the result has at most most bytes.
 func compressed(buf *[]byte, src []byte, most int) bool {
-	out, err := record.Compress((*buf)[:0], src, millracev1.Compression_COMPRESSION_S2)
+	out, err := formats.Compress((*buf)[:0], src, millracev1.Compression_COMPRESSION_S2)
 	*buf = out
 	return err == nil && len(out) <= most
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 func TestCompress(t *testing.T) {
@@ -34,13 +34,13 @@ func TestCompress(t *testing.T) {
 		{"noise, for several replicas, and the disks are behind", noise, 2, diskBehind + 1, false},
 		{"little", log[:minCompressBytes-1], 2, diskBehind + 1, false},
 	} {
-		b := &millracev1.Batch{Payload: c.payload, UncompressedBytes: uint32(len(c.payload)), Crc32C: record.Checksum(c.payload)}
+		b := &millracev1.Batch{Payload: c.payload, UncompressedBytes: uint32(len(c.payload)), Crc32C: formats.Checksum(c.payload)}
 		Compress(b, c.replicas, c.pending)
 		if got := b.Compression != millracev1.Compression_COMPRESSION_NONE; got != c.shrinks {
 			t.Errorf("%s: compressed %v, from %d to %d bytes", c.name, got, len(c.payload), len(b.Payload))
 		}
-		raw, err := record.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
-		if err != nil || !bytes.Equal(raw, c.payload) || record.Checksum(b.Payload) != b.Crc32C {
+		raw, err := formats.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
+		if err != nil || !bytes.Equal(raw, c.payload) || formats.Checksum(b.Payload) != b.Crc32C {
 			t.Errorf("%s: not what it was; %v", c.name, err)
 		}
 	}
@@ -51,7 +51,7 @@ func TestCompressShare(t *testing.T) {
 	payload := bytes.Repeat([]byte("0123456789abcdef"), minCompressBytes)
 	var s compressor
 	shrinks := func(pending int64) bool {
-		b := &millracev1.Batch{Payload: payload, UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload)}
+		b := &millracev1.Batch{Payload: payload, UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload)}
 		s.compress(b, 1, pending)
 		return b.Compression != millracev1.Compression_COMPRESSION_NONE
 	}

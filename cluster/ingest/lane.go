@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -44,7 +44,7 @@ type lane struct {
 // openBatch is a batch that has not been acknowledged, and the calls that wait for it.
 type openBatch struct {
 	number uint64
-	b      record.BatchBuilder
+	b      formats.BatchBuilder
 	keys   []uint64 // for a table, the hashes of the records' keys
 	seen   ids.Tick
 	parts  []part
@@ -120,7 +120,7 @@ func (l *lane) deliver(ctx context.Context, o *openBatch) {
 		payload := o.b.Payload()
 		o.until, o.batch = time.Now().Add(ap.StatementTimeout), &millracev1.Batch{
 			Partition: uint32(l.partition), Width: uint32(l.width), Count: uint32(o.b.Count()), UncompressedBytes: uint32(len(payload)),
-			Crc32C: record.Checksum(payload), Payload: payload,
+			Crc32C: formats.Checksum(payload), Payload: payload,
 		}
 		ap.compressor.compress(o.batch, ap.replicas(def, int(l.partition)), ap.Logs.PendingBytes())
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Appends to tables that arrive by gRPC or HTTP are authorized by their effect; see package rowguard. Appends of insert-only roles block the caller
@@ -123,12 +123,12 @@ func (ap *Appender) insertRecords(ctx context.Context, w *rowguard.Writer, def *
 // inspectParts builds and inspects one batch for each partition that gets records.
 func inspectParts(w *rowguard.Writer, def *millracev1.Stream, parts map[ids.PartitionID][]*millracev1.Record, width int) (jobs []appendJob, batches []*rowguard.Batch, err error) {
 	for _, p := range slices.Sorted(maps.Keys(parts)) {
-		var builder record.BatchBuilder
+		var builder formats.BatchBuilder
 		for _, r := range parts[p] {
 			builder.Add(r.Key, r.Key != nil, r.Value)
 		}
 		payload := builder.Payload()
-		batch := &millracev1.Batch{Partition: uint32(p), Width: uint32(width), Count: uint32(builder.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload}
+		batch := &millracev1.Batch{Partition: uint32(p), Width: uint32(width), Count: uint32(builder.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload}
 		if w.InsertOnly() && len(payload) > MaxBatchBytes {
 			return nil, nil, fault.New(fault.TooLarge, "the request has %d bytes for partition %d of table %q, and the limit is %d; send smaller requests",
 				len(payload), p, def.Name, MaxBatchBytes).WithReason("BATCH_TOO_LARGE")

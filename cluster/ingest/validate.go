@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -59,7 +60,7 @@ var rawBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // checkBatch rejects a batch that no reader could decode, because it could never be removed once appended.
 func (ap *Appender) checkBatch(def *millracev1.Stream, b *millracev1.Batch) error {
-	if record.Checksum(b.Payload) != b.Crc32C {
+	if formats.Checksum(b.Payload) != b.Crc32C {
 		return fault.New(fault.Invalid, "batch of partition %d has a wrong checksum", b.Partition).WithReason("BATCH_CHECKSUM")
 	}
 	if int(b.UncompressedBytes) > ap.MaxMessageBytes {
@@ -70,14 +71,14 @@ func (ap *Appender) checkBatch(def *millracev1.Stream, b *millracev1.Batch) erro
 	if b.Compression != millracev1.Compression_COMPRESSION_NONE {
 		buf := rawBuffers.Get().(*[]byte)
 		defer rawBuffers.Put(buf)
-		out, err := record.Decompress((*buf)[:0], b.Payload, b.Compression, int(b.UncompressedBytes))
+		out, err := formats.Decompress((*buf)[:0], b.Payload, b.Compression, int(b.UncompressedBytes))
 		if err != nil {
 			return fault.Wrap(fault.Invalid, err, "batch of partition %d", b.Partition).WithReason("BATCH_MALFORMED")
 		}
 		*buf, raw = out, out
 	}
 	count := 0
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for it.Next() {
 		key, _ := it.Key()
 		if n := len(key) + len(it.Value()); n > ap.MaxRecordBytes {
@@ -110,7 +111,7 @@ func (ap *Appender) checkPlacement(def *millracev1.Stream, b *millracev1.Batch, 
 		return nil
 	}
 	def, err = ap.Avro.Admit(ap.Scope.Serving(), def, func(yield func([]byte) bool) {
-		for it := record.NewIter(raw); it.Next() && yield(it.Value()); {
+		for it := formats.NewIter(raw); it.Next() && yield(it.Value()); {
 		}
 	})
 	if err != nil {
@@ -121,7 +122,7 @@ func (ap *Appender) checkPlacement(def *millracev1.Stream, b *millracev1.Batch, 
 		return err
 	}
 	defer release()
-	for i, it := 0, record.NewIter(raw); it.Next(); i++ {
+	for i, it := 0, formats.NewIter(raw); it.Next(); i++ {
 		key, ok := extract(it.Value())
 		if tombstone(def, it.Value()) {
 			key, ok = it.Key()

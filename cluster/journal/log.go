@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // log is the journal's log in one partition as its lead writes it, and what is alive of it.
@@ -51,7 +51,7 @@ func (g *log) read(b *partition.Batch) (more bool, err error) {
 		return false, err
 	}
 	raw = bytes.Clone(raw) // the entries alias it
-	for it := record.NewIter(raw); it.Next(); {
+	for it := formats.NewIter(raw); it.Next(); {
 		key, _ := it.Key()
 		e := Entry{key, it.Value()}
 		if s := g.lead.states[firstByte(key)]; s != nil {
@@ -89,7 +89,7 @@ func (g *log) keep(e Entry) {
 // append writes requests as one batch, with a part of the snapshot if one is under way, and answers them. False: the lead is over, and they
 // aren't answered.
 func (g *log) append(requests []*request) bool {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	part := g.addSnapshot(&b) // first: what a request changes must come behind what was
 	for _, r := range requests {
 		for _, e := range r.entries {
@@ -118,9 +118,9 @@ func (g *log) append(requests []*request) bool {
 }
 
 // write appends a batch until it is committed, or is refused for what it is. NotPrimary: the lead is over.
-func (g *log) write(b *record.BatchBuilder) (ids.Offset, error) {
+func (g *log) write(b *formats.BatchBuilder) (ids.Offset, error) {
 	l, payload := g.lead, b.Payload()
-	batch := &millracev1.Batch{Count: uint32(b.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload}
+	batch := &millracev1.Batch{Count: uint32(b.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload}
 	type outcome struct {
 		at  ids.Offset
 		err error

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // snapshotPart is how many bytes of a snapshot a batch takes along: so little that requests hardly wait for it.
@@ -21,7 +21,7 @@ type snapshot struct {
 }
 
 // addSnapshot adds the next part of a snapshot to a batch, and returns how many keys are done with it.
-func (g *log) addSnapshot(b *record.BatchBuilder) (keys int) {
+func (g *log) addSnapshot(b *formats.BatchBuilder) (keys int) {
 	s := &g.snapshot
 	if !s.begun {
 		return 0

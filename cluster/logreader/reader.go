@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 
 // AvroSchemas provides the schemas that decode Avro records.
 type AvroSchemas interface {
-	Source(context.Context) record.AvroSource
+	Source(context.Context) formats.AvroSource
 }
 
 // Reader reads logs. It does not check privileges.

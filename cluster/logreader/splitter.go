@@ -16,14 +16,15 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // splitter splits batches into the records of responses.
 type splitter struct {
-	part  uint32          // the stream's partition
-	p     ids.PartitionID // the cluster partition that stores it
-	lines *datagen.Lines  // for a generated stream
-	dead  *record.Decoder // set when only dead letters are wanted
+	part  uint32           // the stream's partition
+	p     ids.PartitionID  // the cluster partition that stores it
+	lines *datagen.Lines   // for a generated stream
+	dead  *formats.Decoder // set when only dead letters are wanted
 	skip  *record.Delta
 	why   map[uint64]string // the errors of a batch's dead letters, by offset
 	buf   []byte            // for decompressing Kafka batches
@@ -56,7 +57,7 @@ func (s *splitter) records(b *internalv1.RecordsResponse, from uint64, emit func
 	if s.dead != nil {
 		clear(s.why)
 		s.skip.Reset()
-		meta := record.Meta{Partition: s.p, BaseOffset: ids.Offset(b.BaseOffset), Tick: ids.Tick(b.Tick), TimeMicros: b.TimeUs, Schema: b.Schema, Kafka: b.Kafka}
+		meta := formats.Meta{Partition: s.p, BaseOffset: ids.Offset(b.BaseOffset), Tick: ids.Tick(b.Tick), TimeMicros: b.TimeUs, Schema: b.Schema, Kafka: b.Kafka}
 		err := s.dead.Decode(b.Raw, meta, s.skip, func(offset ids.Offset, _ []byte, _ bool, _ []byte, err error) {
 			s.why[uint64(offset)] = err.Error()
 		})
@@ -71,7 +72,7 @@ func (s *splitter) records(b *internalv1.RecordsResponse, from uint64, emit func
 	if b.Kafka {
 		return s.kafka(b, from, out)
 	}
-	it := record.NewIter(b.Raw)
+	it := formats.NewIter(b.Raw)
 	offset := b.BaseOffset
 	for ; it.Next(); offset++ {
 		why, isDead := s.why[offset]

@@ -10,10 +10,11 @@ import (
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 func testStream() *millracev1.Stream {
-	return &millracev1.Stream{Id: 1, Format: record.FormatJSON, WatermarkColumn: "at", Columns: []*millracev1.Column{{Name: "at", Type: "timestamptz"}}}
+	return &millracev1.Stream{Id: 1, Format: formats.JSON, WatermarkColumn: "at", Columns: []*millracev1.Column{{Name: "at", Type: "timestamptz"}}}
 }
 
 // modelLog is a log whose batches have one row each, with an event time.
@@ -145,7 +146,7 @@ func TestLookupsAreLogarithmic(t *testing.T) {
 
 func TestSummariesSurviveOnlyHarmlessChanges(t *testing.T) {
 	altered := func(def *millracev1.Stream, edit func(*millracev1.Schema)) *millracev1.Stream {
-		def, err := record.NewSchema(def, func(s *millracev1.Schema) error { edit(s); return nil })
+		def, err := formats.NewSchema(def, func(s *millracev1.Schema) error { edit(s); return nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -155,7 +156,7 @@ func TestSummariesSurviveOnlyHarmlessChanges(t *testing.T) {
 		s.Columns = append(s.Columns, &millracev1.Column{Name: "n", Type: "bigint"})
 	}
 	retained, reformatted, reader := testStream(), testStream(), testStream()
-	retained.RetentionUs, reformatted.Format, reader.Log = 1, record.FormatCSV, 2
+	retained.RetentionUs, reformatted.Format, reader.Log = 1, formats.CSV, 2
 	for _, c := range []struct {
 		name          string
 		before, after *millracev1.Stream

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views"
 )
 
@@ -38,7 +38,7 @@ type Deps struct {
 	Written func() ids.Tick // the newest tick of what any session here was acknowledged
 	Awaits  func() ids.Tick // tells that somebody waits for ticks; see coordinator.AwaitTicks
 
-	AvroSource func(context.Context) record.AvroSource
+	AvroSource func(context.Context) formats.AvroSource
 	// Valid, if not nil, is notified of offsets of a stream's own log, from up to to, whose records have all been decoded. It must not block.
 	Valid func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 
@@ -66,7 +66,7 @@ type reading struct {
 	log     *slog.Logger
 	written func() ids.Tick
 	awaits  func() ids.Tick
-	avro    func(context.Context) record.AvroSource
+	avro    func(context.Context) formats.AvroSource
 	valid   func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 
 	serving      context.Context

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // RawBuffer is memory for one batch's records after another.
@@ -29,7 +30,7 @@ func (r *RawBuffer) Raw(b *partition.Batch) ([]byte, error) {
 
 // streamReader turns batches into rows: a stream's, or those of its records that don't decode.
 type streamReader struct {
-	dec  *record.Decoder
+	dec  *formats.Decoder
 	dead bool
 	name []string // of the columns of dead letters
 	def  *millracev1.Stream
@@ -85,7 +86,7 @@ func (r *streamReader) add(p ids.PartitionID, b *partition.Batch) error {
 	if err != nil {
 		return err
 	}
-	meta := record.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	meta := formats.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
 	if !r.dead {
 		return r.dec.Decode(raw, meta, r.rows, func(ids.Offset, []byte, bool, []byte, error) { r.undecodable++ })
 	}
@@ -100,7 +101,7 @@ func (r *streamReader) addDead(p ids.PartitionID, offset ids.Offset, value []byt
 		c := &r.rows.Cols[i]
 		switch r.name[i] {
 		case "partition":
-			c.AppendInt(int64(record.TopicPartition(r.def, p)))
+			c.AppendInt(int64(formats.TopicPartition(r.def, p)))
 		case "offset":
 			c.AppendInt(int64(offset))
 		case "error":

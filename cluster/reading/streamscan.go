@@ -15,6 +15,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // quietForQuery is how long a log must have had no appends for a query to summarize its incomplete last block. A busy log would
@@ -75,7 +76,7 @@ func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
 	}
 	s.begin(loc, s.out.Tick, quietForQuery)
 	switch {
-	case s.out.asOf == 0 || s.bounds.Excludes(int64(record.TopicPartition(def, s.p))) || loc.From >= loc.To && len(loc.Markers) == 0:
+	case s.out.asOf == 0 || s.bounds.Excludes(int64(formats.TopicPartition(def, s.p))) || loc.From >= loc.To && len(loc.Markers) == 0:
 		return nil
 	case s.inOrder:
 		if n := len(loc.Markers); n > 0 {

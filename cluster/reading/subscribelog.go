@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -47,7 +48,7 @@ type logFollower struct {
 	p       ids.PartitionID
 	log     ids.StreamID
 	number  int64 // of the stream's partition
-	decoder *record.Decoder
+	decoder *formats.Decoder
 	buf     RawBuffer
 }
 
@@ -169,7 +170,7 @@ func (f *logFollower) decode(b *partition.Batch, rows *record.Delta) error {
 	if err != nil {
 		return err
 	}
-	meta := record.Meta{Partition: f.p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	meta := formats.Meta{Partition: f.p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
 	if err := f.decoder.Decode(raw, meta, rows, nil); err != nil {
 		return err
 	}

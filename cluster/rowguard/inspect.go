@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -55,9 +56,9 @@ const afterEveryGap ids.Tick = 1 << 62
 
 // Inspect decodes a batch as the table will, and refuses what is forbidden whichever rows exist. raw and m are as for record.Decoder.Decode.
 // Records that do not decode become dead letters and change no row.
-func (w *Writer) Inspect(raw []byte, m record.Meta) (*Batch, error) {
+func (w *Writer) Inspect(raw []byte, m formats.Meta) (*Batch, error) {
 	width := len(w.table.PrimaryKey)
-	decoder, err := record.NewDecoder(w.table, append(slices.Clone(w.table.PrimaryKey), "_deleted"))
+	decoder, err := formats.NewDecoder(w.table, append(slices.Clone(w.table.PrimaryKey), "_deleted"))
 	if err != nil {
 		return nil, err
 	}
@@ -66,9 +67,9 @@ func (w *Writer) Inspect(raw []byte, m record.Meta) (*Batch, error) {
 		m.Tick = afterEveryGap
 	}
 	switch err := decoder.Decode(raw, m, rows, nil); {
-	case fault.HasReason(err, record.ReasonNewSchema) && w.noUpdate == nil && w.noDelete == nil:
+	case fault.HasReason(err, formats.ReasonNewSchema) && w.noUpdate == nil && w.noDelete == nil:
 		return &Batch{writer: w}, nil // no keys: the batch conflicts with every condition
-	case fault.HasReason(err, record.ReasonNewSchema):
+	case fault.HasReason(err, formats.ReasonNewSchema):
 		return nil, w.refusal(cmp.Or(w.noUpdate, w.noDelete), "a record's Avro schema is not registered, so its effect is unknown")
 	case err != nil:
 		return nil, err
@@ -108,7 +109,7 @@ func (w *Writer) InspectBatch(parts ...*millracev1.Batch) (*Batch, error) {
 		records := b.Payload
 		if b.Compression != millracev1.Compression_COMPRESSION_NONE {
 			var err error
-			if records, err = record.Decompress(nil, records, b.Compression, int(b.UncompressedBytes)); err != nil {
+			if records, err = formats.Decompress(nil, records, b.Compression, int(b.UncompressedBytes)); err != nil {
 				return nil, err
 			}
 		}
@@ -117,7 +118,7 @@ func (w *Writer) InspectBatch(parts ...*millracev1.Batch) (*Batch, error) {
 			b.Schema = &w.table.Schema
 		}
 	}
-	return w.Inspect(raw, record.Meta{Partition: ids.PartitionID(parts[0].Partition), Schema: *parts[0].Schema})
+	return w.Inspect(raw, formats.Meta{Partition: ids.PartitionID(parts[0].Partition), Schema: *parts[0].Schema})
 }
 
 func keyOf(keys *record.Delta, i int) []byte {

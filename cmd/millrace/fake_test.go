@@ -18,7 +18,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // fakeNode is a node for tests of the command line: it keeps what is appended in memory and answers statements from a
@@ -182,13 +182,13 @@ func (n *fakeNode) append(req *millracev1.AppendRequest) (*millracev1.AppendResp
 		return &millracev1.AppendResponse{RequestId: req.RequestId, Error: fault.Status(n.refuse).Proto()}, nil
 	}
 	b := req.Batch
-	raw, err := record.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
+	raw, err := formats.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
 	if err != nil {
 		return nil, err
 	}
 	n.tick++
 	a := &millracev1.Appended{BaseOffset: uint64(len(n.values)), Count: b.Count, Tick: n.tick}
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for it.Next() {
 		n.values = append(n.values, string(it.Value()))
 	}

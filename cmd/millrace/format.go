@@ -12,6 +12,7 @@ import (
 	"github.com/rivo/uniseg"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // resultWriter writes results in one of the formats of sql.
@@ -135,7 +136,7 @@ func (w *csvWriter) header(first []string, columns record.Schema) error {
 
 // field appends a field and a comma.
 func (w *csvWriter) field(text []byte) {
-	w.buf = append(record.AppendCSVField(w.buf, text), ',')
+	w.buf = append(formats.AppendCSVField(w.buf, text), ',')
 }
 
 func (w *csvWriter) line() error {

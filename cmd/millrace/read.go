@@ -16,7 +16,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/access"
@@ -25,6 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 func (a *app) readCommand() *cobra.Command {
@@ -139,12 +139,12 @@ type recordPrinter struct {
 
 func (p *recordPrinter) prepare(def *millracev1.Stream) (err error) {
 	p.format = def.Format
-	if record.HasKey(def) {
-		if p.key, err = record.NewKeyExtractor(def); err != nil {
+	if formats.HasKey(def) {
+		if p.key, err = formats.NewKeyExtractor(def); err != nil {
 			return err
 		}
 	}
-	if def.Format == record.FormatProtobuf || def.Format == record.FormatAvro {
+	if def.Format == formats.Protobuf || def.Format == formats.Avro {
 		twin := proto.Clone(def).(*millracev1.Stream)
 		twin.Format, twin.DescriptorSet, twin.Message = "json", nil, ""
 		p.toJSON, err = fileload.NewTranscoder(def, twin)

@@ -7,13 +7,14 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // verifier finds out which records the cluster won't decode, by decoding them as a node does. It works beside the sending, so that it hardly
 // slows it.
 type verifier struct {
 	def  *millracev1.Stream
-	dec  *record.Decoder
+	dec  *formats.Decoder
 	rows *record.Delta
 	dead func(line int64, why error)
 
@@ -26,7 +27,7 @@ type verifier struct {
 
 // sentRecords are records that wait to be decoded.
 type sentRecords struct {
-	batch record.BatchBuilder
+	batch formats.BatchBuilder
 	lines []int64
 }
 
@@ -84,7 +85,7 @@ func (v *verifier) run() {
 func (v *verifier) decode(b *sentRecords, dead func(line int64, why error)) {
 	v.rows.Reset()
 	now := time.Now().UnixMicro()
-	meta := record.Meta{Schema: v.def.Schema, TimeMicros: now, Tick: ids.Tick(now)} // a tick is about the time of arrival
+	meta := formats.Meta{Schema: v.def.Schema, TimeMicros: now, Tick: ids.Tick(now)} // a tick is about the time of arrival
 	err := v.dec.Decode(b.batch.Payload(), meta, v.rows, func(at ids.Offset, _ []byte, _ bool, _ []byte, err error) { dead(b.lines[at], err) })
 	if err != nil {
 		for _, line := range b.lines {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // encoder writes rows into a file.
@@ -68,7 +69,7 @@ func newTextEncoder(out io.Writer, columns record.Schema, csv bool, compression 
 			if i > 0 {
 				e.line = append(e.line, ',')
 			}
-			e.line = record.AppendCSVField(e.line, []byte(c.Name))
+			e.line = formats.AppendCSVField(e.line, []byte(c.Name))
 		}
 		_, err = e.lines.Write(append(e.line, '\n'))
 	}
@@ -85,7 +86,7 @@ func (e *textEncoder) encode(row []record.Value) error {
 				e.line = append(e.line, ',')
 			}
 			if !v.Null {
-				e.line = record.AppendCSVField(e.line, e.text(i, v))
+				e.line = formats.AppendCSVField(e.line, e.text(i, v))
 			}
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/record/jsonscan"
 	"github.com/millrace/millrace/record/spelling"
 )
 
@@ -122,7 +124,7 @@ func newTextRecords(in io.Reader, spec fileSpec) (records, error) {
 		}
 	}
 	if format == datafile.JSON {
-		docs := datafile.NewDocuments(lines, names, spec.encoding, record.NewJSONChecker())
+		docs := datafile.NewDocuments(lines, names, spec.encoding, formats.NewJSONChecker())
 		return &textRecords{read: func() ([]byte, int64, error) {
 			value, line, err := docs.Next()
 			if err != nil || len(spec.folders) == 0 {
@@ -241,7 +243,7 @@ func (c *cells) append(dst []byte, i int, f datafile.Field) []byte {
 	}
 	switch {
 	case t.IsArray() && f.Text[0] == '{': // PostgreSQL's form, of which {} is also an object of JSON
-	case t != record.Text && t != record.Unknown && t != record.Bytea && record.IsJSON(f.Text, false):
+	case t != record.Text && t != record.Unknown && t != record.Bytea && jsonscan.IsValid(f.Text, false):
 		return append(dst, f.Text...)
 	}
 	return record.AppendJSONValue(dst, record.Value{Type: record.Text, Bytes: f.Text})

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Bounds of what a source has in memory.
@@ -145,9 +146,9 @@ func (s *source) Describe(ctx context.Context) (*connect.Description, error) {
 	if err := vet(ctx, s.store, s.folder); err != nil {
 		return nil, err
 	}
-	d := &connect.Description{Format: record.FormatJSON, Splits: 1}
-	if s.spec.Format == record.FormatRaw {
-		d.Format = record.FormatRaw
+	d := &connect.Description{Format: formats.JSON, Splits: 1}
+	if s.spec.Format == formats.Raw {
+		d.Format = formats.Raw
 	}
 	first, listed := "", 0
 	err := s.look(ctx, func(e Entry) error {
@@ -163,7 +164,7 @@ func (s *source) Describe(ctx context.Context) (*connect.Description, error) {
 	if first == "" {
 		d.Notice = fmt.Sprintf("there are no files yet in %s", s.store.URL(s.folder))
 	}
-	if len(s.spec.Columns) > 0 || d.Format == record.FormatRaw {
+	if len(s.spec.Columns) > 0 || d.Format == formats.Raw {
 		return d, nil
 	}
 	if first != "" {
@@ -342,7 +343,7 @@ func (s *source) readFile(ctx context.Context, e Entry, to connect.Intake) error
 
 func (s *source) fileSpec(name string) fileSpec {
 	return fileSpec{
-		name: name, columns: s.spec.Columns, raw: s.spec.Format == record.FormatRaw, encoding: s.encoding, dates: s.spec.Dates,
+		name: name, columns: s.spec.Columns, raw: s.spec.Format == formats.Raw, encoding: s.encoding, dates: s.spec.Dates,
 		folders: folderValues(s.below(path.Dir(name)), s.spec.Columns),
 	}
 }

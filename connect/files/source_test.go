@@ -18,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // intake keeps what was committed, as the node does: what is sent counts only with the position after it.
@@ -66,7 +67,7 @@ func (i *intake) read(t *testing.T, m *memory, left int, options map[string]stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	src, err := OpenSource(ctx, connect.SourceSpec{Options: o, Columns: sinkColumns, Format: record.FormatJSON, Log: slog.New(slog.DiscardHandler)}, m.open)
+	src, err := OpenSource(ctx, connect.SourceSpec{Options: o, Columns: sinkColumns, Format: formats.JSON, Log: slog.New(slog.DiscardHandler)}, m.open)
 	if err != nil {
 		t.Fatal(err)
 	}

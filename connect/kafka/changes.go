@@ -13,24 +13,25 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/debezium"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // changes turns a topic's records into changes of a table.
 type changes struct {
 	debezium *debezium.Converter // nil if the records are plain rows
 	keyOf    func(value []byte) ([]byte, bool)
-	payload  *record.Envelope
+	payload  *formats.Envelope
 	integer  bool // the primary key is one integer column
 }
 
 func newChanges(spec *connect.SourceSpec) (*changes, error) {
-	def := &millracev1.Stream{Name: spec.Name, Format: record.FormatJSON, PrimaryKey: spec.Key, Reading: record.NewestReading()}
+	def := &millracev1.Stream{Name: spec.Name, Format: formats.JSON, PrimaryKey: spec.Key, Reading: record.NewestReading()}
 	def.Reading.TimeUnit, def.Reading.DateOrder = spec.Unit.String(), spec.Dates.String()
 	for _, f := range spec.Columns {
 		def.Columns = append(def.Columns, &millracev1.Column{Name: f.Name, Type: f.Type.String(), Declared: f.Declared.String()})
 	}
-	keyOf, err := record.NewKeyExtractor(def)
-	c := &changes{keyOf: keyOf, payload: record.NewEnvelope(def)}
+	keyOf, err := formats.NewKeyExtractor(def)
+	c := &changes{keyOf: keyOf, payload: formats.NewEnvelope(def)}
 	if len(spec.Key) == 1 {
 		at := spec.Columns.Index(spec.Key[0])
 		c.integer = at >= 0 && spec.Columns[at].Type == record.BigInt

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -418,7 +419,7 @@ func (s *source) object(fields map[string][]byte) (value []byte, invalid error) 
 		v := record.Value{Type: record.Text, Bytes: fields[name]}
 		if !utf8.Valid(v.Bytes) {
 			v.Type = record.Bytea
-			if slices.ContainsFunc(s.spec.Columns, func(f record.Field) bool { return strings.EqualFold(f.Name, name) && f.Type != record.Bytea }) && s.spec.Format == record.FormatJSON {
+			if slices.ContainsFunc(s.spec.Columns, func(f record.Field) bool { return strings.EqualFold(f.Name, name) && f.Type != record.Bytea }) && s.spec.Format == formats.JSON {
 				invalid = fmt.Errorf("field %q is not valid UTF-8; declare its column BYTEA", name)
 			}
 		}

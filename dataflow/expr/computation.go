@@ -5,6 +5,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // computation is the expression of a stream's generated column, compiled. It is not for concurrent use.
@@ -15,7 +16,7 @@ type computation struct {
 }
 
 // NewComputation implements record.Computes.
-func NewComputation(c *millracev1.Column) (record.Computation, error) {
+func NewComputation(c *millracev1.Column) (formats.Computation, error) {
 	p, err := plan.Unmarshal(c.Computed.Condition)
 	if err != nil || len(p.Stages) != 1 || len(p.Stages[0].Ops) != 1 {
 		return nil, fault.New(fault.Corrupted, "the expression of column %q is invalid: %v", c.Name, err)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // jsonBuildImpls is the functions that make jsonb of other values.
@@ -159,7 +160,7 @@ func jsonObjectOf(c *call, dst []byte, i int, absent bool) ([]byte, error) {
 // isJSON tells whether a text is JSON of one of plan.IsJSONKinds.
 func isJSON(text, kind []byte) (bool, error) {
 	want, unique := bytes.CutSuffix(kind, []byte(" unique"))
-	if !record.IsJSON(text, unique) {
+	if !jsonscan.IsValid(text, unique) {
 		return false, nil
 	}
 	switch first := bytes.TrimLeft(text, " \t\r\n")[0]; string(want) {

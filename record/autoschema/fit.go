@@ -5,7 +5,7 @@ import (
 	"time"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
 )
 
@@ -61,7 +61,7 @@ func CreateLike(def *millracev1.Stream) string {
 // Undeclared returns the first field of a record that no column of the stream shows, or "".
 func Undeclared(def *millracev1.Stream, value []byte) string {
 	t := NewTarget(def)
-	if r, ok := rowOf(value); ok && t.Overflow < 0 && def.Format != record.FormatRaw {
+	if r, ok := rowOf(value); ok && t.Overflow < 0 && def.Format != formats.Raw {
 		for _, c := range r.cells {
 			if !t.declares(c.Name) && !t.isTombstoneFlag(c.Name) {
 				return c.Name

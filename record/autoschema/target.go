@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -100,7 +101,7 @@ func (t *Target) isTable() bool { return len(t.Def.PrimaryKey) > 0 }
 func (t *Target) isTombstoneFlag(field string) bool { return field == deletedField && t.isTable() }
 
 // keepsRecords reports whether a field survives in the stored record without a column. A table keeps only its rows.
-func (t *Target) keepsRecords() bool { return t.Def.Format == record.FormatJSON && !t.isTable() }
+func (t *Target) keepsRecords() bool { return t.Def.Format == formats.JSON && !t.isTable() }
 
 // checkUndeclared returns an error if storing a record would lose a field, or would yield a row of NULLs. field has no column, and filled reports whether another field has one.
 func (t *Target) checkUndeclared(field string, filled bool) error {

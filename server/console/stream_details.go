@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/server/console/graph"
 )
 
@@ -201,7 +201,7 @@ func insertStatement(st Stream, columns []entry, form url.Values) (string, error
 			continue
 		}
 		value := sqlText(text)
-		if st.Def.Format == record.FormatRaw { // as a bytea literal, backslashes would be escapes
+		if st.Def.Format == formats.Raw { // as a bytea literal, backslashes would be escapes
 			value = "convert_to(" + value + ", 'UTF8')"
 		}
 		names, values = append(names, sqlName(c["column"])), append(values, value)

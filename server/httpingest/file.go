@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/fileload"
 	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // decoderMemory bounds the buffers for decoding a Parquet, Avro, xlsx or ZIP body, in bytes.
@@ -134,7 +134,7 @@ func (s *Server) readFile(r *http.Request, t *autoschema.Target, data []byte, me
 		return batch{}, nil, err
 	}
 	def := proto.CloneOf(t.Def)
-	def.Format = record.FormatJSON
+	def.Format = formats.JSON
 	o.IgnoreUnknown = o.IgnoreUnknown || t.Overflow >= 0
 	reader, err := fileload.NewReader(ctx, files, def, o)
 	if err != nil {

@@ -16,15 +16,15 @@ import (
 
 	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // json accepts an object, an array of objects, or a sequence of objects such as JSON Lines. It passes other formats to file.
 func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("stream")
 	t, findErr := s.streams.find(r.Context(), name)
-	raw := findErr == nil && t.Def.Format == record.FormatRaw
+	raw := findErr == nil && t.Def.Format == formats.Raw
 	data, memory, err := s.fileBody(w, r, raw)
 	if err != nil {
 		failJSON(w, err)

@@ -15,6 +15,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // outcome is the result of appending the records of a request to one stream.
@@ -81,7 +82,7 @@ func (s *Server) store(ctx context.Context, opts options, name string, sh *autos
 	if err != nil {
 		return outcome{}, err
 	}
-	if t.Def.Format == record.FormatRaw {
+	if t.Def.Format == formats.Raw {
 		return outcome{}, rawTargetError(t.Def.Name, sh)
 	}
 	t.IgnoreUnknown, t.Timed = opts.ignoreUnknown, sh.Event != ""
@@ -112,7 +113,7 @@ func rawTargetError(name string, sh *autoschema.Shape) error {
 // append appends JSON objects in the stream's format, or any bytes to a raw stream.
 func (s *Server) append(ctx context.Context, t *autoschema.Target, b batch) (outcome, error) {
 	b = s.withinLimit(b)
-	if t.Def.Format != record.FormatRaw {
+	if t.Def.Format != formats.Raw {
 		var err error
 		if b, err = encode(t, b); err != nil {
 			return outcome{}, err
@@ -149,15 +150,15 @@ func (s *Server) withinLimit(b batch) batch {
 
 // encode converts JSON objects to the stream's format, and rejects those that its columns cannot read. A JSON stream stores them as dead letters.
 func encode(t *autoschema.Target, b batch) (batch, error) {
-	var payload record.BatchBuilder
+	var payload formats.BatchBuilder
 	for _, v := range b.values {
 		payload.Add(nil, false, v)
 	}
-	isJSON, def := t.Def.Format == record.FormatJSON, t.Def
+	isJSON, def := t.Def.Format == formats.JSON, t.Def
 	var columns []string
 	if !isJSON {
 		def = proto.CloneOf(t.Def)
-		def.Format = record.FormatJSON
+		def.Format = formats.JSON
 		for _, c := range t.Def.Columns {
 			columns = append(columns, c.Name)
 		}
@@ -168,7 +169,7 @@ func encode(t *autoschema.Target, b batch) (batch, error) {
 	}
 	unread := map[int]bool{}
 	rows, now := record.NewDelta(dec.Schema(), 0), time.Now().UnixMicro()
-	meta := record.Meta{Tick: ids.Tick(now), TimeMicros: now, Schema: t.Def.Schema}
+	meta := formats.Meta{Tick: ids.Tick(now), TimeMicros: now, Schema: t.Def.Schema}
 	err = dec.Decode(payload.Payload(), meta, rows, func(i ids.Offset, _ []byte, _ bool, _ []byte, err error) {
 		unread[int(i)] = true
 		b.rejected = append(b.rejected, autoschema.Rejection{At: b.at[i], Err: err, DeadLetter: isJSON})
@@ -176,7 +177,7 @@ func encode(t *autoschema.Target, b batch) (batch, error) {
 	if err != nil || isJSON {
 		return b, err
 	}
-	enc, err := record.NewEncoder(t.Def)
+	enc, err := formats.NewEncoder(t.Def)
 	if err != nil {
 		return b, err
 	}

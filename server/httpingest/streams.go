@@ -6,8 +6,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // maxStreams is the number of streams from which the endpoints create no more. Senders choose the names, so one mistake could create any
@@ -16,7 +16,7 @@ const maxStreams = 1000
 
 // CountsTowardLimit reports whether an object counts toward maxStreams. Views, whose definition is nil, and Kafka topics do not: no sender can have caused them.
 func CountsTowardLimit(def *millracev1.Stream) bool {
-	return def != nil && def.Format != record.FormatRaw
+	return def != nil && def.Format != formats.Raw
 }
 
 // streams finds the streams that rows go to, and makes those that are missing.

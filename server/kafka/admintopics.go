@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // adminWithin bounds how long a change of the catalog may take that asks for more time, or for none.
@@ -86,7 +86,7 @@ func (t *topics) replicas() int {
 // newTopic is the definition of a topic that a client of Kafka makes.
 func newTopic(name string, partitions uint32, configs map[string]string) *internalv1.StreamDef {
 	def := &internalv1.StreamDef{Configs: configs, Stream: &millracev1.Stream{
-		Name: name, Format: record.FormatRaw, Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}, RetentionUs: catalog.DefaultRetention,
+		Name: name, Format: formats.Raw, Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}, RetentionUs: catalog.DefaultRetention,
 	}}
 	if partitions > 0 {
 		def.Stream.Topic = &millracev1.Topic{Partitions: partitions}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/debezium"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -73,7 +73,7 @@ func (s *Server) checkPlaces(t *topic, i int, body []byte, width int) error {
 		return err
 	}
 	defer release()
-	envelope := record.NewEnvelope(t.def.Stream)
+	envelope := formats.NewEnvelope(t.def.Stream)
 	direct := debezium.ForTable(t.def.Stream)
 	for it.Next() {
 		if err := direct.CheckDirect(it.Value); err != nil {

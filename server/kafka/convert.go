@@ -4,7 +4,7 @@ import (
 	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // bodyOf returns a batch as Kafka's clients read it, with its checksum. Theirs are in the log as they came, and others are made into such. kept:
@@ -26,7 +26,7 @@ func (s *Server) bodyOf(t *topic, i int, b *partition.Batch) (body []byte, crc u
 		return nil, 0, false, err
 	}
 	at, _ := t.place(i)
-	body, err = datagen.ToRecordBatch(t.def.Stream, raw, record.Meta{
+	body, err = datagen.ToRecordBatch(t.def.Stream, raw, formats.Meta{
 		Partition: at, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema,
 	})
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -108,7 +108,7 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 		Term:    func() (uint64, ids.NodeID) { return 3, "n1" },
 		Propose: k.propose, Ready: k.ready, Observe: func(string, time.Duration) {},
 		RowKey: func(def *millracev1.Stream) (func([]byte) ([]byte, bool), func(), error) {
-			keyOf, err := record.NewKeyExtractor(def)
+			keyOf, err := formats.NewKeyExtractor(def)
 			return keyOf, func() {}, err
 		},
 		ViewTopic: func(string) (uint64, error) { return 0, nil },

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // offsetsTopic is where lag monitors read the groups' commits. It has no log of its own: it is the coordinators' journal, whose entries about
@@ -56,7 +56,7 @@ func offsetsBody(b *partition.Batch) ([]byte, error) {
 	head.LastOffsetDelta, head.BaseTimestamp, head.MaxTimestamp = int32(b.Count)-1, r.Timestamp, r.Timestamp
 	var out recordbatch.Builder
 	out.Reset(head)
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for ; it.Next(); r.OffsetDelta++ {
 		key, _ := it.Key()
 		if r.Key, r.Value = offsetsRecord(key, it.Value(), r.Timestamp); r.Key != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // inspectRows authorizes the effect of a batch on a table; see package rowguard. It returns a batch only if that must be appended by insertRows.
@@ -25,7 +25,7 @@ func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch)
 	if w == nil {
 		return nil, nil
 	}
-	rows, err := w.Inspect(batch.Body, record.Meta{Partition: ids.PartitionID(part.index), Schema: def.Schema, Kafka: true})
+	rows, err := w.Inspect(batch.Body, formats.Meta{Partition: ids.PartitionID(part.index), Schema: def.Schema, Kafka: true})
 	if err != nil {
 		return nil, p.refusedRows(t, err)
 	}

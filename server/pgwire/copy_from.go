@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/jsonscan"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -251,7 +252,7 @@ func (in *copyInput) textRow(row []byte) error {
 func (in *copyInput) fields(row []byte) error {
 	if in.st.Header && !in.begun {
 		in.begun = true
-		if record.IsJSON(row, false) && bytes.ContainsAny(row[:1], "{[") {
+		if jsonscan.IsValid(row, false) && bytes.ContainsAny(row[:1], "{[") {
 			return in.wrong("22P04", "the first line is JSON, not a header; COPY does not read JSON, so use millrace send")
 		}
 		if !in.st.HeaderMatch {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/avro"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Numbers get the widest type of their kind, so that a later version of the schema may promote them. What no other type can hold becomes JSONB.
@@ -67,9 +68,9 @@ func avroColumns(s *Schema) (out record.Schema, err error) {
 		return nil, err
 	}
 	b := &structs{}
-	if !record.HasAvroFields(t) {
+	if !formats.HasAvroFields(t) {
 		value := b.avro(t, nil)
-		value.Name = record.AvroValueColumn
+		value.Name = formats.AvroValueColumn
 		return record.Schema{value}, nil
 	}
 	// A union of records, as a topic with several kinds of events has, gets the fields of all.
@@ -97,7 +98,7 @@ func (b *structs) avroFields(t *avro.Type, path []*avro.Type) (out record.Schema
 // avro returns the column type for t. path holds the records that contain it.
 func (b *structs) avro(t *avro.Type, path []*avro.Type) record.Field {
 	t = t.Optional()
-	if typ := record.AvroScalarType(t); typ != record.Unknown {
+	if typ := formats.AvroScalarType(t); typ != record.Unknown {
 		return record.Field{Type: typ}
 	}
 	switch {

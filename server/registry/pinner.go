@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Cluster is what a Pinner needs of its node.
@@ -71,18 +71,18 @@ func (p *Pinner) Run(ctx context.Context) error {
 // Request is a record.AvroSource that never blocks. View workers use it, because reading the registry needs a view worker too.
 func (p *Pinner) Request(stream uint64, id uint32, tick ids.Tick) (*millracev1.Avro, error) {
 	def := p.cluster.Stream(stream)
-	if record.AvroCovers(def.GetAvro(), id, tick) {
+	if formats.AvroCovers(def.GetAvro(), id, tick) {
 		return def.Avro, nil
 	}
 	select {
 	case p.requests <- pinRequest{stream, id, tick}:
 	default:
 	}
-	return nil, record.AvroPending(def.GetName(), id)
+	return nil, formats.AvroPending(def.GetName(), id)
 }
 
 // Source returns a record.AvroSource that waits, until ctx ends.
-func (p *Pinner) Source(ctx context.Context) record.AvroSource {
+func (p *Pinner) Source(ctx context.Context) formats.AvroSource {
 	return func(stream uint64, id uint32, tick ids.Tick) (*millracev1.Avro, error) {
 		pins, err := p.pin(ctx, pinRequest{stream, id, tick})
 		if err != nil && ctx.Err() != nil {
@@ -98,7 +98,7 @@ func (p *Pinner) pin(ctx context.Context, r pinRequest) (*millracev1.Avro, error
 	defer cancel()
 	covered := func() (*millracev1.Stream, bool) {
 		def := p.cluster.Stream(r.stream)
-		return def, def != nil && record.AvroCovers(def.Avro, r.id, cmp.Or(r.tick, ^ids.Tick(0)))
+		return def, def != nil && formats.AvroCovers(def.Avro, r.id, cmp.Or(r.tick, ^ids.Tick(0)))
 	}
 	if def, ok := covered(); ok {
 		return def.Avro, nil
@@ -151,20 +151,20 @@ func (p *Pinner) command(ctx context.Context, def *millracev1.Stream, r pinReque
 // Admit returns def with the schemas that are needed to find the keys of records about to be appended. A table refuses a record with an
 // unregistered ID: it would be placed without its key, and become a second row for that key if the ID were registered before it is read.
 func (p *Pinner) Admit(ctx context.Context, def *millracev1.Stream, values iter.Seq[[]byte]) (*millracev1.Stream, error) {
-	if def.Format != record.FormatAvro || !record.HasKey(def) {
+	if def.Format != formats.Avro || !formats.HasKey(def) {
 		return def, nil
 	}
 	pins := def.Avro
 	for value := range values {
-		id, ok := record.AvroID(value)
-		if !ok || record.PinnedAvro(pins, id) != nil {
+		id, ok := formats.AvroID(value)
+		if !ok || formats.PinnedAvro(pins, id) != nil {
 			continue
 		}
 		var err error
 		if pins, err = p.pin(ctx, pinRequest{stream: def.Id, id: id}); err != nil {
 			return nil, err
 		}
-		if record.PinnedAvro(pins, id) != nil {
+		if formats.PinnedAvro(pins, id) != nil {
 			continue
 		}
 		if len(def.PrimaryKey) == 0 {

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // TopicOf returns the topic that a subject is named after. Privileges on the topic apply to the subject.
@@ -29,7 +29,7 @@ type Subject struct {
 // maxEagerVersions bounds Subject.Avro. Earlier versions are pinned when a record needs them.
 const maxEagerVersions = 4
 
-var formats = map[string]string{typeAvro: record.FormatAvro, typeJSON: record.FormatJSON, typeProtobuf: record.FormatProtobuf}
+var streamFormats = map[string]string{typeAvro: formats.Avro, typeJSON: formats.JSON, typeProtobuf: formats.Protobuf}
 
 // Subject returns a subject, or nil if it has no version that is not deleted.
 func (r *Registry) Subject(ctx context.Context, name string) (out *Subject, err error) {
@@ -39,8 +39,8 @@ func (r *Registry) Subject(ctx context.Context, name string) (out *Subject, err 
 			return nil
 		}
 		id := versions[len(versions)-1].id
-		out = &Subject{Format: formats[c.schemas[id].Type], ID: uint32(id), latest: c.schemas[id]}
-		for i := len(versions) - 1; i >= 0 && len(out.Avro) < maxEagerVersions && out.Format == record.FormatAvro; i-- {
+		out = &Subject{Format: streamFormats[c.schemas[id].Type], ID: uint32(id), latest: c.schemas[id]}
+		for i := len(versions) - 1; i >= 0 && len(out.Avro) < maxEagerVersions && out.Format == formats.Avro; i-- {
 			out.Avro = append(out.Avro, c.pin(versions[i].id))
 		}
 		return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 const (
@@ -272,11 +272,11 @@ func (l *generatorLane) takenAt(tick ids.Tick) ids.Offset {
 // append appends a batch to the log. The caller holds g.mu.
 func (l *generatorLane) append(g *Generator, def *millracev1.Stream, p ids.PartitionID, base ids.Offset, count uint32) {
 	l.waiting = true
-	payload := record.GeneratedPayload(count)
+	payload := formats.GeneratedPayload(count)
 	req := partition.AppendRequest{
 		Partition: p, Stream: ids.StreamID(def.Id), Generated: true, Base: base,
 		Batch: &millracev1.Batch{
-			Partition: uint32(p), Count: count, UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload,
+			Partition: uint32(p), Count: count, UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
 		},
 	}
 	g.Scope.Go(func() { // the callback may run synchronously, and it locks g.mu

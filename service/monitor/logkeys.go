@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // The append path does not look into batches. To find hot keys, the monitor reads a few of the batches that each interval has added to the logs.
@@ -50,7 +50,7 @@ func (s *logSampler) take(c *catalogcache.Snapshot) (out []*internalv1.KeyLoad) 
 	for log, records := range now {
 		if d := c.Streams[log.Stream]; d != nil && !d.Internal && records > s.last[log] {
 			id := c.Whole(uint64(log.Stream))
-			runs[id] = append(runs[id], appendedRun{log, uint32(record.TopicPartition(d.Stream, log.Partition)), records - s.last[log]})
+			runs[id] = append(runs[id], appendedRun{log, uint32(formats.TopicPartition(d.Stream, log.Partition)), records - s.last[log]})
 		}
 	}
 	s.last = now
@@ -143,7 +143,7 @@ func eachKey(b *partition.Batch, fn func(ids.Offset, []byte) bool) (size int) {
 		return max(len(unpacked), len(b.Payload))
 	}
 	raw, err := b.Raw(nil)
-	it := record.NewIter(raw)
+	it := formats.NewIter(raw)
 	for offset, more := b.BaseOffset, err == nil; more && it.Next(); offset++ {
 		key, _ := it.Key()
 		more = fn(offset, key)

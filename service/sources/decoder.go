@@ -8,17 +8,18 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // rowDecoder decodes single records exactly as views will, so that a source knows which of its records are dead letters.
 type rowDecoder struct {
 	row *record.Delta // the last record, unless it was invalid or has no value in a stream
 
-	decoder *record.Decoder
-	meta    record.Meta
+	decoder *formats.Decoder
+	meta    formats.Meta
 	batch   recordbatch.Builder
 	invalid error
-	onDead  record.DeadFunc
+	onDead  formats.DeadFunc
 }
 
 func newRowDecoder(stream *millracev1.Stream, columns []string) (*rowDecoder, error) {
@@ -26,7 +27,7 @@ func newRowDecoder(stream *millracev1.Stream, columns []string) (*rowDecoder, er
 	if err != nil {
 		return nil, err
 	}
-	d := &rowDecoder{decoder: decoder, row: record.NewDelta(decoder.Schema(), 1), meta: record.Meta{Schema: stream.Schema, Kafka: true}}
+	d := &rowDecoder{decoder: decoder, row: record.NewDelta(decoder.Schema(), 1), meta: formats.Meta{Schema: stream.Schema, Kafka: true}}
 	d.onDead = func(_ ids.Offset, _ []byte, _ bool, _ []byte, err error) { d.invalid = err }
 	d.setTime(time.Now())
 	return d, nil

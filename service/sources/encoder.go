@@ -11,6 +11,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // encoder validates the records of one stream or table and turns them into batches.
@@ -24,7 +25,7 @@ type encoder struct {
 	decoder  *rowDecoder // of a table's key columns
 	decoded  keyWriter   // for the decoder's row
 	stored   keyWriter   // for rows with all columns
-	envelope *record.Envelope
+	envelope *formats.Envelope
 	extract  func(value []byte) (key []byte, ok bool) // finds the key of a stream's record, or of an invalid or incomplete row
 	batches  *batches
 
@@ -40,7 +41,7 @@ type encoder struct {
 func newEncoder(w *writer, def *internalv1.StreamDef) (e *encoder, err error) {
 	s := def.Stream
 	e = &encoder{
-		w: w, stream: s, columns: catalogcache.SchemaOf(s.Columns), table: len(s.PrimaryKey) > 0, compact: compacted(def), envelope: record.NewEnvelope(s),
+		w: w, stream: s, columns: catalogcache.SchemaOf(s.Columns), table: len(s.PrimaryKey) > 0, compact: compacted(def), envelope: formats.NewEnvelope(s),
 		batches: newBatches(s, w.runner.Applied.Snapshot().PartitionsOf(s)), state: w.store.targets[s.Id],
 	}
 	e.stored.columns = e.columns.Positions(s.PrimaryKey)
@@ -48,7 +49,7 @@ func newEncoder(w *writer, def *internalv1.StreamDef) (e *encoder, err error) {
 		e.decoded.columns = append(e.decoded.columns, i)
 	}
 	if e.decoder, err = newRowDecoder(s, s.PrimaryKey); err == nil {
-		e.extract, err = record.NewKeyExtractor(s)
+		e.extract, err = formats.NewKeyExtractor(s)
 	}
 	return e, err
 }
@@ -167,7 +168,7 @@ func (e *encoder) reject(r *entry, reason string) error {
 		}
 	}
 	reason = e.countDead(row, reason)
-	dead := entry{millis: r.millis, value: r.value, headers: []connect.Header{{Name: record.RejectedHeader, Value: []byte(reason)}}}
+	dead := entry{millis: r.millis, value: r.value, headers: []connect.Header{{Name: formats.RejectedHeader, Value: []byte(reason)}}}
 	switch {
 	case len(r.value) > e.w.runner.MaxRecord-2*rejectedBytes:
 		dead.value = r.value[:rejectedBytes]

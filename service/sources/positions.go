@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -174,7 +175,7 @@ func (s *positionStore) writes(c *catalogcache.Snapshot, changed changes) ([]com
 // rowBatches builds the write of one partition of the positions table.
 type rowBatches struct {
 	write   commits.Write
-	builder record.BatchBuilder
+	builder formats.BatchBuilder
 	keys    []uint64
 }
 
@@ -189,7 +190,7 @@ func (b *rowBatches) add(key, value []byte) {
 func (b *rowBatches) seal() {
 	payload := b.builder.Payload()
 	b.write.Batches = append(b.write.Batches, commits.Batch{Keys: b.keys, Batch: &millracev1.Batch{
-		Partition: uint32(b.write.Partition), Count: uint32(b.builder.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload,
+		Partition: uint32(b.write.Partition), Count: uint32(b.builder.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
 	}})
-	b.builder, b.keys = record.BatchBuilder{}, nil
+	b.builder, b.keys = formats.BatchBuilder{}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // A table is verified while both sides change, without locks:
@@ -112,7 +113,7 @@ func newVerifier(r *Runner, c *catalogcache.Snapshot, def *internalv1.StreamDef,
 	}
 	v.keys.columns = v.columns.Positions(def.Stream.PrimaryKey)
 	if v.decoder, err = newRowDecoder(def.Stream, catalogcache.ColumnNames(v.columns)); err == nil {
-		v.extract, err = record.NewKeyExtractor(def.Stream)
+		v.extract, err = formats.NewKeyExtractor(def.Stream)
 	}
 	return v, err
 }

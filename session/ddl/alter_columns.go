@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -321,7 +322,7 @@ func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch 
 			}
 		}
 		// Some errors only the codec can detect, such as a protobuf message without a field for the column.
-		next, err := record.NewSchema(def, func(s *millracev1.Schema) error {
+		next, err := formats.NewSchema(def, func(s *millracev1.Schema) error {
 			s.Columns, s.Checks = []*millracev1.Column{ch.Add}, nil
 			return nil
 		})

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -42,11 +43,11 @@ func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, ou
 	_, hasFormat := st.Option("format")
 	_, hasDescriptor := st.Option("descriptor")
 	format := st.Format()
-	usable := format == record.FormatJSON || format == record.FormatAvro || format == record.FormatProtobuf && !hasDescriptor
+	usable := format == formats.JSON || format == formats.Avro || format == formats.Protobuf && !hasDescriptor
 	switch {
 	case explicit && (!usable || st.Made != nil):
 		return nil, nil, st.Src.Fail(named.At, syntax.StateParameter, "", "option subject requires format avro, json or protobuf, without a descriptor or a source,")
-	case !usable || st.Connector != nil || st.Made != nil || format == record.FormatJSON && st.Declared() && !explicit:
+	case !usable || st.Connector != nil || st.Made != nil || format == formats.JSON && st.Declared() && !explicit:
 		return st, nil, nil
 	}
 	topic := st.Name
@@ -62,10 +63,10 @@ func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, ou
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case subject == nil && st.Declared() && format == record.FormatAvro:
+	case subject == nil && st.Declared() && format == formats.Avro:
 		notice := fmt.Sprintf("subject %q does not exist in the schema registry, so no reader schema supplies defaults", name)
 		return st.WithOption(syntax.OptionSubject, name), nil, out.Notice("00000", notice)
-	case subject == nil && st.Declared() && format == record.FormatProtobuf:
+	case subject == nil && st.Declared() && format == formats.Protobuf:
 		return nil, nil, st.Src.Fail(at, syntax.StateParameter, "", "format protobuf needs the options descriptor and message, or subject %q in the schema registry,", name)
 	case subject == nil && st.Declared():
 		return nil, nil, st.Src.Fail(at, syntax.StateNoObject, "", "subject %q does not exist in the schema registry", name)
@@ -102,7 +103,7 @@ func withSubject(st *syntax.CreateStream, subject *Subject) (*syntax.CreateStrea
 		}
 		st = st.WithColumns(columns)
 	}
-	if subject.Format != record.FormatProtobuf {
+	if subject.Format != formats.Protobuf {
 		return st, nil
 	}
 	set, name, err := subject.Schema.Descriptor(message.Value)
@@ -111,7 +112,7 @@ func withSubject(st *syntax.CreateStream, subject *Subject) (*syntax.CreateStrea
 
 // pinSubject gives an Avro definition its reader and writer schema. Without a subject, SQL writes with a schema that is generated from the columns.
 func (sb *subjects) pinSubject(ctx context.Context, def *millracev1.Stream, subject *Subject) error {
-	if def.Format != record.FormatAvro {
+	if def.Format != formats.Avro {
 		return nil
 	}
 	if subject != nil {
@@ -120,7 +121,7 @@ func (sb *subjects) pinSubject(ctx context.Context, def *millracev1.Stream, subj
 		def.Avro.Schemas = slices.CompactFunc(slices.SortedFunc(slices.Values(subject.Avro), byID), func(a, b *millracev1.AvroSchema) bool { return a.Id == b.Id })
 		return nil
 	}
-	text, err := record.AvroSchemaOf(def)
+	text, err := formats.AvroSchemaOf(def)
 	if err != nil {
 		return err
 	}
@@ -133,7 +134,7 @@ func (sb *subjects) pinSubject(ctx context.Context, def *millracev1.Stream, subj
 // subject is the value of SET (subject = ...), or empty.
 func (sb *subjects) refreshAvro(ctx context.Context, cmd *internalv1.AlterColumns, subject string) error {
 	o := sb.catalog.Snapshot().ByName[cmd.Name]
-	if o == nil || o.Stream.GetFormat() != record.FormatAvro || o.Stream.Log != 0 {
+	if o == nil || o.Stream.GetFormat() != formats.Avro || o.Stream.Log != 0 {
 		return nil
 	}
 	def := proto.CloneOf(sb.catalog.Snapshot().LogOf(o.Stream))
@@ -150,7 +151,7 @@ func (sb *subjects) refreshAvro(ctx context.Context, cmd *internalv1.AlterColumn
 	if err != nil {
 		return err
 	}
-	if found != nil && found.Format != record.FormatAvro {
+	if found != nil && found.Format != formats.Avro {
 		found = nil
 	}
 	switch computed := slices.ContainsFunc(def.Columns, func(c *millracev1.Column) bool { return record.IsComputed(c.Name) }); {
@@ -170,7 +171,7 @@ func (sb *subjects) refreshAvro(ctx context.Context, cmd *internalv1.AlterColumn
 	if err == nil {
 		err = sb.catalog.Reached(ctx, res.Index)
 	}
-	if err == nil && record.PinnedAvro(sb.catalog.Snapshot().LogOf(def).Avro, def.Reading.AvroWriter) == nil {
+	if err == nil && formats.PinnedAvro(sb.catalog.Snapshot().LogOf(def).Avro, def.Reading.AvroWriter) == nil {
 		err = fault.SQL(fault.Invalid, "54000", "%q has reached the size limit for its Avro schemas; create another one and copy the rows", cmd.Name)
 	}
 	cmd.Reading = def.Reading

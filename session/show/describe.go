@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -90,7 +90,7 @@ func columnNote(o *sql.Object, i int) any {
 	if o.Kind == syntax.ObjectTable && o.Stream.Columns[i].NotNull {
 		notes = append(notes, "not null")
 	}
-	if o.Kind == syntax.ObjectStream && o.Stream.Format == record.FormatRaw {
+	if o.Kind == syntax.ObjectStream && o.Stream.Format == formats.Raw {
 		notes = append(notes, fmt.Sprintf("the raw record: convert_from(%s, 'UTF8') returns its text, and CREATE STREAM ... WITH (topic = '%s') decodes it into columns",
 			name, strings.ReplaceAll(o.Name, "'", "''")))
 	}

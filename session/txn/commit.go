@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 )
 
@@ -177,13 +178,13 @@ func (c *tableCommit) keysOf(changes []*changedRow) ([][]byte, *record.Delta, er
 		return nil, nil, err
 	}
 	keys := make([][]byte, len(changes))
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	for i, r := range changes {
 		keys[i] = []byte(r.key)
 		b.Add(keys[i], true, nil) // a tombstone decodes to just the key columns
 	}
 	rows := record.NewDelta(dec.Schema(), len(changes))
-	if err := dec.Decode(b.Payload(), record.Meta{Schema: def.Schema}, rows, nil); err != nil || rows.N != len(changes) {
+	if err := dec.Decode(b.Payload(), formats.Meta{Schema: def.Schema}, rows, nil); err != nil || rows.N != len(changes) {
 		return nil, nil, fault.New(fault.Internal, "decoded only %d of %d keys of table %q: %v", rows.N, len(changes), def.Name, err)
 	}
 	return keys, rows, nil

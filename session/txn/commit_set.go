@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/storage"
 )
@@ -155,7 +155,7 @@ type logChanges struct {
 	width  uint32
 	since  ids.Tick
 	schema *uint32
-	b      record.BatchBuilder
+	b      formats.BatchBuilder
 	keys   []uint64
 	full   []commits.Batch
 	shared *logChanges // unchanged rows that are locked FOR SHARE; may be nil
@@ -188,12 +188,12 @@ func (l *logChanges) flush() {
 	}
 	payload := l.b.Payload()
 	batch := &millracev1.Batch{
-		Partition: uint32(l.at), Count: uint32(l.b.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: record.Checksum(payload), Payload: payload, Schema: l.schema,
+		Partition: uint32(l.at), Count: uint32(l.b.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload, Schema: l.schema,
 		Width: l.width,
 	}
 	l.en.appender.Compress(batch)
 	l.full = append(l.full, commits.Batch{Batch: batch, Keys: l.keys})
-	l.b, l.keys = record.BatchBuilder{}, nil
+	l.b, l.keys = formats.BatchBuilder{}, nil
 }
 
 // addRow adds the new version of a row that was read at tick since. A nil value deletes the row.

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -210,10 +211,10 @@ func (t *tableChanges) holders(r *keyRules, fact int, values []string) (*record.
 	if err != nil {
 		return nil, err
 	}
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	for _, row := range out {
 		b.Add(nil, false, row.value)
 	}
 	rows := record.NewDelta(dec.Schema(), len(out))
-	return rows, dec.Decode(b.Payload(), record.Meta{Schema: t.table.Stream.Schema}, rows, nil)
+	return rows, dec.Decode(b.Payload(), formats.Meta{Schema: t.table.Stream.Schema}, rows, nil)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -21,7 +22,7 @@ import (
 type CopyTarget struct {
 	wr       *Writer
 	stream   *millracev1.Stream // the stream, or the log of the table
-	enc      *record.Encoder
+	enc      *formats.Encoder
 	all      record.Schema // all columns of the relation
 	given    record.Schema // the columns that COPY lists, in its order
 	at       []int         // their positions in all
@@ -172,7 +173,7 @@ func (wr *Writer) CopyInto(ctx context.Context, relation string, columns []strin
 		return nil, err
 	}
 	t := &CopyTarget{wr: wr, stream: def, all: catalogcache.SchemaOf(def.Columns)}
-	if t.enc, err = record.NewEncoder(def); err != nil {
+	if t.enc, err = formats.NewEncoder(def); err != nil {
 		return nil, err
 	}
 	t.enc.Tick, _ = wr.engine.leader.LastTick()

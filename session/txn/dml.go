@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
@@ -112,7 +113,7 @@ type changer struct {
 	ch         *sql.Change
 	given      *record.Delta // rows to insert instead of the plan's; may be nil
 	returned   returnedRows
-	enc        *record.Encoder
+	enc        *formats.Encoder
 	generated  *sql.Generated // the table's generated columns; may be nil
 	checks     []*rowCheck
 	key        []int // the primary key's columns in the order of the record's key
@@ -168,12 +169,12 @@ func (c *changer) prepare() (err error) {
 // tableEncoder keeps the encoder of the table that a session has changed last.
 type tableEncoder struct {
 	table *sql.Object
-	enc   *record.Encoder
+	enc   *formats.Encoder
 }
 
-func (e *tableEncoder) of(table *sql.Object) (*record.Encoder, error) {
+func (e *tableEncoder) of(table *sql.Object) (*formats.Encoder, error) {
 	if e.table != table {
-		enc, err := record.NewEncoder(table.Stream)
+		enc, err := formats.NewEncoder(table.Stream)
 		if err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -35,7 +36,7 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	if err != nil {
 		return "", err
 	}
-	enc, err := record.NewEncoder(ch.Table.Stream)
+	enc, err := formats.NewEncoder(ch.Table.Stream)
 	if err != nil {
 		return "", err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 )
 
@@ -154,9 +155,9 @@ func (c *streamChanges) read(ctx context.Context, to *reading.PartitionScan, sca
 
 // ownReader decodes uncommitted records like stored ones, and feeds them into a scan.
 type ownReader struct {
-	dec   *record.Decoder
-	meta  record.Meta
-	batch record.BatchBuilder
+	dec   *formats.Decoder
+	meta  formats.Meta
+	batch formats.BatchBuilder
 	rows  *record.Delta
 	to    *reading.PartitionScan
 }
@@ -167,7 +168,7 @@ func newOwnReader(def *millracev1.Stream, columns []string, to *reading.Partitio
 		return nil, err
 	}
 	return &ownReader{dec: dec, rows: record.NewDelta(dec.Schema(), 0), to: to,
-		meta: record.Meta{Tick: to.Tick, TimeMicros: int64(to.Tick), Schema: def.Schema}}, nil
+		meta: formats.Meta{Tick: to.Tick, TimeMicros: int64(to.Tick), Schema: def.Schema}}, nil
 }
 
 // passFull passes the records on when they fill a batch.

@@ -8,6 +8,7 @@ import (
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Declared tells whether the statement says the columns itself.
@@ -68,7 +69,7 @@ func (s *CreateStream) Format() string {
 	if o, ok := s.Option("format"); ok {
 		return LowerASCII(o.Value)
 	}
-	return record.FormatJSON
+	return formats.JSON
 }
 
 // WithFormat returns the statement with the format that the other system's records are in.

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views"
 )
 
@@ -33,7 +33,7 @@ type logBatch struct {
 }
 
 // append adds a batch of records.
-func (l *logs) append(k logKey, tick ids.Tick, b *record.BatchBuilder) {
+func (l *logs) append(k logKey, tick ids.Tick, b *formats.BatchBuilder) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g := l.parts[k]

@@ -20,6 +20,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -214,13 +215,13 @@ func (m *memory) apply(step int) ([][]placed, error) {
 		return nil, err
 	}
 	tick := tickAfter(step)
-	batches := map[logKey]*record.BatchBuilder{}
+	batches := map[logKey]*formats.BatchBuilder{}
 	var order []logKey
 	for i := range records {
 		r := &records[i]
 		k := logKey{ids.PartitionID(r.partition), m.ids[r.Object]}
 		if batches[k] == nil {
-			batches[k] = &record.BatchBuilder{}
+			batches[k] = &formats.BatchBuilder{}
 			order = append(order, k)
 		}
 		batches[k].Add(keyBytes(r), r.key != nil, []byte(r.JSON))

@@ -15,7 +15,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/test/process"
 )
@@ -123,11 +123,11 @@ func TestBatchesWithoutWidth(t *testing.T) {
 	}
 	key, cl := fmt.Append(nil, moved), c.client()
 	send := func(name string, width int, sequence uint64, value string) error {
-		var b record.BatchBuilder
+		var b formats.BatchBuilder
 		b.Add(key, value == "", []byte(value))
 		_, err := cl.AppendBatch(t.Context(), name, &millracev1.Batch{
 			Partition: uint32(ring.Partition(key, width)), ProducerId: 1, Sequence: sequence, Count: 1, PlacedBy: 1,
-			UncompressedBytes: uint32(len(b.Payload())), Crc32C: record.Checksum(b.Payload()), Payload: b.Payload(),
+			UncompressedBytes: uint32(len(b.Payload())), Crc32C: formats.Checksum(b.Payload()), Payload: b.Payload(),
 		})
 		return err
 	}

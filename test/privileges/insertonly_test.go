@@ -14,7 +14,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -175,10 +175,10 @@ func TestInsertOnly(t *testing.T) {
 
 // batchOf makes the first batch of an idempotent producer. shift moves it away from its key's partition.
 func batchOf(r client.KeyValue, shift uint32) *millracev1.Batch {
-	var b record.BatchBuilder
+	var b formats.BatchBuilder
 	b.Add(r.Key, true, r.Value)
 	return &millracev1.Batch{Partition: (uint32(ring.Partition(r.Key, 4)) + shift) % 4, Count: 1, UncompressedBytes: uint32(len(b.Payload())),
-		Crc32C: record.Checksum(b.Payload()), Payload: b.Payload(), ProducerId: uint64(lastKey.Add(1)), Sequence: 1}
+		Crc32C: formats.Checksum(b.Payload()), Payload: b.Payload(), ProducerId: uint64(lastKey.Add(1)), Sequence: 1}
 }
 
 // The rows of a Kafka transaction appear at its commit, so their keys must stay free until then, even across a restart.

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Run writes files through a connector's sinks, in each format, and reads them with its sources. given are the options, with a path of which the test makes
@@ -160,7 +161,7 @@ func readRows(t *testing.T, c *connect.Connector, o connect.Options) {
 	for _, upTo := range []int{1, rows} {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		took.until, took.stop = upTo, cancel
-		src, err := c.OpenSource(ctx, connect.SourceSpec{Options: o, Columns: columns, Format: record.FormatJSON, Log: slog.New(slog.DiscardHandler)})
+		src, err := c.OpenSource(ctx, connect.SourceSpec{Options: o, Columns: columns, Format: formats.JSON, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,6 +25,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
@@ -227,13 +228,13 @@ func (t *tail) since(b *internalv1.RecordsResponse, offset uint64) (raw []byte, 
 		return nil, skipped, nil
 	}
 	if t.def.Source != nil {
-		return record.GeneratedPayload(b.Count - uint32(skipped)), skipped, nil
+		return formats.GeneratedPayload(b.Count - uint32(skipped)), skipped, nil
 	}
 	if b.Kafka {
 		raw, err = recordbatch.Behind(b.Raw, int32(skipped))
 		return raw, skipped, err
 	}
-	it := record.NewIter(b.Raw)
+	it := formats.NewIter(b.Raw)
 	for range skipped {
 		it.Next()
 	}
@@ -263,7 +264,7 @@ func (t *tail) add(ctx context.Context, p ids.PartitionID, b *internalv1.Records
 	rows := record.NewDelta(dec.Schema(), 0)
 	var found []console.Row
 	at := time.UnixMicro(b.TimeUs)
-	meta := record.Meta{Partition: p, BaseOffset: ids.Offset(b.BaseOffset + skipped), Tick: ids.Tick(b.Tick), TimeMicros: b.TimeUs, Schema: b.Schema, Kafka: b.Kafka}
+	meta := formats.Meta{Partition: p, BaseOffset: ids.Offset(b.BaseOffset + skipped), Tick: ids.Tick(b.Tick), TimeMicros: b.TimeUs, Schema: b.Schema, Kafka: b.Kafka}
 	err = dec.Decode(raw, meta, rows, func(offset ids.Offset, _ []byte, _ bool, value []byte, derr error) {
 		if t.want.Where == "" {
 			found = append(found, console.Row{Partition: uint32(p), Offset: uint64(offset), Time: at, Error: derr.Error(),

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -44,7 +45,7 @@ func existingSource(files []fileload.File, def *millracev1.Stream, o fileload.Op
 
 // each calls take with batches of the valid rows, at least once, and invalid for each other row. take must not keep the rows.
 func (s *source) each(ctx context.Context, take func(*record.Delta, record.Schema) error, invalid func(line int64, err error)) error {
-	decoder, err := record.NewDecoder(s.def, s.columns)
+	decoder, err := formats.NewDecoder(s.def, s.columns)
 	if err != nil {
 		return err
 	}
@@ -53,12 +54,12 @@ func (s *source) each(ctx context.Context, take func(*record.Delta, record.Schem
 		return err
 	}
 	defer reader.Close()
-	var batch record.BatchBuilder
+	var batch formats.BatchBuilder
 	var lines []int64
 	rows := record.NewDelta(decoder.Schema(), 0)
 	flush := func() error {
 		now := time.Now().UnixMicro()
-		meta := record.Meta{Tick: ids.Tick(now), TimeMicros: now, Schema: s.def.Schema}
+		meta := formats.Meta{Tick: ids.Tick(now), TimeMicros: now, Schema: s.def.Schema}
 		rows.Reset()
 		err := decoder.Decode(batch.Payload(), meta, rows, func(offset ids.Offset, _ []byte, _ bool, _ []byte, err error) { invalid(lines[offset], err) })
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql/parser/clause"
 	"github.com/millrace/millrace/sql/parser/cursor"
 	"github.com/millrace/millrace/sql/syntax"
@@ -77,7 +78,7 @@ func (p tableParser) tableAsStream() (syntax.Statement, error) {
 }
 
 // encodings are RisingWave's words for the formats of records.
-var encodings = map[string]string{"json": record.FormatJSON, "bytes": record.FormatRaw, "csv": "csv", "protobuf": "protobuf", "avro": "avro"}
+var encodings = map[string]string{"json": formats.JSON, "bytes": formats.Raw, "csv": "csv", "protobuf": "protobuf", "avro": "avro"}
 
 // formatClause parses RisingWave's FORMAT PLAIN ENCODE JSON [(option = ...)] if it comes next; s is the stream or table, nil: a sink.
 func formatClause(c *cursor.Cursor, k *syntax.Connector, s *syntax.CreateStream) error {
@@ -105,7 +106,7 @@ func formatClause(c *cursor.Cursor, k *syntax.Connector, s *syntax.CreateStream)
 			return c.Src.Fail(o.At, syntax.StateSyntax, "remove one of them", "option %q is specified both in WITH and by FORMAT ... ENCODE", o.Name)
 		}
 		s.Options = append(s.Options, syntax.Option{Name: "format", Value: format, At: at, ValueAt: at, ValueEnd: c.Pos()})
-	} else if format != record.FormatJSON {
+	} else if format != formats.JSON {
 		k.Options["format"] = format
 	}
 	if !c.Is(token.Open) {
@@ -139,7 +140,7 @@ var rawColumn = syntax.ColumnDef{Name: "value", Type: record.Bytea}
 // fillRaw gives a stream that takes records as they are its one column.
 func fillRaw(s *syntax.CreateStream) error {
 	o, ok := s.Option("format")
-	if !ok || syntax.LowerASCII(o.Value) != record.FormatRaw {
+	if !ok || syntax.LowerASCII(o.Value) != formats.Raw {
 		return nil
 	}
 	if key, ok := s.Option("key"); ok {

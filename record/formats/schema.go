@@ -1,0 +1,180 @@
+package formats
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/millrace/millrace/internal/fault"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+)
+
+// ALTER gives a stream or table another schema. The log stays as it is: each batch bears the number of the schema that held when its
+// partition's primary took it, and is read by that one for ever. So what a record is, and whether it is one, doesn't depend on who
+// reads it or when, and a column that was dropped and added again doesn't find what it had before. A column has a number, by which it is
+// known in all schemas.
+
+// NewSchema returns a copy of s with a new schema version, which edit derives from the current one. A column with number 0 is new.
+func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*millracev1.Stream, error) {
+	out := proto.CloneOf(s)
+	if len(out.Schemas) == 0 {
+		for i, c := range out.Columns {
+			c.Number = uint32(i + 1)
+		}
+		out.Schemas = []*millracev1.Schema{{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs}}
+	}
+	next := proto.CloneOf(&millracev1.Schema{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs})
+	if err := edit(next); err != nil {
+		return nil, err
+	}
+	last := uint32(0)
+	for _, old := range out.Schemas {
+		for _, c := range old.Columns {
+			last = max(last, c.Number)
+		}
+	}
+	for _, c := range next.Columns {
+		if c.Number == 0 {
+			last++
+			c.Number = last
+		}
+	}
+	out.Columns, out.Checks, out.Reading, out.Schema = next.Columns, next.Checks, next.Reading, uint32(len(out.Schemas))
+	out.MaxAheadUs = next.MaxAheadUs
+	out.Schemas = append(out.Schemas, next)
+	return out, nil
+}
+
+// SchemaAt returns s with the columns of one of its schemas. It may be s itself.
+func SchemaAt(s *millracev1.Stream, schema uint32) *millracev1.Stream {
+	if schema == s.Schema || int(schema) >= len(s.Schemas) {
+		return s
+	}
+	out := proto.CloneOf(s)
+	then := out.Schemas[schema]
+	out.Columns, out.Checks, out.Reading, out.Schema = then.Columns, then.Checks, then.Reading, schema
+	out.MaxAheadUs = then.MaxAheadUs
+	return out
+}
+
+// SchemaAsOf returns s as a view that began at a tick reads it, whatever ALTER has changed since.
+func SchemaAsOf(s *millracev1.Stream, tick uint64) *millracev1.Stream {
+	for i, then := range s.Schemas {
+		if i > 0 && then.CreatedTick > tick {
+			return SchemaAt(s, uint32(i-1))
+		}
+	}
+	return s
+}
+
+// addedColumn tells whether ALTER has added a column, so that records may lack it.
+func addedColumn(s *millracev1.Stream, c *millracev1.Column) bool {
+	return len(s.Schemas) > 0 && int(c.Number) > len(s.Schemas[0].Columns)
+}
+
+// fillOf returns what a column is in records that lack it, if it was added; nil: they all have it.
+func fillOf(s *millracev1.Stream, c *millracev1.Column, t record.Type) (*record.Value, error) {
+	switch {
+	case !addedColumn(s, c):
+		return nil, nil
+	case c.Fill == nil:
+		return &record.Value{Type: t, Null: true}, nil
+	}
+	limit, _ := record.ParseDeclared(c.Declared)
+	v, err := record.Field{Type: t, Declared: limit}.Parse(*c.Fill)
+	return &v, err
+}
+
+// schemas reads records by other schemas than the decoder's own.
+type schemas struct {
+	stream   *millracev1.Stream
+	checks   Checks
+	computes Computes
+	others   map[uint32]*otherSchema
+}
+
+type otherSchema struct {
+	dec  *Decoder
+	rows *record.Delta
+	at   []int          // where the wanted columns are in rows; -1: the schema lacks it
+	fill []record.Value // what they are then
+}
+
+// decodeOther is Decode for records that are read by another schema.
+func (d *Decoder) decodeOther(raw []byte, m Meta, out *record.Delta, dead DeadFunc) error {
+	o := d.others.others[m.Schema]
+	if o == nil {
+		var err error
+		if o, err = d.otherSchema(m.Schema); err != nil {
+			return err
+		}
+		if d.others.others == nil {
+			d.others.others = map[uint32]*otherSchema{}
+		}
+		d.others.others[m.Schema] = o
+	}
+	o.rows.Reset()
+	o.dec.AvroSource = d.AvroSource
+	o.dec.HasEventTime, o.dec.MaxEventTime = d.HasEventTime, d.MaxEventTime
+	err := o.dec.Decode(raw, m, o.rows, dead)
+	d.HasEventTime, d.MaxEventTime = o.dec.HasEventTime, o.dec.MaxEventTime
+	for k, at := range o.at {
+		if at >= 0 {
+			out.Cols[k].AppendAll(&o.rows.Cols[at])
+			continue
+		}
+		for range o.rows.N {
+			out.Cols[k].AppendValue(o.fill[k])
+		}
+	}
+	out.N += o.rows.N
+	if out.Weights != nil {
+		for range o.rows.N {
+			out.Weights = append(out.Weights, 1)
+		}
+	}
+	return err
+}
+
+func (d *Decoder) otherSchema(schema uint32) (*otherSchema, error) {
+	s := d.others.stream
+	if int(schema) >= max(len(s.Schemas), 1) {
+		return nil, fault.New(fault.Unavailable, "the schema of stream %q has changed, and this node has not received the new schema yet; retry", s.Name).WithReason(ReasonNewSchema)
+	}
+	then := SchemaAt(s, schema)
+	o := &otherSchema{}
+	var names []string
+	for k, c := range d.out {
+		name, fill := d.schema[k].Name, record.Value{Type: d.schema[k].Type, Null: true}
+		if c.declared >= 0 {
+			col := s.Columns[c.declared]
+			at := slices.IndexFunc(then.Columns, func(t *millracev1.Column) bool { return t.Number == col.Number })
+			if at >= 0 {
+				name = then.Columns[at].Name
+			} else if v, err := fillOf(s, col, fill.Type); err != nil {
+				return nil, err
+			} else if name = ""; v != nil && schema < s.Schema { // a later schema without the column has dropped it
+				fill = *v
+			}
+		}
+		o.fill = append(o.fill, fill)
+		if name == "" {
+			o.at = append(o.at, -1)
+			continue
+		}
+		o.at = append(o.at, len(names))
+		names = append(names, name)
+	}
+	var err error
+	if o.dec, err = newDecoder(then, names, schemas{stream: then, checks: d.others.checks, computes: d.others.computes}); err != nil {
+		return nil, err
+	}
+	o.dec.ahead.marks = d.ahead.marks
+	o.rows = record.NewDelta(o.dec.Schema(), 0)
+	return o, nil
+}
+
+// ReasonNewSchema is the reason of the error for records whose schema the decoder does not know. A decoder for the stream's newest definition can read
+// them.
+const ReasonNewSchema = "NEW_SCHEMA"

@@ -1,7 +1,0 @@
-//go:build !amd64 || purego
-
-package record
-
-func canWalkVector([]byte) bool { return false }
-
-func walkVector([]byte, int, *jsonEdge, *jsonSlot) (*jsonEdge, int) { return nil, -1 }
