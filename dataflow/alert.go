@@ -5,6 +5,10 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
+	"github.com/millrace/millrace/dataflow/timeindex"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -17,12 +21,13 @@ type alert struct {
 	*plan.Alert
 	index   byte
 	cols    []int // of the query
-	state   State
-	rows    *gathered
-	table   *groupTable
-	slots   slotOrder
-	wakes   waiting
-	emitter *emitter
+	state   opstate.State
+	rows    *batch.Buffer
+	table   *batch.GroupTable
+	slots   batch.SlotOrder
+	wakes   timeindex.Queue
+	wakeBuf []byte
+	emitter *operator.Emitter
 
 	key   []byte
 	entry []byte
@@ -48,76 +53,76 @@ type instance struct {
 	row      []byte
 }
 
-func newAlert(b *builder) (operator, error) {
-	p, width := b.op.Alert, len(b.out.schema)-len(plan.AlertColumns)
-	if width < 0 || width > len(b.in.schema) {
-		return nil, defect("operator %d has %d columns over an input of %d", b.index, len(b.out.schema), len(b.in.schema))
+func newAlert(b *operator.Builder) (operator.Operator, error) {
+	p, width := b.Op.Alert, len(b.Out.Schema)-len(plan.AlertColumns)
+	if width < 0 || width > len(b.In.Schema) {
+		return nil, operator.Defect("operator %d has %d columns over an input of %d", b.Index, len(b.Out.Schema), len(b.In.Schema))
 	}
-	for c, f := range b.out.schema {
+	for c, f := range b.Out.Schema {
 		if c >= width && f.Type != plan.AlertColumns[c-width].Type {
-			return nil, defect("operator %d has a column %q of type %s", b.index, f.Name, f.Type)
+			return nil, operator.Defect("operator %d has a column %q of type %s", b.Index, f.Name, f.Type)
 		}
-		if c < width && f.Type != b.in.schema[c].Type {
-			return nil, defect("operator %d declares column %d as %s, but its input is %s", b.index, c, f.Type, b.in.schema[c].Type)
+		if c < width && f.Type != b.In.Schema[c].Type {
+			return nil, operator.Defect("operator %d declares column %d as %s, but its input is %s", b.Index, c, f.Type, b.In.Schema[c].Type)
 		}
 	}
 	var labels record.Schema
 	for _, k := range p.Keys {
 		if k < 0 || k >= width {
-			return nil, defect("operator %d uses column %d as a label, but has only %d columns", b.index, k, width)
+			return nil, operator.Defect("operator %d uses column %d as a label, but has only %d columns", b.Index, k, width)
 		}
-		labels = append(labels, b.in.schema[k])
+		labels = append(labels, b.In.Schema[k])
 	}
 	for _, flag := range []int{p.On, p.Off} {
 		if flag != 0 {
-			if err := b.column(flag-1, record.Boolean); err != nil {
+			if err := b.CheckColumn(flag-1, record.Boolean); err != nil {
 				return nil, err
 			}
 		}
 	}
 	if p.For < 0 || p.Keep < 0 || p.Resolved < 0 {
-		return nil, defect("operator %d has a negative duration", b.index)
+		return nil, operator.Defect("operator %d has a negative duration", b.Index)
 	}
 	a := &alert{
-		Alert: p, index: b.index, cols: columnsOf(width), state: b.env.State, rows: newGathered(b.env.Room, b.in.schema, allNeeded(b.in.schema)),
-		table: newGroupTable(labels, false), wakes: newWaiting(b, 1), emitter: newEmitter(b.out),
+		Alert: p, index: b.Index, cols: batch.AllColumns(width), state: b.Env.State, rows: batch.NewBuffer(b.Env.Room, b.In.Schema, batch.AllNeeded(b.In.Schema)),
+		table: batch.NewGroupTable(labels, false), wakes: timeindex.NewQueue(b, 1), emitter: operator.NewEmitter(b.Out),
 	}
-	return a, a.wakes.findDue()
+	return a, a.wakes.Load()
 }
 
-func (a *alert) push(in *record.Delta) error { return a.rows.add(in) }
+func (a *alert) Push(in *record.Delta) error { return a.rows.Push(in) }
 
-func (a *alert) endTick(tick ids.Tick, _ Marks) error {
-	a.emitter.begin()
+func (a *alert) EndTick(tick ids.Tick, _ operator.Marks) error {
+	a.emitter.Begin()
 	// Rows come before time: an instance that leaves in the tick in which it would fire doesn't.
-	if a.rows.rows.N > 0 {
+	if a.rows.Rows.N > 0 {
 		if err := a.changed(int64(tick)); err != nil {
 			return err
 		}
 	}
-	for a.wakes.hasDue && a.wakes.due <= int64(tick) {
+	for a.wakes.HasDue() && a.wakes.Due() <= int64(tick) {
 		if err := a.wake(int64(tick)); err != nil {
 			return err
 		}
 	}
-	return a.emitter.finish()
+	return a.emitter.Finish()
 }
 
-// nextTick implements timed.
-func (a *alert) nextTick() (ids.Tick, bool) {
-	return ids.Tick(max(0, a.wakes.due)), a.wakes.hasDue
+// NextTick implements timed.
+func (a *alert) NextTick() (ids.Tick, bool) {
+	return ids.Tick(max(0, a.wakes.Due())), a.wakes.HasDue()
 }
 
 // changed handles the rows of the tick.
 func (a *alert) changed(tick int64) error {
-	in := &a.rows.rows
-	if err := a.slots.assign(a.table, in, a.Keys); err != nil {
+	in := &a.rows.Rows
+	if err := a.slots.Assign(a.table, in, a.Keys); err != nil {
 		return err
 	}
-	n := a.table.n
-	a.slots.sort(n)
+	n := a.table.Len()
+	a.slots.Sort(n)
 	for slot := range n {
-		rows := a.slots.rows(slot)
+		rows := a.slots.Rows(slot)
 		if len(rows) == 0 {
 			continue
 		}
@@ -129,10 +134,10 @@ func (a *alert) changed(tick int64) error {
 			return err
 		}
 	}
-	a.table.reset()
-	a.rows.reset()
-	a.slots.reset()
-	if cap(a.arena) > maxArena {
+	a.table.Reset()
+	a.rows.Reset()
+	a.slots.Reset()
+	if cap(a.arena) > batch.ArenaBytes {
 		a.arena = nil
 	}
 	return nil
@@ -141,7 +146,7 @@ func (a *alert) changed(tick int64) error {
 // net finds the row that the labels have at the end of the tick: -1, if there is none. Not ok: it is the one that was there.
 func (a *alert) net(rows []int32) (at int, ok bool) {
 	a.arena, a.nets = a.arena[:0], a.nets[:0]
-	in := &a.rows.rows
+	in := &a.rows.Rows
 next:
 	for _, i := range rows {
 		from := len(a.arena)
@@ -185,7 +190,7 @@ func (a *alert) instance(tick int64, rows []int32) error {
 	if !ok {
 		return nil
 	}
-	in := &a.rows.rows
+	in := &a.rows.Rows
 	on := at >= 0 && (a.On == 0 || flagOf(&in.Cols[a.On-1], at) == 1)
 	off := at < 0 || a.Off == 0 || flagOf(&in.Cols[a.Off-1], at) == 1
 	old, _, err := a.load()
@@ -202,7 +207,7 @@ func (a *alert) instance(tick int64, rows []int32) error {
 		if a.For == 0 {
 			next.fired = tick
 		} else {
-			next.wake = stepOf(tick + a.For)
+			next.wake = operator.CeilNow(tick + a.For)
 		}
 	case on && old.left != 0: // it came back before Keep was over
 		next.left, next.wake = 0, 0
@@ -226,7 +231,7 @@ func (a *alert) ceased(tick int64, old, next *instance) error {
 	case old.fired == 0:
 		return a.change(old, nil)
 	case a.Keep > 0:
-		next.left, next.wake = tick, stepOf(tick+a.Keep)
+		next.left, next.wake = tick, operator.CeilNow(tick+a.Keep)
 	default:
 		a.resolve(next, tick)
 	}
@@ -234,15 +239,15 @@ func (a *alert) ceased(tick int64, old, next *instance) error {
 }
 
 func (a *alert) resolve(i *instance, tick int64) {
-	i.left, i.resolved, i.wake = 0, tick, stepOf(tick+max(1, a.Resolved))
+	i.left, i.resolved, i.wake = 0, tick, operator.CeilNow(tick+max(1, a.Resolved))
 }
 
 // wake handles some of the instances whose time has come.
 func (a *alert) wake(now int64) error {
 	a.woken = a.woken[:0]
-	err := a.wakes.pop(now, func(key, _ []byte) (bool, error) {
-		a.woken = append(a.woken, bytes.Clone(key[timeKeyBytes:]))
-		return len(a.woken) < chunkRows, nil
+	err := a.wakes.Pop(now, func(key, _ []byte) (bool, error) {
+		a.woken = append(a.woken, bytes.Clone(key[timeindex.KeyBytes:]))
+		return len(a.woken) < batch.ChunkRows, nil
 	})
 	if err != nil {
 		return err
@@ -254,7 +259,7 @@ func (a *alert) wake(now int64) error {
 			return err
 		}
 		if !ok || old.wake == 0 {
-			return corrupted("operator %d has a timer for an alert instance that does not exist", a.index)
+			return opstate.Corrupted("operator %d has a timer for an alert instance that does not exist", a.index)
 		}
 		next, tick := old, old.wake
 		next.wake, old.wake = 0, 0 // its entry is gone
@@ -294,7 +299,7 @@ func (a *alert) change(old, next *instance) error {
 		if err := a.state.Set(a.wakeKey(next.wake), nil); err != nil {
 			return err
 		}
-		a.wakes.note(next.wake)
+		a.wakes.Note(next.wake)
 	}
 	a.entry = next.append(a.entry[:0])
 	if err := a.state.Set(a.key, a.entry); err != nil {
@@ -307,8 +312,8 @@ func (a *alert) change(old, next *instance) error {
 }
 
 func (a *alert) wakeKey(tick int64) []byte {
-	a.wakes.key = append(a.wakes.timeKey(a.wakes.key[:0], tick), a.key[2:]...)
-	return a.wakes.key
+	a.wakeBuf = append(a.wakes.AppendKey(a.wakeBuf[:0], tick), a.key[2:]...)
+	return a.wakeBuf
 }
 
 // looksLike tells whether both are the same row of the output.
@@ -317,7 +322,7 @@ func (i *instance) looksLike(j *instance) bool {
 }
 
 func (a *alert) emit(i *instance, weight int64) error {
-	out := a.emitter.rows
+	out := a.emitter.Rows()
 	if err := record.DecodeRow(i.row, out, a.cols); err != nil {
 		return err
 	}
@@ -337,7 +342,7 @@ func (a *alert) emit(i *instance, weight int64) error {
 			more[1+c].AppendInt(at)
 		}
 	}
-	return a.emitter.wrote(weight)
+	return a.emitter.EndRow(weight)
 }
 
 // load reads the instance at a.key.
@@ -350,7 +355,7 @@ func (a *alert) load() (instance, bool, error) {
 	for _, at := range i.times() {
 		n, size := binary.Uvarint(v)
 		if size <= 0 || n > math.MaxInt64 {
-			return i, false, corrupted("an instance of an alert of operator %d cannot be decoded", a.index)
+			return i, false, opstate.Corrupted("an instance of an alert of operator %d cannot be decoded", a.index)
 		}
 		*at, v = int64(n), v[size:]
 	}

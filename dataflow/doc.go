@@ -1,19 +1,16 @@
-// Package dataflow runs the stages of a plan over deltas: operators over Z-sets by column, windows and
-// aggregates. Expressions are in package expr.
+// Package dataflow compiles the stages of a plan into fragments and runs them over deltas.
 //
-// A Fragment is one stage in one partition. Its caller pushes the rows of a tick into the leaves and ends the tick;
-// out comes the stage's net change of that tick. The sum of what came out of all ticks up to k is the stage's result
-// over the sum of what went in up to k: whatever the order of the rows within a tick, however history was cut into
-// ticks, and whether or not the fragment was made anew over the same State in between. Nothing here does I/O, reads
-// a clock, starts a goroutine, or depends on a map's order.
+// A Fragment is one stage in one partition. Its caller pushes the rows of a tick into the leaves and ends the tick, which
+// returns the stage's net change. The sum of the outputs up to tick k is the stage's result over the sum of the inputs up
+// to k. It does not depend on the order of the rows, on their division into ticks, or on restarts over the same state. An
+// operator must never do I/O, read a clock, start a goroutine, or depend on a map's order.
 //
-// Rows are handled by column, in slices of at most chunkRows rows, so that what an expression keeps for itself stays
-// in the processor's cache and doesn't grow with the tick. Columns that an operator only passes on are not copied.
-// What must see the whole tick (aggregates, rows that have to be consolidated) is kept in hash tables that are used
-// again in the next tick and give their memory back after an unusually large one.
+// Package operator defines the interface between a fragment and its operators. The large families of operators have their
+// own packages, which DESIGN.md lists. This package contains the small operators, and recursion, which runs nested
+// fragments.
 //
-// Values that SQL calls equal may look different: 1.0 and 1.00, 0 and -0, 1 day and 24 hours. As a group's key they
-// are one, and stand in one form: NUMERIC and numbers in JSONB without trailing zeros, no negative zero, intervals
-// with as many whole months of 30 days and whole days of 24 hours as fit. Which of them came first would be an
-// accident. Min and max choose by value, then by the form itself.
+// Values that are equal in SQL may have different representations: 1.0 and 1.00, 0 and -0, 1 day and 24 hours. A group's
+// key has the canonical one, because the order of arrival must not matter: numbers without trailing zeros, no negative
+// zero, and intervals with as many months of 30 days and days of 24 hours as fit. min and max compare by value, and then by
+// representation.
 package dataflow

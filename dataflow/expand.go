@@ -3,6 +3,7 @@ package dataflow
 import (
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -16,7 +17,7 @@ type expand struct {
 	sets  []expandSet
 	nulls []record.Column // a column of NULLs for each key
 	keys  []int
-	out   *link
+	out   *operator.Link
 	rows  record.Delta
 	bits  record.Column
 }
@@ -27,24 +28,24 @@ type expandSet struct {
 	id   int64
 }
 
-func newExpand(b *builder) (operator, error) {
-	p := b.op.Expand
-	if err := b.sameSchema(1); err != nil {
+func newExpand(b *operator.Builder) (operator.Operator, error) {
+	p := b.Op.Expand
+	if err := b.CheckSchema(1); err != nil {
 		return nil, err
 	}
-	n := len(b.in.schema)
-	if t := b.out.schema[n].Type; t != record.BigInt {
-		return nil, defect("operator %d writes the grouping column as %s", b.index, t)
+	n := len(b.In.Schema)
+	if t := b.Out.Schema[n].Type; t != record.BigInt {
+		return nil, operator.Defect("operator %d writes the grouping column as %s", b.Index, t)
 	}
 	if len(p.Keys) > 31 || len(p.Sets) == 0 || len(p.Sets) > maxGroupingSets {
-		return nil, defect("operator %d expands %d columns to %d sets; at most 31 and 1 to %d", b.index, len(p.Keys), len(p.Sets), maxGroupingSets)
+		return nil, operator.Defect("operator %d expands %d columns to %d sets; at most 31 and 1 to %d", b.Index, len(p.Keys), len(p.Sets), maxGroupingSets)
 	}
-	e := &expand{keys: p.Keys, out: b.out, bits: record.NewColumn(record.BigInt, 0)}
+	e := &expand{keys: p.Keys, out: b.Out, bits: record.NewColumn(record.BigInt, 0)}
 	for _, k := range p.Keys {
-		if err := b.column(k, record.Unknown); err != nil {
+		if err := b.CheckColumn(k, record.Unknown); err != nil {
 			return nil, err
 		}
-		e.nulls = append(e.nulls, record.NewColumn(b.in.schema[k].Type, 0))
+		e.nulls = append(e.nulls, record.NewColumn(b.In.Schema[k].Type, 0))
 	}
 	seen := map[int64]int64{}
 	for _, set := range p.Sets {
@@ -57,7 +58,7 @@ func newExpand(b *builder) (operator, error) {
 		}
 		for _, k := range set {
 			if k < 0 || k >= len(p.Keys) {
-				return nil, defect("operator %d has key %d of %d in a set", b.index, k, len(p.Keys))
+				return nil, operator.Defect("operator %d has key %d of %d in a set", b.Index, k, len(p.Keys))
 			}
 		}
 		// GROUPING SETS may name one set twice. Its rows are groups of their own, so the number of the repeat goes above the bits that GROUPING() shows.
@@ -67,13 +68,13 @@ func newExpand(b *builder) (operator, error) {
 		e.sets = append(e.sets, s)
 	}
 	// Copies of a row differ in the grouping column. The input stays distinct with it as long as no column that tells rows apart becomes NULL.
-	if b.in.distinct != nil && !slices.ContainsFunc(p.Keys, func(k int) bool { return slices.Contains(b.in.distinct, k) }) {
-		b.out.distinct = append(slices.Clone(b.in.distinct), n)
+	if b.In.Distinct != nil && !slices.ContainsFunc(p.Keys, func(k int) bool { return slices.Contains(b.In.Distinct, k) }) {
+		b.Out.Distinct = append(slices.Clone(b.In.Distinct), n)
 	}
 	return e, nil
 }
 
-func (e *expand) push(in *record.Delta) error {
+func (e *expand) Push(in *record.Delta) error {
 	for k := range e.nulls {
 		for e.nulls[k].N < in.N {
 			e.nulls[k].AppendNull()
@@ -89,14 +90,14 @@ func (e *expand) push(in *record.Delta) error {
 		e.bits.N = in.N
 		e.rows.Cols = append(e.rows.Cols, e.bits)
 		e.rows.N, e.rows.Weights = in.N, in.Weights
-		if err := e.out.emit(&e.rows); err != nil {
+		if err := e.out.Emit(&e.rows); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (e *expand) endTick(ids.Tick, Marks) error {
+func (e *expand) EndTick(ids.Tick, operator.Marks) error {
 	e.rows.Cols = e.rows.Cols[:0]
 	return nil
 }

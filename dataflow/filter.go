@@ -2,37 +2,39 @@ package dataflow
 
 import (
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
 
 // filter passes the rows for which its predicate is true.
 type filter struct {
-	pred expr.Expression
-	in   *link
-	out  *link
-	errs *expr.Faults
-	is   expr.Vector // of pred
+	pred kernel.Expression
+	in   *operator.Link
+	out  *operator.Link
+	errs *kernel.Faults
+	is   kernel.Vector // of pred
 	rows []int32
 	kept record.Delta
 }
 
-func newFilter(b *builder) (operator, error) {
-	if err := b.sameSchema(0); err != nil {
+func newFilter(b *operator.Builder) (operator.Operator, error) {
+	if err := b.CheckSchema(0); err != nil {
 		return nil, err
 	}
-	pred, err := expr.Compile(&b.op.Filter.Pred, b.in.schema, b.env.statement(), b.errs)
+	pred, err := expr.Compile(&b.Op.Filter.Pred, b.In.Schema, b.Env.Statement(), b.Faults)
 	if err != nil {
 		return nil, err
 	}
 	if pred.Typ() != record.Boolean {
-		return nil, defect("operator %d has a filter of type %s instead of boolean", b.index, pred.Typ())
+		return nil, operator.Defect("operator %d has a filter of type %s instead of boolean", b.Index, pred.Typ())
 	}
-	b.out.distinct, b.out.ordered = b.in.distinct, b.in.ordered
-	return &filter{pred: pred, in: b.in, out: b.out, errs: b.errs}, nil
+	b.Out.Distinct, b.Out.Ordered = b.In.Distinct, b.In.Ordered
+	return &filter{pred: pred, in: b.In, out: b.Out, errs: b.Faults}, nil
 }
 
-func (f *filter) push(in *record.Delta) error { return f.errs.InParts(f, in, f.in.need) }
+func (f *filter) Push(in *record.Delta) error { return f.errs.InParts(f, in, f.in.Need) }
 
 func (f *filter) Evaluate(in *record.Delta) { f.is = f.pred.Eval(in) }
 
@@ -42,14 +44,14 @@ func (f *filter) Pass(in *record.Delta) error {
 		if !v.IsTrue(0) {
 			return nil
 		}
-		return f.out.emit(in)
+		return f.out.Emit(in)
 	}
 	f.rows = v.TrueRows(f.rows[:0])
 	if len(f.rows) == in.N {
-		return f.out.emit(in)
+		return f.out.Emit(in)
 	}
-	f.kept.Gather(in, f.rows, f.out.need)
-	return f.out.emit(&f.kept)
+	f.kept.Gather(in, f.rows, f.out.Need)
+	return f.out.Emit(&f.kept)
 }
 
 func (f *filter) Trim() {
@@ -59,7 +61,7 @@ func (f *filter) Trim() {
 	}
 }
 
-func (f *filter) endTick(ids.Tick, Marks) error {
+func (f *filter) EndTick(ids.Tick, operator.Marks) error {
 	f.Trim()
 	return nil
 }

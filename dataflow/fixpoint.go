@@ -3,7 +3,10 @@ package dataflow
 import (
 	"slices"
 
-	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -18,11 +21,11 @@ import (
 // State: (op, fixpointStep) is the prefix of the step's state. The other spaces belong to setSolver.
 type fixpoint struct {
 	ops    []plan.Op
-	inputs []*gathered
+	inputs []*batch.Buffer
 	step   *Fragment
 	solver solver
-	out    *emitter
-	errs   *expr.Faults
+	out    *operator.Emitter
+	errs   *kernel.Faults
 	cols   []int         // of the result
 	rows   *record.Delta // changes for the step's next round: the result's columns, then the rank
 }
@@ -47,23 +50,23 @@ type solver interface {
 // rowOverheadBytes is about what a solver needs for each row that a tick touches, besides the row's bytes.
 const rowOverheadBytes = 160
 
-func newFixpoint(b *builder) (operator, error) {
-	p, schema := b.op.Recursive, b.out.schema
+func newFixpoint(b *operator.Builder) (operator.Operator, error) {
+	p, schema := b.Op.Recursive, b.Out.Schema
 	ranked := append(slices.Clone(schema), record.Field{Type: record.BigInt})
-	if len(p.Ops) == 0 || !sameTypes(b.ins[0].schema, schema) || !sameTypes(p.Ops[len(p.Ops)-1].Schema, ranked) {
-		return nil, defect("operator %d is recursive, and its terms do not have its columns", b.index)
+	if len(p.Ops) == 0 || !operator.SameTypes(b.Inputs[0].Schema, schema) || !operator.SameTypes(p.Ops[len(p.Ops)-1].Schema, ranked) {
+		return nil, operator.Defect("operator %d is recursive, and its terms do not have its columns", b.Index)
 	}
-	f := &fixpoint{ops: p.Ops, out: newEmitter(b.out), errs: b.errs, cols: columnsOf(len(schema)), rows: record.NewDelta(ranked, 0)}
-	for _, in := range b.ins {
-		f.inputs = append(f.inputs, newGathered(b.env.Room, in.schema, allNeeded(in.schema)))
+	f := &fixpoint{ops: p.Ops, out: operator.NewEmitter(b.Out), errs: b.Faults, cols: batch.AllColumns(len(schema)), rows: record.NewDelta(ranked, 0)}
+	for _, in := range b.Inputs {
+		f.inputs = append(f.inputs, batch.NewBuffer(b.Env.Room, in.Schema, batch.AllNeeded(in.Schema)))
 	}
 	for _, op := range p.Ops {
 		if op.Input != nil && (op.Input.Stage < 0 || op.Input.Stage >= len(f.inputs)) {
-			return nil, defect("the recursive term of operator %d reads input %d of %d", b.index, op.Input.Stage, len(f.inputs))
+			return nil, operator.Defect("the recursive term of operator %d reads input %d of %d", b.Index, op.Input.Stage, len(f.inputs))
 		}
 	}
 	var err error
-	if f.step, err = New(p.Ops, nestedEnv(b.env, &prefixState{state: b.env.State, prefix: []byte{b.index, fixpointStep}})); err != nil {
+	if f.step, err = New(p.Ops, operator.NestedEnv(b.Env, opstate.WithPrefix(b.Env.State, []byte{b.Index, fixpointStep}))); err != nil {
 		return nil, err
 	}
 	if p.All {
@@ -74,15 +77,15 @@ func newFixpoint(b *builder) (operator, error) {
 	return f, err
 }
 
-func (f *fixpoint) port(i int) port { return gatherPort{f.inputs[i]} }
+func (f *fixpoint) Port(i int) operator.Port { return f.inputs[i] }
 
-func (f *fixpoint) push(*record.Delta) error { return defect("a recursion has ports") }
+func (f *fixpoint) Push(*record.Delta) error { return operator.Defect("a recursion has ports") }
 
-func (f *fixpoint) endTick(tick ids.Tick, _ Marks) error {
-	if !slices.ContainsFunc(f.inputs, func(g *gathered) bool { return g.rows.N > 0 }) {
+func (f *fixpoint) EndTick(tick ids.Tick, _ operator.Marks) error {
+	if !slices.ContainsFunc(f.inputs, func(g *batch.Buffer) bool { return g.Rows.N > 0 }) {
 		return nil
 	}
-	base := &f.inputs[0].rows
+	base := &f.inputs[0].Rows
 	for i := range base.N {
 		if err := f.solver.derive(base, i, 0); err != nil {
 			return err
@@ -98,17 +101,17 @@ func (f *fixpoint) endTick(tick ids.Tick, _ Marks) error {
 		}
 	}
 	for _, g := range f.inputs {
-		g.reset()
+		g.Reset()
 	}
 	for c := range f.rows.Cols {
 		f.rows.Cols[c].Trim()
 	}
 	f.step.Release()
-	adoptCounts(f.errs, f.step)
+	operator.AdoptCounts(f.errs, f.step.TakeCounts())
 	if err := f.solver.finish(); err != nil {
 		return err
 	}
-	return f.out.finish()
+	return f.out.Finish()
 }
 
 // runStep runs one round of the recursive term and passes its derivations to the solver.
@@ -120,13 +123,13 @@ func (f *fixpoint) runStep(tick ids.Tick, withInputs bool) error {
 		case in.Stage == 0:
 			err = f.step.Push(i, f.rows)
 		case withInputs:
-			err = f.step.Push(i, &f.inputs[in.Stage].rows)
+			err = f.step.Push(i, &f.inputs[in.Stage].Rows)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	derived, err := f.step.EndTick(tick, NoMarks)
+	derived, err := f.step.EndTick(tick, operator.NoMarks)
 	if err != nil {
 		return err
 	}
@@ -152,14 +155,16 @@ func (f *fixpoint) feed(row []byte, rank, weight int64) error {
 
 // emit writes an encoded row to the operator's output.
 func (f *fixpoint) emit(row []byte, weight int64) error {
-	if err := record.DecodeRow(row, f.out.rows, f.cols); err != nil {
+	if err := record.DecodeRow(row, f.out.Rows(), f.cols); err != nil {
 		return err
 	}
-	return f.out.wrote(weight)
+	return f.out.EndRow(weight)
 }
 
 // touch accounts for a row that the solver holds until the end of the tick.
-func (f *fixpoint) touch(bytes int) error { return f.out.out.hold(int64(bytes + rowOverheadBytes)) }
+func (f *fixpoint) touch(bytes int) error {
+	return f.out.Link().Reserve(int64(bytes + rowOverheadBytes))
+}
 
 func errEndlessRecursion() error {
 	return fault.SQL(fault.TooLarge, "54000", "WITH RECURSIVE did not finish after %d iterations; add a termination condition, or use UNION if the data has cycles", plan.MaxRounds)

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -21,7 +23,7 @@ import (
 // State: (op, fixpointRank) is the last rank. (op, fixpointRows, ordered encoding of the row) is a derivedRow.
 type setSolver struct {
 	of     *fixpoint
-	state  State
+	state  opstate.State
 	index  byte
 	rank   int64
 	rounds int // that inserted rows in this tick
@@ -52,20 +54,20 @@ type derivedForm struct {
 	count int64
 }
 
-func newSetSolver(b *builder, of *fixpoint) (*setSolver, error) {
-	s := &setSolver{of: of, state: b.env.State, index: b.index, byKey: map[string]*derivedRow{}}
+func newSetSolver(b *operator.Builder, of *fixpoint) (*setSolver, error) {
+	s := &setSolver{of: of, state: b.Env.State, index: b.Index, byKey: map[string]*derivedRow{}}
 	value, ok, err := s.state.Get([]byte{s.index, fixpointRank})
 	if err != nil || !ok {
 		return s, err
 	}
-	if s.rank, _, ok = readInt(value); !ok {
+	if s.rank, _, ok = opstate.ReadInt(value); !ok {
 		return nil, s.corrupted()
 	}
 	return s, nil
 }
 
 func (s *setSolver) corrupted() error {
-	return corrupted("the state of recursive operator %d cannot be decoded", s.index)
+	return opstate.Corrupted("the state of recursive operator %d cannot be decoded", s.index)
 }
 
 func (s *setSolver) derive(d *record.Delta, i int, rank int64) error {
@@ -120,16 +122,16 @@ func (s *setSolver) load(key []byte) (*derivedRow, error) {
 
 func (r *derivedRow) decode(src []byte) (ok bool) {
 	for _, to := range []*int64{&r.rank, &r.support} {
-		if *to, src, ok = readInt(src); !ok {
+		if *to, src, ok = opstate.ReadInt(src); !ok {
 			return false
 		}
 	}
 	for len(src) > 0 {
 		var f derivedForm
-		if f.count, src, ok = readInt(src); !ok {
+		if f.count, src, ok = opstate.ReadInt(src); !ok {
 			return false
 		}
-		if f.row, src, ok = readBytes(src); !ok {
+		if f.row, src, ok = opstate.ReadBytes(src); !ok {
 			return false
 		}
 		r.forms = append(r.forms, f)

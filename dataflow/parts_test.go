@@ -1,4 +1,4 @@
-package dataflow
+package dataflow_test
 
 import (
 	"errors"
@@ -7,7 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/flowtest"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -25,35 +29,35 @@ func TestLargeResults(t *testing.T) {
 	call := func(fn string, typ record.Type, args ...plan.Expr) plan.Expr {
 		return plan.Expr{Kind: plan.ExprCall, Type: typ, Func: fn, Args: args}
 	}
-	known := call("gt", record.Boolean, col(s, 0), number(-1))
+	known := call("gt", record.Boolean, flowtest.Col(s, 0), number(-1))
 	row := strings.Repeat("x", 100)
 	for name, test := range map[string]struct {
 		value plan.Expr
 		size  int64
 	}{
-		"of a call":  {call("repeat", record.Text, col(s, 1), number(300)), 30_000},
+		"of a call":  {call("repeat", record.Text, flowtest.Col(s, 1), number(300)), 30_000},
 		"a constant": {text(30_000), 30_000},
 		"of CASE":    {plan.Expr{Kind: plan.ExprCase, Type: record.Text, Args: []plan.Expr{known, text(30_000), text(0)}}, 30_000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			length := record.Schema{s[0], {Name: "n", Type: record.BigInt}}
 			ops := []plan.Op{
-				scanOp(s),
-				{Kind: plan.OpProject, Inputs: []int{0}, Schema: s, Project: &plan.Project{Exprs: []plan.Expr{col(s, 0), test.value}}},
-				{Kind: plan.OpProject, Inputs: []int{1}, Schema: length, Project: &plan.Project{Exprs: []plan.Expr{col(s, 0), call("length", record.BigInt, col(s, 1))}}},
+				flowtest.ScanOp(s),
+				{Kind: plan.OpProject, Inputs: []int{0}, Schema: s, Project: &plan.Project{Exprs: []plan.Expr{flowtest.Col(s, 0), test.value}}},
+				{Kind: plan.OpProject, Inputs: []int{1}, Schema: length, Project: &plan.Project{Exprs: []plan.Expr{flowtest.Col(s, 0), call("length", record.BigInt, flowtest.Col(s, 1))}}},
 			}
-			f := mustNew(t, ops, Env{Mode: expr.AdHoc})
+			f := flowtest.New(t, ops, operator.Env{Mode: kernel.AdHoc})
 			in := record.NewDelta(s, 0)
-			for i := range chunkRows {
+			for i := range batch.ChunkRows {
 				in.Cols[0].AppendInt(int64(i))
 				in.Cols[1].AppendString(row)
 				in.N++
 			}
-			mustPush(t, f, 0, in)
-			if n := len(f.ops[1].(*project).rows.Cols[1].Bytes); n > expr.MaxPartBytes/2 {
+			flowtest.Push(t, f, 0, in)
+			if n := len(f.Projected(1).Cols[1].Bytes); n > kernel.MaxPartBytes/2 {
 				t.Errorf("%d bytes were together", n)
 			}
-			out := mustEnd(t, f, ids.Tick(1), NoWatermark)
+			out := flowtest.EndTick(t, f, ids.Tick(1), operator.NoWatermark)
 			seen := map[int64]bool{}
 			for i := range out.N {
 				seen[out.Cols[0].Ints[i]] = true
@@ -61,10 +65,10 @@ func TestLargeResults(t *testing.T) {
 					t.Fatalf("row %d has %d bytes", i, n)
 				}
 			}
-			if out.N != chunkRows || len(seen) != chunkRows {
+			if out.N != batch.ChunkRows || len(seen) != batch.ChunkRows {
 				t.Errorf("%d rows, %d different ones", out.N, len(seen))
 			}
-			if held := f.errs.HeldBytes(); held != 0 {
+			if held := f.HeldBytes(); held != 0 {
 				t.Errorf("%d bytes are held after the tick", held)
 			}
 		})
@@ -74,11 +78,11 @@ func TestLargeResults(t *testing.T) {
 // TestLargeRow: what one row makes has a bound, too.
 func TestLargeRow(t *testing.T) {
 	s := record.Schema{{Name: "v", Type: record.Text}}
-	twice := col(s, 0)
+	twice := flowtest.Col(s, 0)
 	for range 10 {
 		twice = plan.Expr{Kind: plan.ExprCall, Type: record.Text, Func: "concat_op", Args: []plan.Expr{twice, twice}}
 	}
-	f := mustNew(t, []plan.Op{scanOp(s), {Kind: plan.OpProject, Inputs: []int{0}, Schema: s, Project: &plan.Project{Exprs: []plan.Expr{twice}}}}, Env{Mode: expr.AdHoc})
+	f := flowtest.New(t, []plan.Op{flowtest.ScanOp(s), {Kind: plan.OpProject, Inputs: []int{0}, Schema: s, Project: &plan.Project{Exprs: []plan.Expr{twice}}}}, operator.Env{Mode: kernel.AdHoc})
 	in := record.NewDelta(s, 0)
 	in.Cols[0].AppendString(strings.Repeat("x", 1<<16))
 	in.N++
@@ -89,7 +93,7 @@ func TestLargeRow(t *testing.T) {
 
 type portFunc func(*record.Delta) error
 
-func (f portFunc) push(in *record.Delta) error { return f(in) }
+func (f portFunc) Push(in *record.Delta) error { return f(in) }
 
 // TestLargePairs: a large row that joins many others is copied for a few of them at a time.
 func TestLargePairs(t *testing.T) {
@@ -98,14 +102,14 @@ func TestLargePairs(t *testing.T) {
 	both := append(s[:2:2], record.Field{Name: "rk", Type: record.BigInt}, record.Field{Name: "rv", Type: record.Text})
 	length := record.Schema{{Name: "n", Type: record.BigInt}}
 	most, rows := 0, 0
-	f := mustNew(t, []plan.Op{
-		scanOp(s), scanOp(s),
+	f := flowtest.New(t, []plan.Op{
+		flowtest.ScanOp(s), flowtest.ScanOp(s),
 		{Kind: plan.OpJoin, Inputs: []int{0, 1}, Schema: both, Join: &plan.Join{Kind: plan.JoinInner, LeftKeys: []int{0}, RightKeys: []int{0}}},
 		{Kind: plan.OpProject, Inputs: []int{2}, Schema: length, Project: &plan.Project{Exprs: []plan.Expr{
-			{Kind: plan.ExprCall, Type: record.BigInt, Func: "length", Args: []plan.Expr{col(both, 3)}},
+			{Kind: plan.ExprCall, Type: record.BigInt, Func: "length", Args: []plan.Expr{flowtest.Col(both, 3)}},
 		}}},
-	}, Env{})
-	f.links[2].to = append(f.links[2].to, portFunc(func(d *record.Delta) error {
+	}, operator.Env{})
+	f.Link(2).Connect(portFunc(func(d *record.Delta) error {
 		most, rows = max(most, len(d.Cols[3].Bytes)), rows+d.N
 		return nil
 	}))
@@ -116,12 +120,12 @@ func TestLargePairs(t *testing.T) {
 			in.Cols[1].AppendString(v)
 			in.N++
 		}
-		mustPush(t, f, side, in)
+		flowtest.Push(t, f, side, in)
 	}
-	if out := mustEnd(t, f, ids.Tick(1), NoWatermark); out.N != 1 || out.Weights[0] != pairs || out.Cols[0].Ints[0] != size {
+	if out := flowtest.EndTick(t, f, ids.Tick(1), operator.NoWatermark); out.N != 1 || out.Weights[0] != pairs || out.Cols[0].Ints[0] != size {
 		t.Errorf("%d rows", out.N)
 	}
-	if rows != pairs || most > expr.MaxPartBytes {
+	if rows != pairs || most > kernel.MaxPartBytes {
 		t.Errorf("%d pairs, %d bytes were together", rows, most)
 	}
 }
@@ -155,13 +159,13 @@ func TestLargeRepeats(t *testing.T) {
 	} {
 		c.op.Inputs = []int{0}
 		most, got := 0, 0
-		f := mustNew(t, []plan.Op{scanOp(s), c.op}, Env{Mode: expr.AdHoc})
-		f.links[1].to = []port{portFunc(func(d *record.Delta) error {
+		f := flowtest.New(t, []plan.Op{flowtest.ScanOp(s), c.op}, operator.Env{Mode: kernel.AdHoc})
+		f.Link(1).Readers()[0] = portFunc(func(d *record.Delta) error {
 			most, got = max(most, len(d.Cols[0].Bytes)), got+d.N
 			return nil
-		})}
-		mustPush(t, f, 0, input(c.in, c.in))
-		if mustEnd(t, f, 1, NoWatermark); got != rows || most > chunkBytes {
+		})
+		flowtest.Push(t, f, 0, input(c.in, c.in))
+		if flowtest.EndTick(t, f, 1, operator.NoWatermark); got != rows || most > batch.ChunkBytes {
 			t.Errorf("%s: %d rows, %d bytes were together", c.op.Kind, got, most)
 		}
 	}
@@ -169,14 +173,14 @@ func TestLargeRepeats(t *testing.T) {
 	first := plan.WindowFunc{Name: "first_value", Args: []int{0}, Type: record.Text, Frame: plan.Frame{Start: plan.FrameBound{Unbounded: true}}}
 	window := plan.Op{Kind: plan.OpWindow, Inputs: []int{0}, Schema: with(record.Text), Window: &plan.Window{Order: []plan.SortKey{{Col: 1}}, Funcs: []plan.WindowFunc{first}}}
 	held := int64(0)
-	f := mustNew(t, []plan.Op{scanOp(s), window}, Env{Mode: expr.AdHoc, Watch: func(more int64) error {
-		if held += more; held > 2*chunkBytes {
-			return errTooMuch
+	f := flowtest.New(t, []plan.Op{flowtest.ScanOp(s), window}, operator.Env{Mode: kernel.AdHoc, Watch: func(more int64) error {
+		if held += more; held > 2*batch.ChunkBytes {
+			return errOverLimit
 		}
 		return nil
 	}})
-	mustPush(t, f, 0, input(rows, 1))
-	if _, err := f.EndTick(1, NoMarks); !errors.Is(err, errTooMuch) || held > 4*chunkBytes {
+	flowtest.Push(t, f, 0, input(rows, 1))
+	if _, err := f.EndTick(1, operator.NoMarks); !errors.Is(err, errOverLimit) || held > 4*batch.ChunkBytes {
 		t.Errorf("%d bytes were made before the error %v", held, err)
 	}
 }
@@ -186,16 +190,18 @@ func TestManyElements(t *testing.T) {
 	s := record.Schema{{Name: "a", Type: record.BigInt}}
 	out := append(s[:1:1], record.Field{Name: "e", Type: record.BigInt})
 	const all = expr.MaxElements + 10
-	for mode, want := range map[expr.Mode]uint64{expr.Live: expr.MaxElements, expr.AdHoc: all} {
-		f := mustNew(t, []plan.Op{scanOp(s), {Kind: plan.OpUnnest, Inputs: []int{0}, Schema: out, Unnest: &plan.Unnest{Func: "generate_series", Args: []plan.Expr{
-			col(s, 0), constant64(all),
-		}}}}, Env{Mode: mode, AppendOnly: true})
+	for mode, want := range map[kernel.Mode]uint64{kernel.Live: expr.MaxElements, kernel.AdHoc: all} {
+		f := flowtest.New(t, []plan.Op{flowtest.ScanOp(s), {Kind: plan.OpUnnest, Inputs: []int{0}, Schema: out, Unnest: &plan.Unnest{Func: "generate_series", Args: []plan.Expr{
+			flowtest.Col(s, 0), constant64(all),
+		}}}}, operator.Env{Mode: mode, AppendOnly: true})
 		in := record.NewDelta(s, 1)
 		in.Cols[0].AppendInt(1)
 		in.N = 1
-		mustPush(t, f, 0, in)
-		if rows, errors := f.OpRows(nil)[1], f.Counts().Errors; rows != want || (errors > 0) != (mode == expr.Live) {
+		flowtest.Push(t, f, 0, in)
+		if rows, errors := f.OpRows(nil)[1], f.Counts().Errors; rows != want || (errors > 0) != (mode == kernel.Live) {
 			t.Errorf("mode %v: %d elements, %d errors", mode, rows, errors)
 		}
 	}
 }
+
+var errOverLimit = errors.New("over the memory limit")

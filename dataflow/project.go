@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -12,33 +14,33 @@ import (
 // project computes one column per expression.
 type project struct {
 	exprs *expr.Projection
-	in    *link
-	out   *link
-	errs  *expr.Faults
+	in    *operator.Link
+	out   *operator.Link
+	errs  *kernel.Faults
 	rows  record.Delta
 }
 
-func newProject(b *builder) (operator, error) {
-	exprs := b.op.Project.Exprs
-	if len(exprs) != len(b.out.schema) {
-		return nil, defect("operator %d has %d expressions for %d columns", b.index, len(exprs), len(b.out.schema))
+func newProject(b *operator.Builder) (operator.Operator, error) {
+	exprs := b.Op.Project.Exprs
+	if len(exprs) != len(b.Out.Schema) {
+		return nil, operator.Defect("operator %d has %d expressions for %d columns", b.Index, len(exprs), len(b.Out.Schema))
 	}
-	p := &project{in: b.in, out: b.out, errs: b.errs}
+	p := &project{in: b.In, out: b.Out, errs: b.Faults}
 	p.rows.Cols = make([]record.Column, len(exprs))
-	var list []expr.Expression
+	var list []kernel.Expression
 	for i := range exprs {
-		e, err := expr.Compile(&exprs[i], b.in.schema, b.env.statement(), b.errs)
+		e, err := expr.Compile(&exprs[i], b.In.Schema, b.Env.Statement(), b.Faults)
 		if err != nil {
 			return nil, err
 		}
-		if e.Typ() != b.out.schema[i].Type {
-			return nil, defect("operator %d computes column %d (%s) as %s", b.index, i, b.out.schema[i].Type, e.Typ())
+		if e.Typ() != b.Out.Schema[i].Type {
+			return nil, operator.Defect("operator %d computes column %d (%s) as %s", b.Index, i, b.Out.Schema[i].Type, e.Typ())
 		}
 		list = append(list, e)
 	}
-	p.exprs = expr.NewProjection(list, b.errs)
-	b.out.ordered = b.in.ordered
-	b.out.distinct = projected(b.in.distinct, exprs)
+	p.exprs = expr.NewProjection(list, b.Faults)
+	b.Out.Ordered = b.In.Ordered
+	b.Out.Distinct = projected(b.In.Distinct, exprs)
 	return p, nil
 }
 
@@ -58,21 +60,21 @@ func projected(distinct []int, exprs []plan.Expr) []int {
 	return out
 }
 
-func (p *project) push(in *record.Delta) error { return p.errs.InParts(p, in, p.in.need) }
+func (p *project) Push(in *record.Delta) error { return p.errs.InParts(p, in, p.in.Need) }
 
 func (p *project) Evaluate(in *record.Delta) {
 	p.exprs.Eval(in, p.rows.Cols)
 	p.rows.N, p.rows.Weights = in.N, in.Weights
 }
 
-func (p *project) Pass(*record.Delta) error { return p.out.emit(&p.rows) }
+func (p *project) Pass(*record.Delta) error { return p.out.Emit(&p.rows) }
 
 func (p *project) Trim() {
 	p.exprs.Trim()
 	clear(p.rows.Cols)
 }
 
-func (p *project) endTick(ids.Tick, Marks) error {
+func (p *project) EndTick(ids.Tick, operator.Marks) error {
 	p.Trim()
 	return nil
 }

@@ -5,6 +5,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/timeindex"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -18,11 +21,11 @@ import (
 type reached struct {
 	time       int
 	appendOnly bool
-	out        *link
-	tick       *gathered
+	out        *operator.Link
+	tick       *batch.Buffer
 	now        int64 // of the tick that is being ended
-	rows       heldRows
-	blocks     heldBlocks
+	rows       timeindex.Rows
+	blocks     timeindex.Blocks
 	later      []int32      // rows of the tick whose time is still to come
 	step       record.Delta // those of one step
 	part       record.Delta
@@ -31,70 +34,67 @@ type reached struct {
 	weights    []int64
 }
 
-func newReached(b *builder) (operator, error) {
-	if err := b.sameSchema(1); err != nil {
+func newReached(b *operator.Builder) (operator.Operator, error) {
+	if err := b.CheckSchema(1); err != nil {
 		return nil, err
 	}
-	if err := b.column(b.op.Reached.Time, record.TimestampTZ); err != nil {
+	if err := b.CheckColumn(b.Op.Reached.Time, record.TimestampTZ); err != nil {
 		return nil, err
 	}
-	if flag := b.out.schema[len(b.in.schema)]; flag.Type != record.Boolean {
-		return nil, defect("operator %d has a time flag of type %s instead of boolean", b.index, flag.Type)
+	if flag := b.Out.Schema[len(b.In.Schema)]; flag.Type != record.Boolean {
+		return nil, operator.Defect("operator %d has a time flag of type %s instead of boolean", b.Index, flag.Type)
 	}
 	r := &reached{
-		time: b.op.Reached.Time, appendOnly: b.op.Reached.AppendOnly, out: b.out, tick: newGathered(b.env.Room, b.in.schema, allNeeded(b.in.schema)),
-		rows: newHeldRows(b, 0), blocks: heldBlocks{waiting: newWaiting(b, 1), schema: b.in.schema}, flags: record.NewColumn(record.Boolean, 0),
+		time: b.Op.Reached.Time, appendOnly: b.Op.Reached.AppendOnly, out: b.Out, tick: batch.NewBuffer(b.Env.Room, b.In.Schema, batch.AllNeeded(b.In.Schema)),
+		rows: timeindex.NewRows(b, 0), blocks: timeindex.NewBlocks(b, 1, b.In.Schema), flags: record.NewColumn(record.Boolean, 0),
 	}
-	if err := r.rows.findDue(); err != nil {
+	if err := r.rows.Load(); err != nil {
 		return nil, err
 	}
-	return r, r.blocks.findDue()
+	return r, r.blocks.Load()
 }
 
-func (r *reached) push(in *record.Delta) error { return r.tick.add(in) }
+func (r *reached) Push(in *record.Delta) error { return r.tick.Push(in) }
 
-func (r *reached) endTick(tick ids.Tick, _ Marks) error {
+func (r *reached) EndTick(tick ids.Tick, _ operator.Marks) error {
 	r.now = plan.NowAt(int64(tick))
-	if err := r.rows.release(r.now, r.turn); err != nil {
+	if err := r.rows.Release(r.now, r.turn); err != nil {
 		return err
 	}
-	if err := r.blocks.release(r.now, r.turn); err != nil {
+	if err := r.blocks.Release(r.now, r.turn); err != nil {
 		return err
 	}
-	all := &r.tick.rows
+	all := &r.tick.Rows
 	if all.N == 0 {
 		return nil
 	}
 	if err := r.hold(tick, all); err != nil {
 		return err
 	}
-	for lo := 0; lo < all.N; lo += chunkRows {
-		r.part.Slice(all, lo, min(lo+chunkRows, all.N))
+	for lo := 0; lo < all.N; lo += batch.ChunkRows {
+		r.part.Slice(all, lo, min(lo+batch.ChunkRows, all.N))
 		if err := r.first(&r.part); err != nil {
 			return err
 		}
 	}
-	r.tick.reset()
+	r.tick.Reset()
 	return nil
 }
 
-// nextTick implements timed.
-func (r *reached) nextTick() (ids.Tick, bool) {
+// NextTick implements timed.
+func (r *reached) NextTick() (ids.Tick, bool) {
 	due := int64(math.MaxInt64)
-	if r.rows.hasDue {
-		due = r.rows.due
+	if r.rows.HasDue() {
+		due = r.rows.Due()
 	}
-	if r.blocks.hasDue {
-		due = min(due, r.blocks.due)
+	if r.blocks.HasDue() {
+		due = min(due, r.blocks.Due())
 	}
 	if due > math.MaxInt64-plan.NowStep {
 		return 0, false
 	}
-	return ids.Tick(max(0, stepOf(due))), true
+	return ids.Tick(max(0, operator.CeilNow(due))), true
 }
-
-// stepOf is the first value of now() that isn't below a time, which must be no more than math.MaxInt64-plan.NowStep.
-func stepOf(at int64) int64 { return plan.NowAt(at + plan.NowStep - 1) }
 
 // fewRows is up to how many rows of a step are stored one by one.
 const fewRows = 4
@@ -115,16 +115,16 @@ func (r *reached) hold(tick ids.Tick, all *record.Delta) error {
 	for len(rest) > 0 {
 		at, n := times.Ints[rest[0]], 1
 		if r.appendOnly && at <= math.MaxInt64-plan.NowStep {
-			step := stepOf(at)
-			for n < len(rest) && n < chunkRows && times.Ints[rest[n]] <= step {
+			step := operator.CeilNow(at)
+			for n < len(rest) && n < batch.ChunkRows && times.Ints[rest[n]] <= step {
 				n++
 			}
 			if n > fewRows {
-				r.step.Gather(all, rest[:n], r.tick.need)
+				r.step.Gather(all, rest[:n], r.tick.Need())
 				if !slices.ContainsFunc(r.step.Weights, func(w int64) bool { return w != 1 }) {
 					r.step.Weights = nil
 				}
-				if err := r.blocks.hold(tick, &r.step, step); err != nil {
+				if err := r.blocks.Add(tick, &r.step, step); err != nil {
 					return err
 				}
 				rest = rest[n:]
@@ -132,7 +132,7 @@ func (r *reached) hold(tick ids.Tick, all *record.Delta) error {
 			}
 		}
 		for _, i := range rest[:n] {
-			if err := r.rows.hold(all, int(i), times.Ints[i]); err != nil {
+			if err := r.rows.Add(all, int(i), times.Ints[i]); err != nil {
 				return err
 			}
 		}
@@ -177,5 +177,5 @@ func (r *reached) turn(in *record.Delta) error {
 func (r *reached) tell(in *record.Delta, weights []int64) error {
 	r.told.Cols = append(append(r.told.Cols[:0], in.Cols...), r.flags)
 	r.told.N, r.told.Weights = in.N, weights
-	return r.out.emit(&r.told)
+	return r.out.Emit(&r.told)
 }

@@ -1,8 +1,9 @@
 package dataflow
 
 import (
-	"slices"
-
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -13,9 +14,9 @@ import (
 // recursion is WITH RECURSIVE in an ad-hoc query: see plan.Recursive. Nothing is kept from one tick to the next.
 type recursion struct {
 	op     *plan.Recursive
-	env    Env
-	inputs []*gathered
-	out    *link
+	env    operator.Env
+	inputs []*batch.Buffer
+	out    *operator.Link
 	// once says that one fragment does all rounds: what a row gives depends on no other row of the rounds, so that it can keep the other inputs.
 	once bool
 	frag *Fragment
@@ -23,34 +24,30 @@ type recursion struct {
 	tick ids.Tick  // of the fragments
 }
 
-func newRecursion(b *builder) (operator, error) {
-	if b.keep {
-		return nil, defect("operator %d is recursive in a view", b.index)
+func newRecursion(b *operator.Builder) (operator.Operator, error) {
+	if b.Persistent {
+		return nil, operator.Defect("operator %d is recursive in a view", b.Index)
 	}
-	r := &recursion{op: b.op.Recursive, env: nestedEnv(b.env, nil), out: b.out, once: apart(b.op.Recursive.Ops)}
-	for _, in := range b.ins {
-		need := make([]bool, len(in.schema))
+	r := &recursion{op: b.Op.Recursive, env: operator.NestedEnv(b.Env, nil), out: b.Out, once: apart(b.Op.Recursive.Ops)}
+	for _, in := range b.Inputs {
+		need := make([]bool, len(in.Schema))
 		buffer.Fill(need, true)
-		r.inputs = append(r.inputs, newGathered(b.env.Room, in.schema, need))
+		r.inputs = append(r.inputs, batch.NewBuffer(b.Env.Room, in.Schema, need))
 	}
 	last := r.op.Ops[len(r.op.Ops)-1].Schema
-	if !sameTypes(b.ins[0].schema, b.out.schema) || !sameTypes(last, b.out.schema) {
-		return nil, defect("operator %d is recursive, but the columns of its queries do not match its own", b.index)
+	if !operator.SameTypes(b.Inputs[0].Schema, b.Out.Schema) || !operator.SameTypes(last, b.Out.Schema) {
+		return nil, operator.Defect("operator %d is recursive, but the columns of its queries do not match its own", b.Index)
 	}
 	if !r.op.All {
 		ops := []plan.Op{{Kind: plan.OpInput, Schema: last, Input: &plan.Input{}}, {Kind: plan.OpDistinct, Schema: last, Inputs: []int{0}}}
 		env := r.env
-		env.State = &MemState{}
+		env.State = &opstate.MemState{}
 		var err error
 		if r.seen, err = New(ops, env); err != nil {
 			return nil, err
 		}
 	}
 	return r, nil
-}
-
-func sameTypes(a, b record.Schema) bool {
-	return slices.EqualFunc(a, b, func(x, y record.Field) bool { return x.Type == y.Type })
 }
 
 // apart tells whether the rows of the round before meet no others of the rounds.
@@ -78,14 +75,14 @@ func apart(ops []plan.Op) bool {
 	return true
 }
 
-func (r *recursion) port(i int) port { return gatherPort{r.inputs[i]} }
+func (r *recursion) Port(i int) operator.Port { return r.inputs[i] }
 
-func (r *recursion) push(*record.Delta) error {
-	return defect("a recursive operator must not have ports")
+func (r *recursion) Push(*record.Delta) error {
+	return operator.Defect("a recursive operator must not have ports")
 }
 
-func (r *recursion) endTick(ids.Tick, Marks) error {
-	rows, err := r.unseen(&r.inputs[0].rows)
+func (r *recursion) EndTick(ids.Tick, operator.Marks) error {
+	rows, err := r.unseen(&r.inputs[0].Rows)
 	for round := 0; err == nil && rows != nil && rows.N > 0; round++ {
 		if round == plan.MaxRounds {
 			return fault.SQL(fault.Exhausted, "54000", "WITH RECURSIVE did not finish after %d iterations; add a termination condition", round)
@@ -93,7 +90,7 @@ func (r *recursion) endTick(ids.Tick, Marks) error {
 		if err = r.emit(rows); err != nil {
 			return err
 		}
-		if err = r.out.hold(0); err != nil { // the statement's time may be over
+		if err = r.out.Reserve(0); err != nil { // the statement's time may be over
 			return err
 		}
 		if rows, err = r.next(rows); err == nil {
@@ -105,9 +102,9 @@ func (r *recursion) endTick(ids.Tick, Marks) error {
 
 func (r *recursion) emit(rows *record.Delta) error {
 	var part record.Delta
-	for lo := 0; lo < rows.N; lo += chunkRows {
-		part.Slice(rows, lo, min(lo+chunkRows, rows.N))
-		if err := r.out.emit(&part); err != nil {
+	for lo := 0; lo < rows.N; lo += batch.ChunkRows {
+		part.Slice(rows, lo, min(lo+batch.ChunkRows, rows.N))
+		if err := r.out.Emit(&part); err != nil {
 			return err
 		}
 	}
@@ -123,7 +120,7 @@ func (r *recursion) unseen(rows *record.Delta) (*record.Delta, error) {
 		return nil, err
 	}
 	r.tick++
-	if _, err := r.seen.EndTick(r.tick, NoMarks); err != nil {
+	if _, err := r.seen.EndTick(r.tick, operator.NoMarks); err != nil {
 		return nil, err
 	}
 	return r.seen.Detach(), nil
@@ -136,7 +133,7 @@ func (r *recursion) next(rows *record.Delta) (*record.Delta, error) {
 	if fresh {
 		env := r.env
 		if r.once {
-			env.State = &MemState{}
+			env.State = &opstate.MemState{}
 		}
 		var err error
 		if r.frag, err = New(r.op.Ops, env); err != nil {
@@ -149,18 +146,18 @@ func (r *recursion) next(rows *record.Delta) (*record.Delta, error) {
 		case in == nil || in.Stage > 0 && !fresh:
 			continue
 		case in.Stage >= len(r.inputs):
-			return nil, defect("a recursive iteration reads input %d of %d", in.Stage, len(r.inputs))
+			return nil, operator.Defect("a recursive iteration reads input %d of %d", in.Stage, len(r.inputs))
 		}
 		from := rows
 		if in.Stage > 0 {
-			from = &r.inputs[in.Stage].rows
+			from = &r.inputs[in.Stage].Rows
 		}
 		if err := r.frag.Push(i, from); err != nil {
 			return nil, err
 		}
 	}
 	r.tick++
-	if _, err := r.frag.EndTick(r.tick, NoMarks); err != nil {
+	if _, err := r.frag.EndTick(r.tick, operator.NoMarks); err != nil {
 		return nil, err
 	}
 	return r.frag.Detach(), nil

@@ -1,4 +1,4 @@
-package dataflow
+package dataflow_test
 
 import (
 	"fmt"
@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/dataflow/flowtest"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -34,8 +36,8 @@ func BenchmarkStoredRows(b *testing.B) {
 		name string
 		ops  []plan.Op
 	}{
-		{"join", []plan.Op{scanOp(s), scanOp(s), join}},
-		{"top10", []plan.Op{scanOp(s), topNOp(0, s, top)}},
+		{"join", []plan.Op{flowtest.ScanOp(s), flowtest.ScanOp(s), join}},
+		{"top10", []plan.Op{flowtest.ScanOp(s), flowtest.TopNOp(0, s, top)}},
 	} {
 		for _, rows := range []int{4_000, 64_000} {
 			rng := rand.New(rand.NewPCG(1, 2))
@@ -55,14 +57,14 @@ func BenchmarkStoredRows(b *testing.B) {
 			}
 			d.N = rows
 			b.Run(fmt.Sprintf("%s/rows=%d", c.name, rows), func(b *testing.B) {
-				f := mustNew(b, c.ops, Env{State: &writeOnly{}, AppendOnly: true})
-				cpu, n := cpuSeconds(), 0
+				f := flowtest.New(b, c.ops, operator.Env{State: &writeOnly{}, AppendOnly: true})
+				cpu, n := flowtest.CPUSeconds(), 0
 				for tick := ids.Tick(1); b.Loop(); tick++ {
-					mustPush(b, f, 0, d)
-					mustEnd(b, f, tick, NoWatermark)
+					flowtest.Push(b, f, 0, d)
+					flowtest.EndTick(b, f, tick, operator.NoWatermark)
 					n += rows
 				}
-				b.ReportMetric((cpuSeconds()-cpu)/float64(n)*1e9, "cpu-ns/row")
+				b.ReportMetric((flowtest.CPUSeconds()-cpu)/float64(n)*1e9, "cpu-ns/row")
 			})
 		}
 	}

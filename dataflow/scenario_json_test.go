@@ -1,10 +1,12 @@
-package dataflow
+package dataflow_test
 
 import (
 	"encoding/json"
 	"fmt"
 	"regexp"
 
+	"github.com/millrace/millrace/dataflow/flowtest"
+	"github.com/millrace/millrace/dataflow/rowtest"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -19,7 +21,7 @@ func (s *scenario) jsonOp(in record.Schema, op plan.Op, rest string) plan.Op {
 		case '$':
 			return fmt.Sprint(s.column(in, w[1:]))
 		case '@':
-			return fmt.Sprint(value(s.t, record.IntervalT, w[1:]).Interval.Micros)
+			return fmt.Sprint(rowtest.Value(s.t, record.IntervalT, w[1:]).Interval.Micros)
 		}
 		return fmt.Sprint(uint8(s.typ(w[1:])))
 	})
@@ -63,7 +65,7 @@ func (s *scenario) jsonOp(in record.Schema, op plan.Op, rest string) plan.Op {
 		for i := range op.Aggregate.Aggs {
 			s.completeAgg(in, &op.Aggregate.Aggs[i])
 		}
-		op.Schema = aggSchema(in, op.Aggregate)
+		op.Schema = flowtest.AggSchema(in, op.Aggregate)
 	}
 	return op
 }

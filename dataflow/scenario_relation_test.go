@@ -1,10 +1,12 @@
-package dataflow
+package dataflow_test
 
 import (
 	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/rowtest"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -47,7 +49,7 @@ func (s *scenario) relation(in record.Schema, op plan.Op, rest string) plan.Op {
 		}
 		op.Unnest = p
 		op.Schema = append(record.Schema{}, in...)
-		if series, err := expr.NewSeries(p, in, expr.Statement{}, expr.NewFaults(expr.Live)); err == nil {
+		if series, err := expr.NewSeries(p, in, expr.Statement{}, kernel.NewFaults(kernel.Live)); err == nil {
 			for i := range series.Elements {
 				op.Schema = append(op.Schema, record.Field{Name: "e", Type: series.Elements[i].Type})
 			}
@@ -103,7 +105,7 @@ func (s *scenario) expire(in record.Schema, text string) *plan.Expire {
 	name, delay, ok := strings.Cut(text, "+")
 	e := &plan.Expire{Col: s.column(in, name)}
 	if ok {
-		e.Delay = value(s.t, record.IntervalT, delay).Interval.Micros
+		e.Delay = rowtest.Value(s.t, record.IntervalT, delay).Interval.Micros
 	}
 	return e
 }

@@ -1,4 +1,4 @@
-package dataflow
+package dataflow_test
 
 import (
 	"errors"
@@ -12,7 +12,12 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/flowtest"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
+	"github.com/millrace/millrace/dataflow/rowtest"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -38,10 +43,10 @@ func TestScenarios(t *testing.T) {
 type scenario struct {
 	t      *testing.T
 	ops    []plan.Op
-	env    Env
-	state  *MemState
+	env    operator.Env
+	state  *opstate.MemState
 	writes *guardedState // of state; Push has none: what its caller stores then is what was before the tick
-	f      *Fragment
+	f      *dataflow.Fragment
 }
 
 func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
@@ -62,25 +67,25 @@ func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
 	case "end":
 		var tick uint64
 		d.ScanArgs(t, "tick", &tick)
-		watermark := int64(NoWatermark)
+		watermark := int64(operator.NoWatermark)
 		if d.HasArg("watermark") {
 			var text string
 			d.ScanArgs(t, "watermark", &text)
-			watermark = value(t, record.TimestampTZ, strings.ReplaceAll(text, "_", " ")).Int
+			watermark = rowtest.Value(t, record.TimestampTZ, strings.ReplaceAll(text, "_", " ")).Int
 		}
 		horizon := watermark
 		if d.HasArg("horizon") {
 			var text string
 			d.ScanArgs(t, "horizon", &text)
-			horizon = value(t, record.TimestampTZ, strings.ReplaceAll(text, "_", " ")).Int
+			horizon = rowtest.Value(t, record.TimestampTZ, strings.ReplaceAll(text, "_", " ")).Int
 		}
-		out, err := s.f.EndTick(ids.Tick(tick), Marks{Watermark: watermark, Horizon: horizon})
+		out, err := s.f.EndTick(ids.Tick(tick), operator.Marks{Watermark: watermark, Horizon: horizon})
 		if err != nil {
 			return "error: " + err.Error()
 		}
 		return s.lines(out)
 	case "restart":
-		s.f = mustNew(t, s.ops, s.env)
+		s.f = flowtest.New(t, s.ops, s.env)
 		return ""
 	case "counts":
 		c := s.f.TakeCounts()
@@ -90,10 +95,10 @@ func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
 		if !ok {
 			return "nothing"
 		}
-		if at == NoWatermark {
+		if at == operator.NoWatermark {
 			return "at once"
 		}
-		return valueText(record.Value{Type: record.TimestampTZ, Int: at})
+		return rowtest.ValueText(record.Value{Type: record.TimestampTZ, Int: at})
 	case "next":
 		tick, ok := s.f.NextTick()
 		if !ok {
@@ -108,7 +113,7 @@ func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
 
 // guardedState is a State that can refuse writes.
 type guardedState struct {
-	State
+	opstate.State
 	refused bool
 }
 
@@ -129,12 +134,12 @@ func (g *guardedState) Delete(key []byte) error {
 func (s *scenario) stage(d *datadriven.TestData) string {
 	s.ops = nil
 	if !d.HasArg("keep") {
-		s.state = &MemState{}
+		s.state = &opstate.MemState{}
 	}
 	s.writes = &guardedState{State: s.state}
-	s.env = Env{State: s.writes, NowTick: 1_700_000_000_000_000}
+	s.env = operator.Env{State: s.writes, NowTick: 1_700_000_000_000_000}
 	if d.HasArg("adhoc") {
-		s.env.Mode, s.env.State = expr.AdHoc, nil
+		s.env.Mode, s.env.State = kernel.AdHoc, nil
 	}
 	if d.HasArg("partition") {
 		var p int
@@ -144,7 +149,7 @@ func (s *scenario) stage(d *datadriven.TestData) string {
 	for _, line := range strings.Split(d.Input, "\n") {
 		s.ops = append(s.ops, s.op(line))
 	}
-	f, err := New(s.ops, s.env)
+	f, err := dataflow.New(s.ops, s.env)
 	if err != nil {
 		return "error: " + err.Error()
 	}
@@ -158,14 +163,14 @@ func (s *scenario) stage(d *datadriven.TestData) string {
 
 // rows parses lines of a weight and values.
 func (s *scenario) rows(schema record.Schema, input string) *record.Delta {
-	var rows []row
+	var rows []rowtest.Row
 	for _, line := range strings.Split(input, "\n") {
 		weight, rest, _ := strings.Cut(line, " ")
 		w, err := strconv.ParseInt(weight, 10, 64)
 		if err != nil {
 			s.t.Fatalf("%q: %v", line, err)
 		}
-		r := row{weight: w}
+		r := rowtest.Row{Weight: w}
 		parts := strings.Split(rest, "|")
 		if len(schema) == 0 {
 			parts = nil
@@ -174,20 +179,20 @@ func (s *scenario) rows(schema record.Schema, input string) *record.Delta {
 			s.t.Fatalf("%q has %d values for %d columns", line, len(parts), len(schema))
 		}
 		for i, p := range parts {
-			r.values = append(r.values, value(s.t, schema[i].Type, p))
+			r.Values = append(r.Values, rowtest.Value(s.t, schema[i].Type, p))
 		}
 		rows = append(rows, r)
 	}
-	return deltaOf(schema, rows)
+	return rowtest.Delta(schema, rows)
 }
 
 // lines writes a delta, sorted unless it has an order.
 func (s *scenario) lines(d *record.Delta) string {
 	var lines []string
 	for i := range d.N {
-		lines = append(lines, fmt.Sprintf("%+d %s", d.Weight(i), rowText(d, i)))
+		lines = append(lines, fmt.Sprintf("%+d %s", d.Weight(i), rowtest.RowText(d, i)))
 	}
-	if s.f.sink.merge != nil || !s.f.links[len(s.ops)-1].ordered {
+	if !s.f.Link(len(s.ops) - 1).Ordered {
 		sort.Strings(lines)
 	}
 	return strings.Join(lines, "\n")
@@ -229,7 +234,7 @@ func (s *scenario) op(line string) plan.Op {
 			name, typ, _ := strings.Cut(c, " ")
 			schema = append(schema, record.Field{Name: name, Type: s.typ(typ)})
 		}
-		op = scanOp(schema)
+		op = flowtest.ScanOp(schema)
 		if kind == "input" {
 			op = plan.Op{Kind: plan.OpInput, Schema: schema, Input: &plan.Input{}}
 		}
@@ -290,9 +295,9 @@ func (s *scenario) tumble(in record.Schema, op plan.Op, rest string) plan.Op {
 		case name == "watermark":
 			op.Tumble.Watermark = s.column(in, v)
 		case name == "size":
-			op.Tumble.Size = value(s.t, record.IntervalT, v).Interval.Micros
+			op.Tumble.Size = rowtest.Value(s.t, record.IntervalT, v).Interval.Micros
 		case name == "offset":
-			op.Tumble.Offset = value(s.t, record.IntervalT, v).Interval.Micros
+			op.Tumble.Offset = rowtest.Value(s.t, record.IntervalT, v).Interval.Micros
 		}
 	}
 	op.Schema = append(append(record.Schema{}, in...),
@@ -344,7 +349,7 @@ func (s *scenario) aggregate(in record.Schema, op plan.Op, rest string) plan.Op 
 		case name == "aggs":
 			for _, text := range strings.Split(v, ",") {
 				if text == "count(*)" {
-					a.Aggs = append(a.Aggs, newAgg(plan.AggCountStar, -1, record.Unknown))
+					a.Aggs = append(a.Aggs, flowtest.NewAgg(plan.AggCountStar, -1, record.Unknown))
 					continue
 				}
 				fn, arg, _ := strings.Cut(strings.TrimSuffix(text, ")"), "(")
@@ -357,11 +362,11 @@ func (s *scenario) aggregate(in record.Schema, op plan.Op, rest string) plan.Op 
 					c = s.column(in, arg)
 					t = in[c].Type
 				}
-				a.Aggs = append(a.Aggs, newAgg(plan.AggFunc(fn), c, t))
+				a.Aggs = append(a.Aggs, flowtest.NewAgg(plan.AggFunc(fn), c, t))
 			}
 		}
 	}
-	out := aggOp(len(s.ops)-1, in, a)
+	out := flowtest.AggOp(len(s.ops)-1, in, a)
 	return out
 }
 
@@ -451,14 +456,14 @@ func (p *exprParser) parse() plan.Expr {
 		return p.constant(w, record.BigInt)
 	}
 	if c := p.in.Index(w); c >= 0 {
-		return col(p.in, c)
+		return flowtest.Col(p.in, c)
 	}
 	p.s.t.Fatalf("no column %q", w)
 	return plan.Expr{}
 }
 
 func (p *exprParser) constant(text string, t record.Type) plan.Expr {
-	v := value(p.s.t, t, text)
+	v := rowtest.Value(p.s.t, t, text)
 	return plan.Expr{Kind: plan.ExprConst, Type: t, Const: &v}
 }
 

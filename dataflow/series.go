@@ -3,14 +3,17 @@ package dataflow
 import (
 	"math"
 
+	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/number"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
 // seriesRows is how many rows a series emits at a time in a backfill.
-const seriesRows = 16 * chunkRows
+const seriesRows = 16 * batch.ChunkRows
 
 // series implements plan.Series.
 //
@@ -19,46 +22,50 @@ type series struct {
 	step          record.Interval
 	next, emitted int64 // next is math.MaxInt64 if no element follows
 	now           int64
-	phase         *Phase
-	state         State
+	phase         *operator.Phase
+	state         opstate.State
 	key           []byte
-	out           *link
+	out           *operator.Link
 }
 
-func newSeries(b *builder) (operator, error) {
-	p, schema := b.op.Series, b.out.schema
-	if len(schema) != 1+int(rowOf(p.Ordinality)) || schema[0].Type != record.TimestampTZ || p.Ordinality && schema[1].Type != record.BigInt {
-		return nil, defect("operator %d is a series with the columns %v", b.index, schema)
+func newSeries(b *operator.Builder) (operator.Operator, error) {
+	p, schema := b.Op.Series, b.Out.Schema
+	columns := 1
+	if p.Ordinality {
+		columns++
 	}
-	s := &series{step: p.Step, next: p.Start, now: math.MinInt64, phase: b.phase, state: b.env.State, key: []byte{b.index}, out: b.out}
-	if b.env.Partition != 0 {
+	if len(schema) != columns || schema[0].Type != record.TimestampTZ || p.Ordinality && schema[1].Type != record.BigInt {
+		return nil, operator.Defect("operator %d is a series with the columns %v", b.Index, schema)
+	}
+	s := &series{step: p.Step, next: p.Start, now: math.MinInt64, phase: b.Phase, state: b.Env.State, key: []byte{b.Index}, out: b.Out}
+	if b.Env.Partition != 0 {
 		s.next = math.MaxInt64
 	}
-	_, err := loadInts(s.state, s.key, &s.next, &s.emitted)
+	_, err := opstate.LoadInts(s.state, s.key, &s.next, &s.emitted)
 	return s, err
 }
 
-func (s *series) push(*record.Delta) error { return defect("a series received input rows") }
+func (s *series) Push(*record.Delta) error { return operator.Defect("a series received input rows") }
 
-func (s *series) nextTick() (ids.Tick, bool) { return tickOf(s.next, true) }
+func (s *series) NextTick() (ids.Tick, bool) { return operator.TickOf(s.next, true) }
 
-func (s *series) backlog() bool { return s.next <= s.now }
+func (s *series) Backlog() bool { return s.next <= s.now }
 
-func (s *series) endTick(tick ids.Tick, _ Marks) error {
-	if s.now = plan.NowAt(int64(tick)); *s.phase == PhasePiece || !s.backlog() {
+func (s *series) EndTick(tick ids.Tick, _ operator.Marks) error {
+	if s.now = plan.NowAt(int64(tick)); *s.phase == operator.PhasePiece || !s.Backlog() {
 		return nil
 	}
-	rows := record.NewDelta(s.out.schema, 0)
-	for first := s.emitted; s.backlog() && (*s.phase == PhaseLive || s.emitted-first < seriesRows); {
+	rows := record.NewDelta(s.out.Schema, 0)
+	for first := s.emitted; s.Backlog() && (*s.phase == operator.PhaseLive || s.emitted-first < seriesRows); {
 		rows.Reset()
-		for s.backlog() && rows.N < chunkRows {
+		for s.Backlog() && rows.N < batch.ChunkRows {
 			s.appendNext(rows)
 		}
-		if err := s.out.emit(rows); err != nil {
+		if err := s.out.Emit(rows); err != nil {
 			return err
 		}
 	}
-	return storeInts(s.state, s.key, s.next, s.emitted)
+	return opstate.StoreInts(s.state, s.key, s.next, s.emitted)
 }
 
 func (s *series) appendNext(rows *record.Delta) {

@@ -3,6 +3,9 @@ package dataflow
 import (
 	"encoding/binary"
 
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -16,12 +19,12 @@ type setOp struct {
 	except  bool
 	all     bool
 	keep    bool
-	state   State
+	state   opstate.State
 	cols    []int
-	table   *groupTable
+	table   *batch.GroupTable
 	weights [2][]int64 // of each slot
 	rows    *record.Delta
-	emitter *emitter
+	emitter *operator.Emitter
 	key     []byte
 	entry   []byte
 }
@@ -32,40 +35,40 @@ type setPort struct {
 	side int
 }
 
-func newSetOp(b *builder) (operator, error) {
-	for _, in := range b.ins {
+func newSetOp(b *operator.Builder) (operator.Operator, error) {
+	for _, in := range b.Inputs {
 		one := *b
-		one.in = in
-		if err := one.sameSchema(0); err != nil {
+		one.In = in
+		if err := one.CheckSchema(0); err != nil {
 			return nil, err
 		}
 	}
-	if len(b.out.schema) == 0 {
-		return nil, defect("operator %d has no columns", b.index)
+	if len(b.Out.Schema) == 0 {
+		return nil, operator.Defect("operator %d has no columns", b.Index)
 	}
-	b.out.distinct = columnsOf(len(b.out.schema))
+	b.Out.Distinct = batch.AllColumns(len(b.Out.Schema))
 	return &setOp{
-		index: b.index, except: b.op.SetOp.Except, all: b.op.SetOp.All, keep: b.keep, state: b.env.State,
-		cols: b.out.distinct, table: newGroupTable(b.out.schema, false), rows: record.NewDelta(b.out.schema, 0),
-		emitter: newEmitter(b.out),
+		index: b.Index, except: b.Op.SetOp.Except, all: b.Op.SetOp.All, keep: b.Persistent, state: b.Env.State,
+		cols: b.Out.Distinct, table: batch.NewGroupTable(b.Out.Schema, false), rows: record.NewDelta(b.Out.Schema, 0),
+		emitter: operator.NewEmitter(b.Out),
 	}, nil
 }
 
-func (s *setOp) port(i int) port { return &setPort{s, i} }
+func (s *setOp) Port(i int) operator.Port { return &setPort{s, i} }
 
-func (s *setOp) push(*record.Delta) error {
-	return defect("operator %d received rows without an input number", s.index)
+func (s *setOp) Push(*record.Delta) error {
+	return operator.Defect("operator %d received rows without an input number", s.index)
 }
 
-func (p *setPort) push(in *record.Delta) error {
-	slots, err := p.op.table.assign(in, p.op.cols)
+func (p *setPort) Push(in *record.Delta) error {
+	slots, err := p.op.table.Assign(in, p.op.cols)
 	if err != nil {
 		return err
 	}
 	for side := range p.op.weights {
-		p.op.weights[side] = buffer.Extend(p.op.weights[side], p.op.table.n)
+		p.op.weights[side] = buffer.Extend(p.op.weights[side], p.op.table.Len())
 	}
-	addWeights(p.op.weights[p.side], slots, nil, in.Weights)
+	batch.AddWeights(p.op.weights[p.side], slots, nil, in.Weights)
 	return nil
 }
 
@@ -85,13 +88,13 @@ func (s *setOp) result(left, right int64) int64 {
 	return n
 }
 
-func (s *setOp) endTick(ids.Tick, Marks) error {
-	s.emitter.begin()
-	n := s.table.n
-	for lo := 0; lo < n; lo += chunkRows {
-		hi := min(lo+chunkRows, n)
+func (s *setOp) EndTick(ids.Tick, operator.Marks) error {
+	s.emitter.Begin()
+	n := s.table.Len()
+	for lo := 0; lo < n; lo += batch.ChunkRows {
+		hi := min(lo+batch.ChunkRows, n)
 		s.rows.Reset()
-		s.table.appendKeys(s.rows.Cols, lo, hi)
+		s.table.AppendKeys(s.rows.Cols, lo, hi)
 		for slot := lo; slot < hi; slot++ {
 			if s.weights[0][slot] == 0 && s.weights[1][slot] == 0 {
 				continue
@@ -104,12 +107,12 @@ func (s *setOp) endTick(ids.Tick, Marks) error {
 	for side := range s.weights {
 		s.weights[side] = buffer.Shrink(s.weights[side], n)
 	}
-	s.table.reset()
+	s.table.Reset()
 	for c := range s.rows.Cols {
 		s.rows.Cols[c].Reset()
 		s.rows.Cols[c].Trim()
 	}
-	return s.emitter.finish()
+	return s.emitter.Finish()
 }
 
 // change adds the weights of a slot, whose row is row i of s.rows, to those that are stored.
@@ -127,10 +130,10 @@ func (s *setOp) change(slot, i int) error {
 			return err
 		}
 		if ok {
-			l, rest, fine := readInt(v)
-			r, rest, fine2 := readInt(rest)
+			l, rest, fine := opstate.ReadInt(v)
+			r, rest, fine2 := opstate.ReadInt(rest)
 			if !fine || !fine2 || len(rest) > 0 {
-				return corrupted("an entry of operator %d cannot be decoded", s.index)
+				return opstate.Corrupted("an entry of operator %d cannot be decoded", s.index)
 			}
 			before = s.result(l, r)
 			left, right = left+l, right+r
@@ -144,9 +147,9 @@ func (s *setOp) change(slot, i int) error {
 		return nil
 	}
 	for c := range s.rows.Cols {
-		s.emitter.rows.Cols[c].AppendFrom(&s.rows.Cols[c], i)
+		s.emitter.Rows().Cols[c].AppendFrom(&s.rows.Cols[c], i)
 	}
-	return s.emitter.wrote(w)
+	return s.emitter.EndRow(w)
 }
 
 func (s *setOp) store(had bool, left, right int64) error {

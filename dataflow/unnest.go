@@ -3,7 +3,10 @@ package dataflow
 import (
 	"math"
 
+	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -15,14 +18,14 @@ import (
 type unnest struct {
 	series  *expr.Series
 	outer   bool
-	out     *link
-	errs    *expr.Faults
+	out     *operator.Link
+	errs    *kernel.Faults
 	most    int64 // elements of a row
 	in      *record.Delta
 	width   int     // columns of the input
 	rows    []int32 // of in, one for each element gathered
 	weights []int64
-	each    int // bytes of the row that is being repeated; see textBytes
+	each    int // bytes of the row that is being repeated; see batch.VarlenBytes
 	size    int // the same of rows
 	buf     record.Delta
 	more    error // what emit returned
@@ -30,29 +33,29 @@ type unnest struct {
 
 var errElements = fault.SQL(fault.TooLarge, "54000", "a set-returning function returned too many rows (%d or more)", expr.MaxElements)
 
-func newUnnest(b *builder) (operator, error) {
-	p := b.op.Unnest
-	u := &unnest{outer: p.Outer, out: b.out, errs: b.errs, width: len(b.in.schema), most: expr.MaxElements}
-	if b.env.Mode == expr.AdHoc && p.Func != plan.RowsFrom {
+func newUnnest(b *operator.Builder) (operator.Operator, error) {
+	p := b.Op.Unnest
+	u := &unnest{outer: p.Outer, out: b.Out, errs: b.Faults, width: len(b.In.Schema), most: expr.MaxElements}
+	if b.Env.Mode == kernel.AdHoc && p.Func != plan.RowsFrom {
 		u.most = math.MaxInt64 // the statement's time and memory are bounded
 	}
 	var err error
-	if u.series, err = expr.NewSeries(p, b.in.schema, b.env.statement(), b.errs); err != nil {
+	if u.series, err = expr.NewSeries(p, b.In.Schema, b.Env.Statement(), b.Faults); err != nil {
 		return nil, err
 	}
-	if err := b.sameSchema(len(u.series.Elements)); err != nil {
+	if err := b.CheckSchema(len(u.series.Elements)); err != nil {
 		return nil, err
 	}
 	for i := range u.series.Elements {
-		if t := u.series.Elements[i].Type; b.out.schema[u.width+i].Type != t {
-			return nil, defect("operator %d gives elements of type %s as %s", b.index, t, b.out.schema[u.width+i].Type)
+		if t := u.series.Elements[i].Type; b.Out.Schema[u.width+i].Type != t {
+			return nil, operator.Defect("operator %d gives elements of type %s as %s", b.Index, t, b.Out.Schema[u.width+i].Type)
 		}
 	}
-	u.buf.Cols = make([]record.Column, len(b.out.schema))
+	u.buf.Cols = make([]record.Column, len(b.Out.Schema))
 	return u, nil
 }
 
-func (u *unnest) push(in *record.Delta) error {
+func (u *unnest) Push(in *record.Delta) error {
 	u.in = in
 	u.series.Eval(in)
 	for i := range in.N {
@@ -66,7 +69,7 @@ func (u *unnest) push(in *record.Delta) error {
 // row gathers the elements of row i.
 func (u *unnest) row(i int) error {
 	n := int64(0)
-	u.each = textBytes(u.in, i, u.out.need)
+	u.each = batch.VarlenBytes(u.in, i, u.out.Need)
 	err := u.series.Each(i, func() bool {
 		n++
 		u.more = u.gathered(i)
@@ -95,7 +98,7 @@ func (u *unnest) gathered(i int) error {
 	if u.in.Weights != nil {
 		u.weights = append(u.weights, u.in.Weights[i])
 	}
-	if u.size += u.each; len(u.rows) < chunkRows && u.size < chunkBytes && len(u.series.Elements[0].Bytes) < buffer.KeptBytes {
+	if u.size += u.each; len(u.rows) < batch.ChunkRows && u.size < batch.ChunkBytes && len(u.series.Elements[0].Bytes) < buffer.KeptBytes {
 		return nil
 	}
 	return u.flush()
@@ -110,7 +113,7 @@ func (u *unnest) flush() error {
 		switch to := &u.buf.Cols[c]; {
 		case c >= u.width:
 			*to = u.series.Elements[c-u.width]
-		case u.out.need[c]:
+		case u.out.Need[c]:
 			to.Gather(&u.in.Cols[c], u.rows)
 		default:
 			to.Type = u.in.Cols[c].Type
@@ -120,7 +123,7 @@ func (u *unnest) flush() error {
 	if u.in.Weights != nil {
 		u.buf.Weights = u.weights
 	}
-	err := u.out.emit(&u.buf)
+	err := u.out.Emit(&u.buf)
 	u.rows, u.weights, u.size = u.rows[:0], u.weights[:0], 0
 	for c := range u.series.Elements {
 		u.series.Elements[c].Reset()
@@ -128,7 +131,7 @@ func (u *unnest) flush() error {
 	return err
 }
 
-func (u *unnest) endTick(ids.Tick, Marks) error {
+func (u *unnest) EndTick(ids.Tick, operator.Marks) error {
 	u.in = nil
 	u.series.Trim()
 	for c := range u.width {
@@ -141,6 +144,6 @@ func (u *unnest) endTick(ids.Tick, Marks) error {
 func needOfUnnest(p *plan.Unnest, need, out []bool, mark func(int)) {
 	copyNeed(need, out)
 	for i := range p.Args {
-		eachColumn(&p.Args[i], mark)
+		operator.EachColumn(&p.Args[i], mark)
 	}
 }

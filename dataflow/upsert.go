@@ -3,7 +3,10 @@ package dataflow
 import (
 	"bytes"
 
-	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -19,59 +22,59 @@ type upsert struct {
 	deleted int
 	offset  int
 	cols    []int // of the row
-	state   State
-	errs    *expr.Faults
-	rows    *gathered
-	table   *groupTable
+	state   opstate.State
+	errs    *kernel.Faults
+	rows    *batch.Buffer
+	table   *batch.GroupTable
 	last    []int32 // of each slot, the row with the highest offset
 	kept    []int32
-	emitter *emitter
+	emitter *operator.Emitter
 	key     []byte
 	row     []byte
 }
 
 var errNullKey = fault.SQL(fault.Invalid, "23502", "a record of a table has NULL in its primary key")
 
-func newUpsert(b *builder) (operator, error) {
-	p := b.op.Upsert
-	width := len(b.out.schema)
-	if len(b.in.schema) < width+2 {
-		return nil, defect("operator %d has %d columns over an input of %d", b.index, width, len(b.in.schema))
+func newUpsert(b *operator.Builder) (operator.Operator, error) {
+	p := b.Op.Upsert
+	width := len(b.Out.Schema)
+	if len(b.In.Schema) < width+2 {
+		return nil, operator.Defect("operator %d has %d columns over an input of %d", b.Index, width, len(b.In.Schema))
 	}
-	for c, f := range b.out.schema {
-		if err := b.column(c, f.Type); err != nil {
+	for c, f := range b.Out.Schema {
+		if err := b.CheckColumn(c, f.Type); err != nil {
 			return nil, err
 		}
 	}
 	var keySchema record.Schema
 	for _, k := range p.Keys {
 		if k < 0 || k >= width {
-			return nil, defect("operator %d has key column %d of %d", b.index, k, width)
+			return nil, operator.Defect("operator %d has key column %d of %d", b.Index, k, width)
 		}
-		keySchema = append(keySchema, b.in.schema[k])
+		keySchema = append(keySchema, b.In.Schema[k])
 	}
 	if len(p.Keys) == 0 {
-		return nil, defect("operator %d is an upsert without a key", b.index)
+		return nil, operator.Defect("operator %d is an upsert without a key", b.Index)
 	}
-	if err := b.column(p.Deleted, record.Boolean); err != nil {
+	if err := b.CheckColumn(p.Deleted, record.Boolean); err != nil {
 		return nil, err
 	}
-	if err := b.column(p.Offset, record.BigInt); err != nil {
+	if err := b.CheckColumn(p.Offset, record.BigInt); err != nil {
 		return nil, err
 	}
-	b.out.distinct = columnsOf(width)
+	b.Out.Distinct = batch.AllColumns(width)
 	return &upsert{
-		index: b.index, keys: p.Keys, deleted: p.Deleted, offset: p.Offset, cols: columnsOf(width), state: b.env.State,
-		errs: b.errs, rows: newGathered(b.env.Room, b.in.schema, allNeeded(b.in.schema)), table: newGroupTable(keySchema, false),
-		emitter: newEmitter(b.out),
+		index: b.Index, keys: p.Keys, deleted: p.Deleted, offset: p.Offset, cols: batch.AllColumns(width), state: b.Env.State,
+		errs: b.Faults, rows: batch.NewBuffer(b.Env.Room, b.In.Schema, batch.AllNeeded(b.In.Schema)), table: batch.NewGroupTable(keySchema, false),
+		emitter: operator.NewEmitter(b.Out),
 	}, nil
 }
 
-func (u *upsert) push(in *record.Delta) error {
+func (u *upsert) Push(in *record.Delta) error {
 	u.kept = u.kept[:0]
 	for i := range in.N {
 		if in.Weight(i) <= 0 || in.Cols[u.offset].Null(i) {
-			return defect("operator %d received a log record that is a retraction or has no offset", u.index)
+			return operator.Defect("operator %d received a log record that is a retraction or has no offset", u.index)
 		}
 		null := false
 		for _, k := range u.keys {
@@ -83,32 +86,32 @@ func (u *upsert) push(in *record.Delta) error {
 			u.kept = append(u.kept, int32(i))
 		}
 	}
-	return u.rows.pick(in, u.kept)
+	return u.rows.PushRows(in, u.kept)
 }
 
-func (u *upsert) endTick(ids.Tick, Marks) error {
+func (u *upsert) EndTick(ids.Tick, operator.Marks) error {
 	if err := u.findLast(); err != nil {
 		return err
 	}
-	u.emitter.begin()
+	u.emitter.Begin()
 	for _, i := range u.last {
 		if err := u.apply(int(i)); err != nil {
 			return err
 		}
 	}
 	u.last = buffer.Shrink(u.last, len(u.last))
-	u.table.reset()
-	u.rows.reset()
-	return u.emitter.finish()
+	u.table.Reset()
+	u.rows.Reset()
+	return u.emitter.Finish()
 }
 
 // findLast finds the last record of each key.
 func (u *upsert) findLast() error {
-	offsets := u.rows.rows.Cols[u.offset].Ints
+	offsets := u.rows.Rows.Cols[u.offset].Ints
 	var part record.Delta
-	for lo := 0; lo < u.rows.rows.N; lo += chunkRows {
-		part.Slice(&u.rows.rows, lo, min(lo+chunkRows, u.rows.rows.N))
-		slots, err := u.table.assign(&part, u.keys)
+	for lo := 0; lo < u.rows.Rows.N; lo += batch.ChunkRows {
+		part.Slice(&u.rows.Rows, lo, min(lo+batch.ChunkRows, u.rows.Rows.N))
+		slots, err := u.table.Assign(&part, u.keys)
 		if err != nil {
 			return err
 		}
@@ -126,7 +129,7 @@ func (u *upsert) findLast() error {
 
 // apply makes record i the row of its key.
 func (u *upsert) apply(i int) error {
-	in := &u.rows.rows
+	in := &u.rows.Rows
 	u.key = append(u.key[:0], u.index)
 	for _, k := range u.keys {
 		u.key = record.AppendOrdered(u.key, &in.Cols[k], i)
@@ -145,10 +148,10 @@ func (u *upsert) apply(i int) error {
 		}
 	}
 	if had {
-		if err := record.DecodeRow(old, u.emitter.rows, u.cols); err != nil {
+		if err := record.DecodeRow(old, u.emitter.Rows(), u.cols); err != nil {
 			return err
 		}
-		if err := u.emitter.wrote(-1); err != nil {
+		if err := u.emitter.EndRow(-1); err != nil {
 			return err
 		}
 	}
@@ -162,7 +165,7 @@ func (u *upsert) apply(i int) error {
 		return err
 	}
 	for _, c := range u.cols {
-		u.emitter.rows.Cols[c].AppendFrom(&in.Cols[c], i)
+		u.emitter.Rows().Cols[c].AppendFrom(&in.Cols[c], i)
 	}
-	return u.emitter.wrote(1)
+	return u.emitter.EndRow(1)
 }

@@ -1,7 +1,11 @@
 package dataflow
 
 import (
+	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
@@ -11,36 +15,36 @@ import (
 //
 // State: (op) is there once they have appeared.
 type values struct {
-	rows  [][]expr.Expression
-	out   *link
+	rows  [][]kernel.Expression
+	out   *operator.Link
 	once  bool
-	state State // nil: nothing is kept
+	state opstate.State // nil: nothing is kept
 	key   []byte
 }
 
-func newValues(b *builder) (operator, error) {
-	b.out.ordered = !b.keep
-	v := &values{out: b.out, once: b.env.Partition != 0, key: []byte{b.index}}
-	if b.keep && !v.once {
-		v.state = b.env.State
+func newValues(b *operator.Builder) (operator.Operator, error) {
+	b.Out.Ordered = !b.Persistent
+	v := &values{out: b.Out, once: b.Env.Partition != 0, key: []byte{b.Index}}
+	if b.Persistent && !v.once {
+		v.state = b.Env.State
 		_, ok, err := v.state.Get(v.key)
 		if err != nil {
 			return nil, err
 		}
 		v.once = ok
 	}
-	for r, row := range b.op.Values.Rows {
-		if len(row) != len(b.out.schema) {
-			return nil, defect("operator %d has %d values in row %d for %d columns", b.index, len(row), r, len(b.out.schema))
+	for r, row := range b.Op.Values.Rows {
+		if len(row) != len(b.Out.Schema) {
+			return nil, operator.Defect("operator %d has %d values in row %d for %d columns", b.Index, len(row), r, len(b.Out.Schema))
 		}
-		var exprs []expr.Expression
+		var exprs []kernel.Expression
 		for i := range row {
-			e, err := expr.Compile(&row[i], nil, b.env.statement(), b.errs)
+			e, err := expr.Compile(&row[i], nil, b.Env.Statement(), b.Faults)
 			if err != nil {
 				return nil, err
 			}
-			if e.Typ() != b.out.schema[i].Type {
-				return nil, defect("operator %d has %s in column %d (%s)", b.index, e.Typ(), i, b.out.schema[i].Type)
+			if e.Typ() != b.Out.Schema[i].Type {
+				return nil, operator.Defect("operator %d has %s in column %d (%s)", b.Index, e.Typ(), i, b.Out.Schema[i].Type)
 			}
 			exprs = append(exprs, e)
 		}
@@ -49,12 +53,14 @@ func newValues(b *builder) (operator, error) {
 	return v, nil
 }
 
-func (v *values) push(*record.Delta) error { return defect("a VALUES operator received input rows") }
+func (v *values) Push(*record.Delta) error {
+	return operator.Defect("a VALUES operator received input rows")
+}
 
-// nextDue tells of rows that haven't appeared.
-func (v *values) nextDue() (int64, bool) { return NoWatermark, !v.once }
+// NextDue tells of rows that haven't appeared.
+func (v *values) NextDue() (int64, bool) { return operator.NoWatermark, !v.once }
 
-func (v *values) endTick(ids.Tick, Marks) error {
+func (v *values) EndTick(ids.Tick, operator.Marks) error {
 	if v.once {
 		return nil
 	}
@@ -65,17 +71,17 @@ func (v *values) endTick(ids.Tick, Marks) error {
 		}
 	}
 	none := &record.Delta{N: 1}
-	out := record.NewDelta(v.out.schema, min(len(v.rows), chunkRows))
+	out := record.NewDelta(v.out.Schema, min(len(v.rows), batch.ChunkRows))
 	for _, row := range v.rows {
 		for i, e := range row {
 			out.Cols[i].AppendFrom(e.Eval(none).Col, 0)
 		}
-		if out.N++; out.N == chunkRows {
-			if err := v.out.emit(out); err != nil {
+		if out.N++; out.N == batch.ChunkRows {
+			if err := v.out.Emit(out); err != nil {
 				return err
 			}
 			out.Reset()
 		}
 	}
-	return v.out.emit(out)
+	return v.out.Emit(out)
 }

@@ -66,7 +66,7 @@ func vocabulary(t *testing.T) map[string]bool {
 		}
 	})
 	// Window, table and polymorphic functions have no table. Each appears as a string where it is executed.
-	for _, dir := range []string{".", "../dataflow", "../dataflow/expr"} {
+	for _, dir := range append(executorDirs(t), ".") {
 		inspect(t, dir, func(n ast.Node) {
 			if m := nameOrSignature.FindStringSubmatch(stringValue(n)); m != nil {
 				terms["name "+m[1]] = true
@@ -74,6 +74,24 @@ func vocabulary(t *testing.T) map[string]bool {
 		})
 	}
 	return terms
+}
+
+// executorDirs returns the directories of the operators and the functions.
+func executorDirs(t *testing.T) (dirs []string) {
+	err := filepath.WalkDir("../dataflow", func(path string, d os.DirEntry, err error) error {
+		if err != nil || !d.IsDir() {
+			return err
+		}
+		if name := d.Name(); name == "are" || name == "number" || strings.Contains(name, "test") {
+			return filepath.SkipDir
+		}
+		dirs = append(dirs, path)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dirs
 }
 
 var nameOrSignature = regexp.MustCompile(`^([a-z][a-z0-9_]*)(\(.*\))?$`)

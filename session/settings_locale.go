@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
@@ -23,7 +23,7 @@ func (s *Session) localize(change func(*record.Locale)) {
 }
 
 func setTimeZone(s *Session, v string) (string, error) {
-	name, clocks, err := expr.SessionZone(v)
+	name, clocks, err := timefn.SessionZone(v)
 	if err != nil {
 		return "", err
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/record"
 )
 
@@ -49,7 +50,7 @@ func (d *desks) take(s *source) (*desk, error) {
 		return w, nil
 	}
 	var err error
-	env := dataflow.Env{Mode: dataflow.Live, AppendOnly: s.plan.appends, Room: s.rt.room, Watch: func(more int64) error { return w.user.watch(more) }}
+	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.appends, Room: s.rt.room, Watch: func(more int64) error { return w.user.watch(more) }}
 	w.frag, err = dataflow.New(s.plan.ops, env)
 	return w, err
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
@@ -32,7 +34,7 @@ type storedStage struct {
 	values [][]byte
 	rows   []stageRows
 	tick   ids.Tick
-	marks  dataflow.Marks
+	marks  operator.Marks
 }
 
 type stageRows struct {
@@ -46,7 +48,7 @@ func storedStages(t testing.TB) (out []*storedStage) {
 		r.tick(0, 2000, 1_000_000)
 		list := make([]*storedStage, len(r.targets))
 		for i, targets := range r.targets {
-			s := &storedStage{plan: r.v.targets[i], tick: 1_020_000, marks: dataflow.NoMarks}
+			s := &storedStage{plan: r.v.targets[i], tick: 1_020_000, marks: operator.NoMarks}
 			err := targets[0].data.State().Scan(nil, nil, func(k, v []byte) (bool, error) {
 				s.keys, s.values = append(s.keys, bytes.Clone(k)), append(s.values, bytes.Clone(v))
 				return len(s.keys) < 512, nil
@@ -87,7 +89,7 @@ func FuzzOperatorState(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, stage uint8, entry uint16, value []byte) {
 		s := stages[int(stage)%len(stages)]
-		st := &dataflow.MemState{}
+		st := &opstate.MemState{}
 		for i, k := range s.keys {
 			v := s.values[i]
 			if i == int(entry)%len(s.keys) {
@@ -97,7 +99,7 @@ func FuzzOperatorState(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
-		frag, err := dataflow.New(s.plan.ops, dataflow.Env{Mode: dataflow.Live, State: st, AppendOnly: s.plan.appends})
+		frag, err := dataflow.New(s.plan.ops, operator.Env{Mode: dataflow.Live, State: st, AppendOnly: s.plan.appends})
 		if err != nil {
 			return
 		}
@@ -109,7 +111,7 @@ func FuzzOperatorState(f *testing.F) {
 		if _, err := frag.EndTick(s.tick, s.marks); err != nil {
 			return
 		}
-		far := dataflow.Marks{Watermark: 1 << 60, Horizon: 1 << 60} // everything is over, and forgotten
+		far := operator.Marks{Watermark: 1 << 60, Horizon: 1 << 60} // everything is over, and forgotten
 		_, _ = frag.EndTick(s.tick+1, far)
 	})
 }

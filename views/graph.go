@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -227,7 +228,7 @@ func (g *grapher) scan(ops []plan.Op, at int, x *plan.Exchange, appends bool) (*
 		return s, nil
 	}
 	// Only to see that it compiles, before anything runs: each partition's source makes its own.
-	_, err := dataflow.New(s.ops, dataflow.Env{Mode: dataflow.Live})
+	_, err := dataflow.New(s.ops, operator.Env{Mode: dataflow.Live})
 	return s, err
 }
 
@@ -256,7 +257,7 @@ func (g *grapher) relay(index int, s *plan.Stage) (*sourcePlan, error) {
 		return out, nil
 	}
 	out.ops = s.Ops
-	_, err := dataflow.New(out.ops, dataflow.Env{Mode: dataflow.Live})
+	_, err := dataflow.New(out.ops, operator.Env{Mode: dataflow.Live})
 	return out, err
 }
 
@@ -330,7 +331,7 @@ func (g *grapher) target(index int, s *plan.Stage, last bool) error {
 	}
 	t.causes = causesOf(t)
 	v.targets = append(v.targets, t)
-	_, err := dataflow.New(t.ops, dataflow.Env{Mode: dataflow.Live})
+	_, err := dataflow.New(t.ops, operator.Env{Mode: dataflow.Live})
 	return err
 }
 

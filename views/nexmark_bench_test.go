@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
@@ -186,7 +187,7 @@ func (r *nexmarkRun) newSource(s *sourcePlan, p ids.PartitionID, rate int64) *ne
 	out := &nexmarkSource{plan: s, split: newSplitter(s.exchange, r.parts, &sync.Pool{}, &piecePools{})}
 	var err error
 	if s.ops != nil {
-		if out.frag, err = dataflow.New(s.ops, dataflow.Env{Mode: dataflow.Live, Partition: p, AppendOnly: s.appends}); err != nil {
+		if out.frag, err = dataflow.New(s.ops, operator.Env{Mode: dataflow.Live, Partition: p, AppendOnly: s.appends}); err != nil {
 			r.t.Fatal(err)
 		}
 	}
@@ -224,7 +225,7 @@ func (r *nexmarkRun) newTarget(tp *targetPlan, p ids.PartitionID) *nexmarkTarget
 	t.data.SetLimit(int(r.cfg.CacheBytes))
 	t.data.Empty()
 	var err error
-	if t.frag, err = dataflow.New(tp.ops, dataflow.Env{Mode: dataflow.Live, State: t.data.State(), Partition: p, AppendOnly: tp.appends, Room: r.room}); err != nil {
+	if t.frag, err = dataflow.New(tp.ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: p, AppendOnly: tp.appends, Room: r.room}); err != nil {
 		r.t.Fatal(err)
 	}
 	return t
@@ -298,7 +299,7 @@ func (r *nexmarkRun) send(source, p int, in *record.Delta, tick ids.Tick, want [
 	if err := s.frag.Push(s.plan.leaf, in); err != nil {
 		r.t.Fatal(err)
 	}
-	out, err := s.frag.EndTick(tick, dataflow.NoMarks)
+	out, err := s.frag.EndTick(tick, operator.NoMarks)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -381,10 +382,10 @@ func (r *nexmarkRun) tick(from, to uint64, tick ids.Tick) {
 }
 
 // marks steps a stage's clock.
-func (r *nexmarkRun) marks(target int, tick ids.Tick) dataflow.Marks {
+func (r *nexmarkRun) marks(target int, tick ids.Tick) operator.Marks {
 	c := r.clocks[target]
 	if c == nil {
-		return dataflow.NoMarks
+		return operator.NoMarks
 	}
 	tp := r.v.targets[target]
 	for i, in := range tp.inflows(0) {

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -243,7 +243,7 @@ func (s *source) watch(more int64) error {
 
 // endTick ends a tick of the fragment.
 func (s *source) endTick(tick ids.Tick) (*record.Delta, error) {
-	out, err := s.desk.frag.EndTick(tick, dataflow.NoMarks)
+	out, err := s.desk.frag.EndTick(tick, operator.NoMarks)
 	s.hand.free()
 	return out, err
 }

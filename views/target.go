@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -233,7 +234,7 @@ func (t *target) prepare() error {
 	width := ids.PartitionID(t.view.partitions)
 	number := (t.p + width - t.view.home) % width
 	var err error
-	t.frag, err = dataflow.New(t.plan.ops, dataflow.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.appends, Room: t.rt.room, Watch: t.watchOps,
+	t.frag, err = dataflow.New(t.plan.ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.appends, Room: t.rt.room, Watch: t.watchOps,
 		Withhold: t.rt.upgraded.Load()})
 	return err
 }
@@ -313,7 +314,7 @@ func (t *target) count(c dataflow.Counts) {
 }
 
 // endTick applies one whole tick, if the target is still open.
-func (t *target) endTick(tick ids.Tick, marks dataflow.Marks, items []item) (open bool, err error) {
+func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (open bool, err error) {
 	// They run from the last to the first: spoiled needs mu, and senders get their credit back without it.
 	t.mu.Lock()
 	defer release(items)
@@ -422,7 +423,7 @@ func (t *target) processHistory(w *work) (err error) {
 		t.touched()
 	}
 	if t.partial != 0 && (w.Finish || t.endsPieces()) {
-		if err := t.endHistory(dataflow.PhasePiece, dataflow.NoMarks); err != nil {
+		if err := t.endHistory(operator.PhasePiece, operator.NoMarks); err != nil {
 			return err
 		}
 	}
@@ -430,14 +431,14 @@ func (t *target) processHistory(w *work) (err error) {
 		t.cut, w.Cut = *w.Cut, nil
 	}
 	if w.Finish {
-		marks := dataflow.NoMarks
+		marks := operator.NoMarks
 		for _, s := range w.Steps {
 			if s.Tick <= created {
 				marks = s.At(created)
 			}
 		}
 		// With a backlog the target is run again, after it has had the chance to store what it has produced.
-		if err := t.endHistory(dataflow.PhaseLast, marks); err != nil || t.frag.Backlog() {
+		if err := t.endHistory(operator.PhaseLast, marks); err != nil || t.frag.Backlog() {
 			return err
 		}
 		t.applied = created
@@ -456,9 +457,9 @@ func (t *target) endsPieces() bool {
 	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.dirtyFrom) > t.flushAge()/2
 }
 
-func (t *target) endHistory(phase dataflow.Phase, marks dataflow.Marks) error {
+func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
 	t.frag.SetPhase(phase)
-	defer t.frag.SetPhase(dataflow.PhaseLive)
+	defer t.frag.SetPhase(operator.PhaseLive)
 	if err := t.syncIndexes(); err != nil {
 		return err
 	}
@@ -496,7 +497,7 @@ func (t *target) endPieces() error {
 	if t.partial == 0 || t.applied >= t.view.created || t.closed {
 		return nil
 	}
-	err := t.endHistory(dataflow.PhasePiece, dataflow.NoMarks)
+	err := t.endHistory(operator.PhasePiece, operator.NoMarks)
 	t.spoiled(err)
 	return err
 }

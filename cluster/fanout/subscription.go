@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -184,7 +185,7 @@ func (s *subscription) evaluate(tick ids.Tick, rows *record.Delta) (_ *record.De
 	ops := s.ops
 	if ops == nil {
 		watch := func(more int64) error { return s.memory.Add(max(more, 0)) }
-		if ops, err = dataflow.New(s.query.ops, dataflow.Env{Mode: dataflow.AdHoc, Watch: watch}); err != nil {
+		if ops, err = dataflow.New(s.query.ops, operator.Env{Mode: dataflow.AdHoc, Watch: watch}); err != nil {
 			return nil, err
 		}
 	}
@@ -194,7 +195,7 @@ func (s *subscription) evaluate(tick ids.Tick, rows *record.Delta) (_ *record.De
 	if err := ops.Push(0, rows); err != nil {
 		return nil, err
 	}
-	return ops.EndTick(tick, dataflow.NoMarks)
+	return ops.EndTick(tick, operator.NoMarks)
 }
 
 // removalsFirst orders a tick's rows so that a client can apply them one by one to a map by key.

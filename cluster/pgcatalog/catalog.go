@@ -133,7 +133,7 @@ func (f *function) describe(name string) sql.SystemFunction {
 // maxArguments bounds those of a function that takes any number.
 const maxArguments = 100
 
-// Function returns what dataflow.Env's System asks for.
+// Function returns what operator.Env's System asks for.
 func (c *Catalog) Function(name string) func(args []record.Value) (record.Value, error) {
 	f := functions()[name]
 	if f == nil {

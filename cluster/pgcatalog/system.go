@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 )
 
 // ownerOID is the number of the one user, who owns everything.
@@ -219,7 +219,7 @@ func fillDatabases(x *execution, add func(row)) {
 // fillTimeZones tells what clocks show now.
 func fillTimeZones(_ *execution, add func(row)) {
 	now := time.Now()
-	for _, zone := range expr.Zones() {
+	for _, zone := range timefn.Zones() {
 		there := now.In(zone)
 		abbreviation, seconds := there.Zone()
 		add(row{"name": zone.String(), "abbrev": abbreviation, "utc_offset": strconv.Itoa(seconds) + " seconds", "is_dst": there.IsDST()})

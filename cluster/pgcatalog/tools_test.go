@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -149,14 +150,14 @@ func answer(kept *sql.Kept, text string, src Source) (*plan.Plan, *record.Delta,
 		return nil, nil, err
 	}
 	c := New(src)
-	frag, err := dataflow.New(p.Stages[0].Ops, dataflow.Env{Mode: dataflow.AdHoc, System: c.Function})
+	frag, err := dataflow.New(p.Stages[0].Ops, operator.Env{Mode: dataflow.AdHoc, System: c.Function})
 	if err == nil {
 		err = c.Feed(&p.Stages[0], frag)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	rows, err := frag.EndTick(1, dataflow.NoMarks)
+	rows, err := frag.EndTick(1, operator.NoMarks)
 	return p, rows, err
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -120,7 +122,7 @@ func originOf(e *plan.Expr, cols []origin, locale *record.Locale) origin {
 		if o.isKey = false; locale == nil || locale.Zone == "" || e.Type == e.Args[0].Type {
 			return o
 		}
-		_, zone, err := expr.SessionZone(locale.Zone)
+		_, zone, err := timefn.SessionZone(locale.Zone)
 		if err != nil || o.zone != nil {
 			return origin{}
 		}
@@ -264,7 +266,7 @@ func (c condition) evaluate(e *plan.Expr, locale *record.Locale) (v record.Value
 	if e.Locale == nil {
 		localized.Locale = locale
 	}
-	errs := expr.NewFaults(expr.AdHoc)
+	errs := kernel.NewFaults(kernel.AdHoc)
 	x, err := expr.Compile(&localized, nil, expr.Statement{Now: c.now}, errs)
 	if err != nil {
 		return v, false

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -363,7 +364,7 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit f
 		}
 	}()
 	var err error
-	env := dataflow.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, AppendOnly: g.stream, Spill: sorted, SpillAfter: gw.n.cfg.QueryMemoryBytes / 4, Pass: emit}
+	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, AppendOnly: g.stream, Spill: sorted, SpillAfter: gw.n.cfg.QueryMemoryBytes / 4, Pass: emit}
 	if l.System != nil {
 		env.System = l.System.Function
 	}
@@ -429,7 +430,7 @@ func (g *gathering) take(from int, d *record.Delta) error {
 }
 
 func flushTo(f *dataflow.Fragment, tick ids.Tick, emit func(*record.Delta) error) error {
-	d, err := f.EndTick(tick, dataflow.NoMarks)
+	d, err := f.EndTick(tick, operator.NoMarks)
 	if err != nil || d == nil || d.N == 0 {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -92,7 +93,7 @@ func impliedByKey(e *plan.Expr, scan *plan.Scan, o *sql.Object) bool {
 // rowEvaluator computes expressions over one row.
 type rowEvaluator struct {
 	tick ids.Tick
-	errs *expr.Faults // nil until an expression is compiled
+	errs *kernel.Faults // nil until an expression is compiled
 }
 
 // column returns the value of e as a column with one row.
@@ -101,7 +102,7 @@ func (ev *rowEvaluator) column(e *plan.Expr, in record.Schema, row *record.Delta
 		return &row.Cols[e.Col], nil
 	}
 	if ev.errs == nil {
-		ev.errs = expr.NewFaults(expr.AdHoc)
+		ev.errs = kernel.NewFaults(kernel.AdHoc)
 	}
 	compiled, err := expr.Compile(e, in, expr.Statement{Now: ev.tick}, ev.errs)
 	if err != nil {
@@ -114,9 +115,9 @@ func (ev *rowEvaluator) column(e *plan.Expr, in record.Schema, row *record.Delta
 	return c.result, ev.errs.Failed()
 }
 
-// rowComputation implements expr.Parted for one row, for which a scalar is as good as a column.
+// rowComputation implements kernel.Parted for one row, for which a scalar is as good as a column.
 type rowComputation struct {
-	expr   expr.Expression
+	expr   kernel.Expression
 	result *record.Column
 }
 

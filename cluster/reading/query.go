@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -265,7 +266,7 @@ func (s *PartitionScan) Push(d *record.Delta) error {
 }
 
 func (s *PartitionScan) flush() error {
-	out, err := s.frag.EndTick(s.Tick, dataflow.NoMarks)
+	out, err := s.frag.EndTick(s.Tick, operator.NoMarks)
 	if err != nil {
 		return err
 	}
@@ -315,7 +316,7 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 	here := &part{of: memory}
 	defer here.end()
 	var err error
-	s.frag, err = dataflow.New(first.Ops, dataflow.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream, Watch: func(more int64) error {
+	s.frag, err = dataflow.New(first.Ops, operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream, Watch: func(more int64) error {
 		s.turn.Step()
 		if more > 0 && !s.stream { // else the rows are passed on as they come
 			if err := here.add(more); err != nil {

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -42,8 +42,8 @@ type statementSpill struct {
 	runs  []*spillRun
 }
 
-// NewRun implements dataflow.Spill.
-func (s *statementSpill) NewRun() (dataflow.SpillRun, error) {
+// NewRun implements operator.Spill.
+func (s *statementSpill) NewRun() (operator.SpillRun, error) {
 	f, err := os.CreateTemp(s.space.dir, "sort-") // for the node's user only
 	if err != nil {
 		return nil, fault.Wrap(fault.Unavailable, err, "ORDER BY could not create a temporary file in %s", s.space.dir)
@@ -77,7 +77,7 @@ type spillRun struct {
 // lookEvery is after how many bytes of a run the disk is looked at again.
 const lookEvery = 8 << 20
 
-// Append implements dataflow.SpillRun. Statements take at most half of what the disk has.
+// Append implements operator.SpillRun. Statements take at most half of what the disk has.
 func (r *spillRun) Append(block []byte) error {
 	more := int64(4 + len(block))
 	used, before := r.space.used.Add(more), r.size
@@ -101,7 +101,7 @@ func unsorted(err error) error {
 	return fault.Wrap(fault.Unavailable, err, "ORDER BY could not use its temporary file")
 }
 
-// Next implements dataflow.SpillRun.
+// Next implements operator.SpillRun.
 func (r *spillRun) Next() ([]byte, error) {
 	if r.in == nil {
 		if err := r.out.Flush(); err != nil {
@@ -127,7 +127,7 @@ func (r *spillRun) Next() ([]byte, error) {
 	return r.block, unsorted(err)
 }
 
-// Close implements dataflow.SpillRun. It may be called twice.
+// Close implements operator.SpillRun. It may be called twice.
 func (r *spillRun) Close() error {
 	if r.file == nil {
 		return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pruning"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
@@ -52,7 +53,7 @@ func (pr Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *
 	}
 	var err error
 	if s.top != nil {
-		if s.probe, err = dataflow.New(s.top.Input, dataflow.Env{Mode: dataflow.AdHoc, NowTick: out.Tick, Partition: p, AppendOnly: true}); err != nil {
+		if s.probe, err = dataflow.New(s.top.Input, operator.Env{Mode: dataflow.AdHoc, NowTick: out.Tick, Partition: p, AppendOnly: true}); err != nil {
 			return nil, err
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/millrace/millrace/dataflow/expr/exprtest"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -54,8 +56,8 @@ func BenchmarkBids(b *testing.B) {
 	s, bids := benchBids()
 	numeric := func(v string) plan.Expr { return benchConst(record.Numeric, v) }
 	text := func(v string) plan.Expr { return benchConst(record.Text, v) }
-	euros := benchCall(record.Numeric, "mul", numeric("0.908"), plan.Expr{Kind: plan.ExprCast, Type: record.Numeric, Args: []plan.Expr{column(s, 0)}})
-	hour := benchCall(record.Numeric, "extract", text("hour"), column(s, 3))
+	euros := benchCall(record.Numeric, "mul", numeric("0.908"), plan.Expr{Kind: plan.ExprCast, Type: record.Numeric, Args: []plan.Expr{exprtest.Column(s, 0)}})
+	hour := benchCall(record.Numeric, "extract", text("hour"), exprtest.Column(s, 3))
 	is := func(name string, a, b plan.Expr) plan.Expr { return benchCall(record.Boolean, name, a, b) }
 	all := func(kind plan.ExprKind, args ...plan.Expr) plan.Expr {
 		return plan.Expr{Kind: kind, Type: record.Boolean, Args: args}
@@ -63,9 +65,9 @@ func BenchmarkBids(b *testing.B) {
 	choice := func(args ...plan.Expr) plan.Expr {
 		return plan.Expr{Kind: plan.ExprCase, Type: record.Text, Args: args}
 	}
-	name := benchCall(record.Text, "lower", column(s, 1))
-	match := benchCall(record.ArrayOf(record.Text), "regexp_match", column(s, 2), text("(&|^)channel_id=([^&]*)"))
-	id := benchCall(record.Text, "array_get", match, integer(2))
+	name := benchCall(record.Text, "lower", exprtest.Column(s, 1))
+	match := benchCall(record.ArrayOf(record.Text), "regexp_match", exprtest.Column(s, 2), text("(&|^)channel_id=([^&]*)"))
+	id := benchCall(record.Text, "array_get", match, exprtest.Integer(2))
 	length := func(e plan.Expr) plan.Expr { return benchCall(record.BigInt, "length", e) }
 	known := []plan.Expr{is("eq", name, text("apple")), is("eq", name, text("google")), is("eq", name, text("facebook")), is("eq", name, text("baidu"))}
 	found := all(plan.ExprNot, plan.Expr{Kind: plan.ExprIsNil, Type: record.Boolean, Args: []plan.Expr{id}})
@@ -78,13 +80,13 @@ func BenchmarkBids(b *testing.B) {
 		{"time_of_day", choice(
 			all(plan.ExprAnd, is("ge", hour, numeric("8")), is("le", hour, numeric("18"))), text("dayTime"),
 			all(plan.ExprOr, is("le", hour, numeric("6")), is("ge", hour, numeric("20"))), text("nightTime"), text("otherTime"))},
-		{"count_letter", benchCall(record.BigInt, "sub", length(column(s, 4)), length(benchCall(record.Text, "replace", column(s, 4), text("c"), text(""))))},
+		{"count_letter", benchCall(record.BigInt, "sub", length(exprtest.Column(s, 4)), length(benchCall(record.Text, "replace", exprtest.Column(s, 4), text("c"), text(""))))},
 		{"has_channel", all(plan.ExprOr, found, all(plan.ExprOr, known...))},
 		{"channel_id", choice(known[0], text("0"), known[1], text("1"), known[2], text("2"), known[3], text("3"), id)},
-		{"directory", benchCall(record.Text, "split_part", column(s, 2), text("/"), integer(5))},
+		{"directory", benchCall(record.Text, "split_part", exprtest.Column(s, 2), text("/"), exprtest.Integer(5))},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			e, err := Compile(revised(c.e), s, Statement{}, NewFaults(Live))
+			e, err := Compile(exprtest.Revised(c.e), s, Statement{}, kernel.NewFaults(kernel.Live))
 			if err != nil {
 				b.Fatal(err)
 			}

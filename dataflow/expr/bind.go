@@ -3,6 +3,7 @@ package expr
 import (
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -11,16 +12,16 @@ import (
 // evaluated for some of the rows.
 type bound struct {
 	values *Projection
-	args   []Expression
-	body   Expression
+	args   []kernel.Expression
+	body   kernel.Expression
 	first  int // the column of the first value
 	in     record.Delta
 }
 
-func (c *compiler) bind(e *plan.Expr, depth int) (Expression, error) {
+func (c *compiler) bind(e *plan.Expr, depth int) (kernel.Expression, error) {
 	last := len(e.Args) - 1
 	if last < 0 {
-		return nil, badPlan("%s requires arguments", e.Kind)
+		return nil, kernel.BadPlan("%s requires arguments", e.Kind)
 	}
 	b := &bound{first: len(c.schema)}
 	within := *c
@@ -38,7 +39,7 @@ func (c *compiler) bind(e *plan.Expr, depth int) (Expression, error) {
 		return nil, err
 	}
 	if b.body.Typ() != e.Type {
-		return nil, badPlan("%s of type %s gives %s", e.Kind, e.Type, b.body.Typ())
+		return nil, kernel.BadPlan("%s of type %s gives %s", e.Kind, e.Type, b.body.Typ())
 	}
 	b.values = NewProjection(b.args, c.errs)
 	b.in.Cols = make([]record.Column, len(within.schema))
@@ -46,25 +47,25 @@ func (c *compiler) bind(e *plan.Expr, depth int) (Expression, error) {
 }
 
 // argument is an ExprArg.
-func (c *compiler) argument(e *plan.Expr) (Expression, error) {
+func (c *compiler) argument(e *plan.Expr) (kernel.Expression, error) {
 	at := c.bound + e.Col
 	if e.Col < 0 || at >= len(c.schema) || c.schema[at].Type != e.Type {
-		return nil, badPlan("an expression reads argument %d as %s, of %d", e.Col, e.Type, len(c.schema)-c.bound)
+		return nil, kernel.BadPlan("an expression reads argument %d as %s, of %d", e.Col, e.Type, len(c.schema)-c.bound)
 	}
 	return &columnRef{at, e.Type}, nil
 }
 
 func (b *bound) Typ() record.Type { return b.body.Typ() }
 
-func (b *bound) Eval(in *record.Delta) Vector {
+func (b *bound) Eval(in *record.Delta) kernel.Vector {
 	copy(b.in.Cols[:b.first], in.Cols)
 	b.in.N, b.in.Weights = in.N, in.Weights
 	b.values.Eval(in, b.in.Cols[b.first:])
 	return b.body.Eval(&b.in)
 }
 
-func (b *bound) safe() bool {
-	return b.body.safe() && !slices.ContainsFunc(b.args, func(a Expression) bool { return !a.safe() })
+func (b *bound) Safe() bool {
+	return b.body.Safe() && !slices.ContainsFunc(b.args, func(a kernel.Expression) bool { return !a.Safe() })
 }
 
 func (b *bound) Columns(fn func(col int)) {

@@ -3,6 +3,7 @@ package expr
 import (
 	"testing"
 
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -43,8 +44,8 @@ func TestBind(t *testing.T) {
 			call("gt", record.Boolean, arg(0), number(2)), call("div", record.BigInt, number(12), call("sub", record.BigInt, arg(0), number(2))), arg(0)}}), []string{"2", "NULL", "6"}},
 		{"chance", bind(record.Boolean, random, call("eq", record.Boolean, drawn, drawn)), []string{"t", "t", "t"}},
 	} {
-		errs := Faults{mode: AdHoc}
-		x, err := Compile(&c.e, record.Schema{{Name: "a", Type: record.BigInt}}, Statement{}, &errs)
+		errs := kernel.NewFaults(kernel.AdHoc)
+		x, err := Compile(&c.e, record.Schema{{Name: "a", Type: record.BigInt}}, Statement{}, errs)
 		if err != nil {
 			t.Fatalf("%s: %v", c.what, err)
 		}
@@ -53,7 +54,7 @@ func TestBind(t *testing.T) {
 			for i, want := range c.want {
 				got := "NULL"
 				if !v.Null(i) {
-					got = string(record.AppendTextValue(nil, v.Col.Value(i&v.mask)))
+					got = string(record.AppendTextValue(nil, v.Col.Value(i&v.Mask)))
 				}
 				if got != want {
 					t.Errorf("%s, row %d: %s, want %s", c.what, i, got, want)
@@ -61,12 +62,12 @@ func TestBind(t *testing.T) {
 			}
 			x.Trim()
 		}
-		if errs.err != nil {
-			t.Errorf("%s: %v", c.what, errs.err)
+		if errs.Failed() != nil {
+			t.Errorf("%s: %v", c.what, errs.Failed())
 		}
 	}
 	for _, e := range []plan.Expr{arg(0), bind(record.BigInt, a, arg(1)), bind(record.BigInt)} {
-		if _, err := Compile(&e, record.Schema{{Name: "a", Type: record.BigInt}}, Statement{}, &Faults{mode: AdHoc}); err == nil {
+		if _, err := Compile(&e, record.Schema{{Name: "a", Type: record.BigInt}}, Statement{}, kernel.NewFaults(kernel.AdHoc)); err == nil {
 			t.Errorf("%+v is taken", e)
 		}
 	}

@@ -3,6 +3,7 @@ package expr
 import (
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -11,30 +12,30 @@ import (
 // choice is CASE and COALESCE: the result of each row comes from one of several expressions, and each of these is
 // evaluated only for the rows that reach it, unless it is safe.
 type choice struct {
-	whens []Expression // CASE: the conditions; COALESCE: nil
-	thens []Expression
+	whens []kernel.Expression // CASE: the conditions; COALESCE: nil
+	thens []kernel.Expression
 	tests []subset
 	takes []subset
-	errs  *Faults
+	errs  *kernel.Faults
 
 	out     record.Column
-	held    int      // bytes of out that errs counts
-	results []Vector // of thens
-	from    []int32  // row -> index in thens
-	at      []int32  // row -> index in that result; -1: NULL
+	held    int             // bytes of out that errs counts
+	results []kernel.Vector // of thens
+	from    []int32         // row -> index in thens
+	at      []int32         // row -> index in that result; -1: NULL
 	open    []int32
 	taken   []int32
 	rest    []int32
 }
 
-func newCase(e *plan.Expr, args []Expression, errs *Faults) (Expression, error) {
+func newCase(e *plan.Expr, args []kernel.Expression, errs *kernel.Faults) (kernel.Expression, error) {
 	if len(args)%2 == 0 || len(args) < 3 {
-		return nil, badPlan("CASE has %d arguments", len(args))
+		return nil, kernel.BadPlan("CASE has %d arguments", len(args))
 	}
 	c := &choice{errs: errs}
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i].Typ() != record.Boolean {
-			return nil, badPlan("CASE has a condition of type %s", args[i].Typ())
+			return nil, kernel.BadPlan("CASE has a condition of type %s", args[i].Typ())
 		}
 		c.whens, c.thens = append(c.whens, args[i]), append(c.thens, args[i+1])
 	}
@@ -42,9 +43,9 @@ func newCase(e *plan.Expr, args []Expression, errs *Faults) (Expression, error) 
 	return c, c.init(e)
 }
 
-func newCoalesce(e *plan.Expr, args []Expression, errs *Faults) (Expression, error) {
+func newCoalesce(e *plan.Expr, args []kernel.Expression, errs *kernel.Faults) (kernel.Expression, error) {
 	if len(args) == 0 {
-		return nil, badPlan("COALESCE without arguments")
+		return nil, kernel.BadPlan("COALESCE without arguments")
 	}
 	c := &choice{thens: args, errs: errs}
 	return c, c.init(e)
@@ -53,10 +54,10 @@ func newCoalesce(e *plan.Expr, args []Expression, errs *Faults) (Expression, err
 func (c *choice) init(e *plan.Expr) error {
 	for i, t := range c.thens {
 		if t.Typ() != e.Type {
-			if k, ok := t.(*constant); !ok || !k.col.Null(0) {
-				return badPlan("%s of type %s has an argument of type %s", e.Kind, e.Type, t.Typ())
+			if k, ok := t.(*kernel.Constant); !ok || !k.Column().Null(0) {
+				return kernel.BadPlan("%s of type %s has an argument of type %s", e.Kind, e.Type, t.Typ())
 			}
-			c.thens[i] = newConstant(e.Type, record.Value{Type: e.Type, Null: true})
+			c.thens[i] = kernel.NewConstant(e.Type, record.Value{Type: e.Type, Null: true})
 		}
 		c.takes = append(c.takes, newSubset(c.thens[i]))
 	}
@@ -64,20 +65,20 @@ func (c *choice) init(e *plan.Expr) error {
 		c.tests = append(c.tests, newSubset(w))
 	}
 	c.out.Type = e.Type
-	c.results = make([]Vector, len(c.thens))
+	c.results = make([]kernel.Vector, len(c.thens))
 	return nil
 }
 
 func (c *choice) Typ() record.Type { return c.out.Type }
 
-func (c *choice) safe() bool {
+func (c *choice) Safe() bool {
 	for _, a := range c.whens {
-		if !a.safe() {
+		if !a.Safe() {
 			return false
 		}
 	}
 	for _, a := range c.thens {
-		if !a.safe() {
+		if !a.Safe() {
 			return false
 		}
 	}
@@ -108,11 +109,11 @@ func (c *choice) Trim() {
 
 // release gives up the results of the last rows.
 func (c *choice) release() {
-	c.errs.held -= c.held
+	c.errs.Release(c.held)
 	c.held = 0
 }
 
-func (c *choice) Eval(in *record.Delta) Vector {
+func (c *choice) Eval(in *record.Delta) kernel.Vector {
 	c.release()
 	c.from, c.at = buffer.Resize(c.from, in.N), buffer.Resize(c.at, in.N)
 	c.open = c.open[:0]
@@ -140,12 +141,12 @@ func (c *choice) Eval(in *record.Delta) Vector {
 		c.at[i] = -1
 	}
 	c.assemble(in.N)
-	return Vector{&c.out, -1, 0}
+	return kernel.Vector{Col: &c.out, Mask: -1}
 }
 
 // evalRows evaluates e for rows; direct tells that the result is by rows of in.
-func evalRows(e Expression, sub *subset, in *record.Delta, rows []int32) (v Vector, direct bool) {
-	if len(rows) == in.N || e.safe() {
+func evalRows(e kernel.Expression, sub *subset, in *record.Delta, rows []int32) (v kernel.Vector, direct bool) {
+	if len(rows) == in.N || e.Safe() {
 		return e.Eval(in), true
 	}
 	return sub.eval(in, rows), false
@@ -160,7 +161,7 @@ func (c *choice) when(k int, in *record.Delta) {
 		if direct {
 			j = int(i)
 		}
-		n += b2i(v.Col.Bools[j&v.mask]) &^ b2i(v.Null(j))
+		n += kernel.BoolToInt(v.Col.Bools[j&v.Mask]) &^ kernel.BoolToInt(v.Null(j))
 	}
 	c.taken, c.rest = taken[:n], rest[:len(rest)-n]
 }
@@ -176,7 +177,7 @@ func (c *choice) take(k int, in *record.Delta) {
 		if direct {
 			j = int(i)
 		}
-		c.from[i], c.at[i] = int32(k), int32(j&v.mask)
+		c.from[i], c.at[i] = int32(k), int32(j&v.Mask)
 	}
 }
 
@@ -191,7 +192,7 @@ func (c *choice) coalesce(k int, in *record.Delta) {
 		if v.Null(j) {
 			c.rest = append(c.rest, i)
 		} else {
-			c.from[i], c.at[i] = int32(k), int32(j&v.mask)
+			c.from[i], c.at[i] = int32(k), int32(j&v.Mask)
 		}
 	}
 }
@@ -224,7 +225,7 @@ func (c *choice) assembleBytes(n int) {
 		size += len(from.At(int(c.at[i])))
 		nulls = nulls || from.Validity != nil
 	}
-	if !nulls && c.errs.hold(size) {
+	if !nulls && c.errs.Reserve(size) {
 		c.held += size
 		c.out.Resize(n)
 		b := slices.Grow(c.out.Bytes, size)
@@ -242,8 +243,8 @@ func (c *choice) assembleBytes(n int) {
 		}
 		from, at := c.results[c.from[i]].Col, int(c.at[i])
 		size := len(from.At(at))
-		if !c.errs.hold(size) {
-			c.errs.Fail(errChunkBytes, 1)
+		if !c.errs.Reserve(size) {
+			c.errs.Fail(kernel.ErrResultSize, 1)
 			c.out.AppendNull()
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -14,8 +15,8 @@ import (
 type Condition struct {
 	check *millracev1.Check
 	table string
-	expr  Expression
-	errs  *Faults
+	expr  kernel.Expression
+	errs  *kernel.Faults
 }
 
 // Conditions compiles the CHECK constraints of a table, as the columns of its definition are.
@@ -38,7 +39,7 @@ func NewCondition(table string, check *millracev1.Check) (*Condition, error) {
 	if err != nil || len(p.Stages) != 1 || len(p.Stages[0].Ops) != 1 || p.Stages[0].Ops[0].Filter == nil {
 		return nil, fault.New(fault.Corrupted, "table %q: constraint %q is invalid: %v", table, check.Name, err)
 	}
-	c := &Condition{check: check, table: table, errs: &Faults{mode: AdHoc}}
+	c := &Condition{check: check, table: table, errs: kernel.NewFaults(kernel.AdHoc)}
 	c.expr, err = Compile(&p.Stages[0].Ops[0].Filter.Pred, p.Output, Statement{}, c.errs)
 	return c, err
 }
@@ -63,10 +64,10 @@ func (c *Condition) Holds(row *record.Delta) (bool, error) {
 }
 
 func (c *Condition) eval(row *record.Delta) (holds, null bool, err error) {
-	c.errs.err = nil
+	c.errs.ClearFailure()
 	v := c.expr.Eval(row)
-	if c.errs.err != nil {
-		return false, false, c.errs.err
+	if c.errs.Failed() != nil {
+		return false, false, c.errs.Failed()
 	}
 	null = v.Null(0)
 	return !null && v.Col.Bools[0], null, nil

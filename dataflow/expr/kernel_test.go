@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/dataflow/expr/exprtest"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/dataflow/number"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -24,7 +26,7 @@ func TestKernelsByRow(t *testing.T) {
 		in := &record.Delta{N: n + 8}
 		for i := range args {
 			typ := f.Args[min(i, len(f.Args)-1)]
-			pool := pools[typ]
+			pool := exprtest.Samples[typ]
 			if s, ok := specialTexts(&f, i); ok && !(typ == record.BigInt && strings.HasPrefix(f.Name, "json_get")) && typ == specialType(f.Name, i, typ) {
 				pool = append([]string{`\N`}, s...)
 			}
@@ -78,19 +80,19 @@ func checkByRow(t *testing.T, f *plan.Function, schema record.Schema, rows *reco
 			e.Args = append(e.Args, plan.Expr{Kind: plan.ExprConst, Type: schema[i].Type, Const: &fixed})
 			continue
 		}
-		e.Args = append(e.Args, column(schema, i))
+		e.Args = append(e.Args, exprtest.Column(schema, i))
 	}
-	errs := Faults{}
-	x, err := Compile(revised(e), schema, Statement{}, &errs)
+	errs := kernel.NewFaults(kernel.Live)
+	x, err := Compile(exprtest.Revised(e), schema, Statement{}, errs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if x.Typ() != f.Result {
 		t.Fatalf("%s gives %s", f.Signature(), x.Typ())
 	}
-	var v Vector
+	var v kernel.Vector
 	for range 3 { // what it keeps from one chunk to the next must not matter
-		errs = Faults{}
+		*errs = *kernel.NewFaults(kernel.Live)
 		v = x.Eval(rows)
 	}
 	failed := int64(0)
@@ -109,28 +111,21 @@ func checkByRow(t *testing.T, f *plan.Function, schema record.Schema, rows *reco
 			failed++
 			want = record.Value{Type: f.Result, Null: true}
 		}
-		if got := v.Col.Value(i & v.mask); show(got) != show(want) {
-			t.Errorf("%s, constant %d, row %d: %s, by itself %s (%v)", f.Signature(), scalar, i, show(got), show(want), err)
+		if got := v.Col.Value(i & v.Mask); exprtest.Show(got) != exprtest.Show(want) {
+			t.Errorf("%s, constant %d, row %d: %s, by itself %s (%v)", f.Signature(), scalar, i, exprtest.Show(got), exprtest.Show(want), err)
 			return
 		}
-		if c := v.Col; c.Null(i&v.mask) && !c.Type.Varlen() {
+		if c := v.Col; c.Null(i&v.Mask) && !c.Type.Varlen() {
 			bare := *c
 			bare.Validity = nil
-			if got := bare.Value(i & v.mask); got.Int != 0 || got.Float != 0 || got.Interval != (record.Interval{}) {
+			if got := bare.Value(i & v.Mask); got.Int != 0 || got.Float != 0 || got.Interval != (record.Interval{}) {
 				t.Errorf("%s: the slot of a NULL holds %v", f.Signature(), got)
 			}
 		}
 	}
-	if errs.sum.Errors != failed {
-		t.Errorf("%s, constant %d: %d rows failed, counted %d", f.Signature(), scalar, failed, errs.sum.Errors)
+	if errs.Counts().Errors != failed {
+		t.Errorf("%s, constant %d: %d rows failed, counted %d", f.Signature(), scalar, failed, errs.Counts().Errors)
 	}
-}
-
-// revised returns e as a view has it that is planned now.
-func revised(e plan.Expr) *plan.Expr {
-	exprs := []plan.Expr{e}
-	plan.Revise([]plan.Stage{{Ops: []plan.Op{{Project: &plan.Project{Exprs: exprs}}}}})
-	return &exprs[0]
 }
 
 // A view goes on with the errors with which it was planned, so that each row that leaves it meets what it left.
@@ -152,15 +147,15 @@ func TestLaterValues(t *testing.T) {
 		for _, old := range []bool{true, false} {
 			e, want := &c.e, "NULL"
 			if !old {
-				e, want = revised(c.e), c.want
+				e, want = exprtest.Revised(c.e), c.want
 			}
-			errs := Faults{}
-			x, err := Compile(e, nil, Statement{}, &errs)
+			errs := kernel.NewFaults(kernel.Live)
+			x, err := Compile(e, nil, Statement{}, errs)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := show(x.Eval(&record.Delta{N: 1}).Col.Value(0)); got != want || old != (errs.sum.Errors == 1) {
-				t.Errorf("%s %s, planned of old %t: %s with %d errors, not %s", c.e.Func, c.e.Type, old, got, errs.sum.Errors, want)
+			if got := exprtest.Show(x.Eval(&record.Delta{N: 1}).Col.Value(0)); got != want || old != (errs.Counts().Errors == 1) {
+				t.Errorf("%s %s, planned of old %t: %s with %d errors, not %s", c.e.Func, c.e.Type, old, got, errs.Counts().Errors, want)
 			}
 		}
 	}
@@ -168,12 +163,12 @@ func TestLaterValues(t *testing.T) {
 
 // TestEvaluate checks the errors of constants.
 func TestEvaluate(t *testing.T) {
-	call := plan.Expr{Kind: plan.ExprCall, Func: "div", Type: record.BigInt, Args: []plan.Expr{integer(7), integer(2)}}
+	call := plan.Expr{Kind: plan.ExprCall, Func: "div", Type: record.BigInt, Args: []plan.Expr{exprtest.Integer(7), exprtest.Integer(2)}}
 	v, err := Evaluate(&call)
 	if err != nil || v.Int != 3 {
 		t.Errorf("7/2: %v, %v", v, err)
 	}
-	call.Args[1] = integer(0)
+	call.Args[1] = exprtest.Integer(0)
 	if _, err := Evaluate(&call); err != number.ErrDivisionByZero {
 		t.Errorf("7/0: %v", err)
 	}
@@ -192,26 +187,11 @@ func TestEvaluate(t *testing.T) {
 			t.Errorf("%v: %v", bad, v)
 		}
 	}
-	deep := integer(1)
+	deep := exprtest.Integer(1)
 	for range maxExprDepth + 2 {
 		deep = plan.Expr{Kind: plan.ExprCall, Func: "neg", Type: record.BigInt, Args: []plan.Expr{deep}}
 	}
 	if _, err := Evaluate(&deep); err == nil {
 		t.Error("an expression of any depth")
-	}
-}
-
-// TestLargeArrays: a call keeps no room for the elements of a large array.
-func TestLargeArrays(t *testing.T) {
-	k := newArrayKernel(record.ArrayOf(record.BigInt))
-	for i := range 2 * maxKeptElements {
-		k.a.AppendInt(int64(i))
-	}
-	out := k.give(nil)
-	if n, err := record.ArrayLen(out); n != 2*maxKeptElements || err != nil {
-		t.Errorf("%d elements, %v", n, err)
-	}
-	if n := cap(k.a.Ints); n > maxKeptElements {
-		t.Errorf("room for %d elements is kept", n)
 	}
 }

@@ -1,8 +1,11 @@
 package expr
 
 import (
+	"maps"
+	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -14,7 +17,11 @@ func TestLocalFunctionsGetTheirLocale(t *testing.T) {
 		known[f.Signature()] = f
 	}
 	l := &record.Locale{Zone: "Europe/Berlin"}
-	for signature := range localImpls {
+	var localized []string
+	for _, family := range families {
+		localized = slices.AppendSeq(localized, maps.Keys(family.Localized))
+	}
+	for _, signature := range localized {
 		f, ok := known[signature]
 		if !ok {
 			t.Errorf("no function %s", signature)
@@ -47,7 +54,7 @@ func TestSessionZone(t *testing.T) {
 		{"GMT", "GMT", 0},
 		{"", "", 0}, {"CEST", "", 0}, {"Mars", "", 0}, {"200", "", 0}, {"interval '1 day'", "", 0},
 	} {
-		name, clocks, err := SessionZone(c.setting)
+		name, clocks, err := timefn.SessionZone(c.setting)
 		if (err != nil) != (c.name == "") || name != c.name {
 			t.Errorf("%q is %q, not %q: %v", c.setting, name, c.name, err)
 			continue
@@ -57,7 +64,7 @@ func TestSessionZone(t *testing.T) {
 			t.Errorf("%q is %d hours ahead, not %d", c.setting, got, c.offset)
 		}
 		if err == nil {
-			if of, err := localeOf(&record.Locale{Zone: name}); err != nil || of.Offset(1767225600_000000) != l.Offset(1767225600_000000) {
+			if of, err := timefn.ResolveLocale(&record.Locale{Zone: name}); err != nil || of.Offset(1767225600_000000) != l.Offset(1767225600_000000) {
 				t.Errorf("%q can't be found again: %v", name, err)
 			}
 		}

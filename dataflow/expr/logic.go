@@ -3,17 +3,18 @@ package expr
 import (
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
 // implNot is NOT.
-var implNot = impl{safe: true, make: func() kernel {
-	return func(c *call) {
-		in := c.args[0].Col.Bools
-		for i := range c.out.Bools {
-			c.out.Bools[i] = !in[i]
+var implNot = kernel.Impl{Safe: true, New: func() kernel.Func {
+	return func(c *kernel.Call) {
+		in := c.Args[0].Col.Bools
+		for i := range c.Out.Bools {
+			c.Out.Bools[i] = !in[i]
 		}
 	}
 }}
@@ -21,7 +22,7 @@ var implNot = impl{safe: true, make: func() kernel {
 // logic is AND or OR: an argument is evaluated only for the rows that the ones before it haven't decided, unless it is safe. The safe ones
 // come first, whatever their order in the query, as they cost least and may decide the row.
 type logic struct {
-	args    []Expression
+	args    []kernel.Expression
 	decider bool // the value that decides: false for AND, true for OR
 	out     record.Column
 	valid   record.Bitmap
@@ -36,23 +37,23 @@ const (
 	stateDecided             // an argument decided, whatever others were
 )
 
-func newLogic(e *plan.Expr, args []Expression) (Expression, error) {
+func newLogic(e *plan.Expr, args []kernel.Expression) (kernel.Expression, error) {
 	if len(args) == 0 {
-		return nil, badPlan("%s requires arguments", e.Kind)
+		return nil, kernel.BadPlan("%s requires arguments", e.Kind)
 	}
 	l := &logic{args: slices.Clone(args), decider: e.Kind == plan.ExprOr}
-	slices.SortStableFunc(l.args, func(a, b Expression) int {
+	slices.SortStableFunc(l.args, func(a, b kernel.Expression) int {
 		switch {
-		case a.safe() == b.safe():
+		case a.Safe() == b.Safe():
 			return 0
-		case a.safe():
+		case a.Safe():
 			return -1
 		}
 		return 1
 	})
 	for _, a := range l.args {
 		if a.Typ() != record.Boolean {
-			return nil, badPlan("%s takes booleans, not %s", e.Kind, a.Typ())
+			return nil, kernel.BadPlan("%s takes booleans, not %s", e.Kind, a.Typ())
 		}
 		l.subs = append(l.subs, newSubset(a))
 	}
@@ -62,9 +63,9 @@ func newLogic(e *plan.Expr, args []Expression) (Expression, error) {
 
 func (l *logic) Typ() record.Type { return record.Boolean }
 
-func (l *logic) safe() bool {
+func (l *logic) Safe() bool {
 	for _, a := range l.args {
-		if !a.safe() {
+		if !a.Safe() {
 			return false
 		}
 	}
@@ -84,7 +85,7 @@ func (l *logic) Trim() {
 	}
 }
 
-func (l *logic) Eval(in *record.Delta) Vector {
+func (l *logic) Eval(in *record.Delta) kernel.Vector {
 	l.state = buffer.Resize(l.state, in.N)
 	clear(l.state)
 	undecided := in.N
@@ -92,7 +93,7 @@ func (l *logic) Eval(in *record.Delta) Vector {
 		if undecided == 0 {
 			break
 		}
-		if undecided == in.N || a.safe() {
+		if undecided == in.N || a.Safe() {
 			l.dense(a.Eval(in))
 		} else {
 			l.sparse(&l.subs[k], in)
@@ -108,7 +109,7 @@ func (l *logic) Eval(in *record.Delta) Vector {
 }
 
 // dense takes the values of an argument for all rows.
-func (l *logic) dense(v Vector) {
+func (l *logic) dense(v kernel.Vector) {
 	if v.Scalar() {
 		switch {
 		case v.Null(0):
@@ -124,7 +125,7 @@ func (l *logic) dense(v Vector) {
 	if v.Col.Validity == nil {
 		state, decider := l.state, l.decider
 		for i, b := range bools {
-			state[i] |= byte(b2i(b == decider)) * stateDecided
+			state[i] |= byte(kernel.BoolToInt(b == decider)) * stateDecided
 		}
 		return
 	}
@@ -134,9 +135,9 @@ func (l *logic) dense(v Vector) {
 }
 
 // stateOf is what row i of an argument adds to a state.
-func (l *logic) stateOf(v Vector, i int) byte {
-	null := b2i(v.Null(i))
-	return byte(null*stateNull | b2i(v.Col.Bools[i&v.mask] == l.decider)&^null*stateDecided)
+func (l *logic) stateOf(v kernel.Vector, i int) byte {
+	null := kernel.BoolToInt(v.Null(i))
+	return byte(null*stateNull | kernel.BoolToInt(v.Col.Bools[i&v.Mask] == l.decider)&^null*stateDecided)
 }
 
 // sparse evaluates an argument for the rows that aren't decided.
@@ -144,7 +145,7 @@ func (l *logic) sparse(sub *subset, in *record.Delta) {
 	open, n := buffer.Resize(l.open, len(l.state)), 0
 	for i, s := range l.state {
 		open[n] = int32(i)
-		n += b2i(s&stateDecided == 0)
+		n += kernel.BoolToInt(s&stateDecided == 0)
 	}
 	l.open = open[:n]
 	v := sub.eval(in, l.open)
@@ -153,15 +154,15 @@ func (l *logic) sparse(sub *subset, in *record.Delta) {
 	}
 }
 
-func (l *logic) result(n int) Vector {
+func (l *logic) result(n int) kernel.Vector {
 	l.out.Resize(n)
 	out, decider, nulls := l.out.Bools, l.decider, 0
 	for i, s := range l.state {
 		out[i] = (s&stateDecided != 0) == decider
-		nulls += b2i(s == stateNull)
+		nulls += kernel.BoolToInt(s == stateNull)
 	}
 	if nulls > 0 {
-		l.valid = setBits(l.valid, n)
+		l.valid = kernel.AllValid(l.valid, n)
 		for i, s := range l.state {
 			if s == stateNull {
 				l.valid[i>>3] &^= 1 << (i & 7)
@@ -170,17 +171,17 @@ func (l *logic) result(n int) Vector {
 		l.out.Validity = l.valid
 		l.out.ZeroNulls()
 	}
-	return Vector{&l.out, -1, 0}
+	return kernel.Vector{Col: &l.out, Mask: -1}
 }
 
 // subset evaluates an expression for some rows of a delta.
 type subset struct {
-	expr Expression
+	expr kernel.Expression
 	need []int // columns that expr reads
 	rows record.Delta
 }
 
-func newSubset(e Expression) subset {
+func newSubset(e kernel.Expression) subset {
 	s := subset{expr: e}
 	seen := map[int]bool{}
 	e.Columns(func(c int) {
@@ -193,7 +194,7 @@ func newSubset(e Expression) subset {
 }
 
 // eval returns the values for rows, one after the other.
-func (s *subset) eval(in *record.Delta, rows []int32) Vector {
+func (s *subset) eval(in *record.Delta, rows []int32) kernel.Vector {
 	if len(s.rows.Cols) != len(in.Cols) {
 		s.rows.Cols = make([]record.Column, len(in.Cols))
 	}

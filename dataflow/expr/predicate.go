@@ -1,19 +1,20 @@
 package expr
 
 import (
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
 // Predicate is a condition over rows that are looked at one by one, outside a plan. Only one goroutine at a time may use it.
 type Predicate struct {
-	expr Expression
-	errs *Faults
+	expr kernel.Expression
+	errs *kernel.Faults
 }
 
 // NewPredicate compiles a condition over columns.
 func NewPredicate(e *plan.Expr, columns record.Schema) (*Predicate, error) {
-	p := &Predicate{errs: &Faults{mode: AdHoc}}
+	p := &Predicate{errs: kernel.NewFaults(kernel.AdHoc)}
 	var err error
 	p.expr, err = Compile(e, columns, Statement{}, p.errs)
 	return p, err
@@ -26,7 +27,7 @@ func (p *Predicate) Holds(rows *record.Delta, i int) bool {
 		row.Cols[c] = record.NewColumn(rows.Cols[c].Type, 1)
 		row.Cols[c].AppendFrom(&rows.Cols[c], i)
 	}
-	p.errs.err = nil
+	p.errs.ClearFailure()
 	v := p.expr.Eval(row)
-	return p.errs.err == nil && !v.Null(0) && v.Col.Bools[0]
+	return p.errs.Failed() == nil && !v.Null(0) && v.Col.Bools[0]
 }

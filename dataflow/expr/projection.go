@@ -1,20 +1,21 @@
 package expr
 
 import (
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/record"
 )
 
 // Projection is expressions whose results are columns with a value for each row, also where one stands for all of them.
 type Projection struct {
-	exprs  []Expression
-	errs   *Faults
+	exprs  []kernel.Expression
+	errs   *kernel.Faults
 	spread []record.Column // of scalars, one value a row
 	held   int             // bytes of spread that errs counts
 }
 
 // NewProjection returns the projection of exprs, which were compiled with errs.
-func NewProjection(exprs []Expression, errs *Faults) *Projection {
+func NewProjection(exprs []kernel.Expression, errs *kernel.Faults) *Projection {
 	return &Projection{exprs: exprs, errs: errs, spread: make([]record.Column, len(exprs))}
 }
 
@@ -31,7 +32,7 @@ func (p *Projection) Eval(in *record.Delta, out []record.Column) {
 	}
 }
 
-// Trim gives back unusually large buffers.
+// Trim implements kernel.Parted.
 func (p *Projection) Trim() {
 	p.release()
 	for i, e := range p.exprs {
@@ -43,9 +44,9 @@ func (p *Projection) Trim() {
 // broadcast makes column i n times the one value of src.
 func (p *Projection) broadcast(i int, src *record.Column, n int) {
 	size := n * len(src.Bytes)
-	if !p.errs.hold(size) {
-		p.errs.Fail(errChunkBytes, int64(n))
-		src, size = &newConstant(src.Type, record.Value{Type: src.Type, Null: true}).col, 0
+	if !p.errs.Reserve(size) {
+		p.errs.Fail(kernel.ErrResultSize, int64(n))
+		src, size = kernel.NewConstant(src.Type, record.Value{Type: src.Type, Null: true}).Column(), 0
 	}
 	p.held += size
 	broadcast(&p.spread[i], src, n)
@@ -53,7 +54,7 @@ func (p *Projection) broadcast(i int, src *record.Column, n int) {
 
 // release gives up the constants that were written out.
 func (p *Projection) release() {
-	p.errs.held -= p.held
+	p.errs.Release(p.held)
 	p.held = 0
 }
 

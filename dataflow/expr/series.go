@@ -1,6 +1,8 @@
 package expr
 
 import (
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -8,34 +10,26 @@ import (
 
 // Series is a call of a set-returning function, or several side by side (plan.RowsFrom), compiled.
 type Series struct {
-	// Elements has a column for each that the function gives, then, WITH ORDINALITY, the ordinals. Each appends to them; whoever calls it
-	// empties them.
-	Elements []record.Column
+	// SetCall.Elements has the function's columns and then, WITH ORDINALITY, the ordinals. The caller of Each empties them.
+	kernel.SetCall
 
-	args       []Expression
-	values     []Vector
-	each       series
-	latest     bool      // its function's latest revision
+	args       []kernel.Expression
+	each       kernel.SetFunc
 	parts      []*Series // of plan.RowsFrom: the functions, with the elements of one row
 	ordinality bool
-	locale     *record.Locale
 }
-
-// series calls next for each element of row i after appending it to the element columns, until next returns false. What it
-// appends must be as many values in each column.
-type series func(s *Series, i int, next func() bool) error
 
 // MaxElements bounds the elements of one row in a live view: a row with that many keeps the first ones, and is counted as an error. It also
 // bounds those that ROWS FROM puts side by side.
 const MaxElements = 1 << 20
 
 // NewSeries compiles the call of p over rows of schema in; see compile.
-func NewSeries(p *plan.Unnest, in record.Schema, of Statement, errs *Faults) (*Series, error) {
-	locale, err := localeOf(p.Locale)
+func NewSeries(p *plan.Unnest, in record.Schema, of Statement, errs *kernel.Faults) (*Series, error) {
+	locale, err := timefn.ResolveLocale(p.Locale)
 	if err != nil {
 		return nil, err
 	}
-	s := &Series{latest: errs.mode == AdHoc, ordinality: p.Ordinality, locale: locale}
+	s := &Series{SetCall: kernel.SetCall{Latest: errs.Mode() == kernel.AdHoc, Locale: locale}, ordinality: p.Ordinality}
 	for i := range p.Args {
 		e, err := Compile(&p.Args[i], in, of, errs)
 		if err != nil {
@@ -43,7 +37,7 @@ func NewSeries(p *plan.Unnest, in record.Schema, of Statement, errs *Faults) (*S
 		}
 		s.args = append(s.args, e)
 	}
-	s.values = make([]Vector, len(s.args))
+	s.Args = make([]kernel.Vector, len(s.args))
 	var columns []record.Type
 	if p.Func == plan.RowsFrom {
 		columns, err = s.sideBySide(p.Parts)
@@ -65,28 +59,28 @@ func NewSeries(p *plan.Unnest, in record.Schema, of Statement, errs *Faults) (*S
 // Eval computes the arguments for the rows of in, which Each is then asked for.
 func (s *Series) Eval(in *record.Delta) {
 	for i, e := range s.args {
-		s.values[i] = e.Eval(in)
+		s.Args[i] = e.Eval(in)
 	}
 }
 
 // Each calls next for each element of row i after appending it to Elements, until next returns false.
 func (s *Series) Each(i int, next func() bool) error {
 	if !s.ordinality {
-		return s.each(s, i, next)
+		return s.each(&s.SetCall, i, next)
 	}
 	ordinal := int64(0)
-	return s.each(s, i, func() bool {
+	return s.each(&s.SetCall, i, func() bool {
 		ordinal++
 		s.Elements[len(s.Elements)-1].AppendInt(ordinal)
 		return next()
 	})
 }
 
-// Trim gives back unusually large buffers.
+// Trim implements kernel.Parted.
 func (s *Series) Trim() {
 	for i, e := range s.args {
 		e.Trim()
-		s.values[i] = Vector{}
+		s.Args[i] = kernel.Vector{}
 	}
 	for _, p := range s.parts {
 		for c := range p.Elements {
@@ -101,7 +95,7 @@ func (s *Series) Trim() {
 // function finds the function called name over s.args, and returns the types of its elements' columns.
 func (s *Series) function(name string) ([]record.Type, error) {
 	name, latest := plan.Plain(name)
-	s.latest = s.latest || latest
+	s.Latest = s.Latest || latest
 	name += "("
 	for i, e := range s.args {
 		if i > 0 {
@@ -110,12 +104,12 @@ func (s *Series) function(name string) ([]record.Type, error) {
 		name += e.Typ().String()
 	}
 	name += ")"
-	f, ok := seriesOf[name]
+	f, ok := setFunction(name)
 	if !ok {
 		return nil, fault.New(fault.Unsupported, "dataflow: set-returning function %s does not exist", name)
 	}
-	s.each = f.make(s)
-	return f.columns, nil
+	s.each = f.New(&s.SetCall)
+	return f.Columns, nil
 }
 
 // sideBySide makes the functions of plan.RowsFrom.
@@ -124,9 +118,9 @@ func (s *Series) sideBySide(parts []plan.UnnestPart) (columns []record.Type, err
 	for _, part := range parts {
 		to := from + part.Args
 		if part.Args < 0 || to > len(s.args) {
-			return nil, badPlan("%s has %d arguments, but its functions require more", plan.RowsFrom, len(s.args))
+			return nil, kernel.BadPlan("%s has %d arguments, but its functions require more", plan.RowsFrom, len(s.args))
 		}
-		p := &Series{args: s.args[from:to], values: s.values[from:to], latest: s.latest, locale: s.locale}
+		p := &Series{args: s.args[from:to], SetCall: kernel.SetCall{Args: s.Args[from:to], Latest: s.Latest, Locale: s.Locale}}
 		types, err := p.function(part.Func)
 		if err != nil {
 			return nil, err
@@ -136,19 +130,19 @@ func (s *Series) sideBySide(parts []plan.UnnestPart) (columns []record.Type, err
 		}
 		s.parts, columns, from = append(s.parts, p), append(columns, types...), to
 	}
-	s.each = allParts
+	s.each = s.allParts
 	return columns, nil
 }
 
 // allParts is the series of plan.RowsFrom.
-func allParts(s *Series, i int, next func() bool) error {
+func (s *Series) allParts(_ *kernel.SetCall, i int, next func() bool) error {
 	longest := 0
 	for _, p := range s.parts {
 		for c := range p.Elements {
 			p.Elements[c].Reset()
 		}
 		n := 0
-		if err := p.each(p, i, func() bool { n++; return n < MaxElements }); err != nil {
+		if err := p.each(&p.SetCall, i, func() bool { n++; return n < MaxElements }); err != nil {
 			return err
 		}
 		longest = max(longest, n)
@@ -170,24 +164,4 @@ func allParts(s *Series, i int, next func() bool) error {
 		}
 	}
 	return nil
-}
-
-// null tells whether one of the arguments is NULL for row i: then there are no elements.
-func (s *Series) null(i int) bool {
-	for _, v := range s.values {
-		if v.Null(i) {
-			return true
-		}
-	}
-	return false
-}
-
-func (s *Series) bytes(arg, i int) []byte {
-	v := s.values[arg]
-	return v.Col.At(i & v.mask)
-}
-
-func (s *Series) int(arg, i int) int64 {
-	v := s.values[arg]
-	return v.Col.Ints[i&v.mask]
 }

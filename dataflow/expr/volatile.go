@@ -5,6 +5,7 @@ import (
 	mathrand "math/rand/v2"
 	"time"
 
+	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -15,9 +16,9 @@ type volatile struct {
 	next func() record.Value
 }
 
-func newVolatile(e *plan.Expr, mode Mode) (Expression, error) {
-	if mode != AdHoc {
-		return nil, badPlan("%s() cannot be used in a view", e.Func)
+func newVolatile(e *plan.Expr, mode kernel.Mode) (kernel.Expression, error) {
+	if mode != kernel.AdHoc {
+		return nil, kernel.BadPlan("%s() cannot be used in a view", e.Func)
 	}
 	v := &volatile{out: record.NewColumn(e.Type, 0)}
 	switch e.Func {
@@ -41,14 +42,14 @@ func newUUID() []byte {
 
 func (v *volatile) Typ() record.Type { return v.out.Type }
 
-func (v *volatile) Eval(in *record.Delta) Vector {
+func (v *volatile) Eval(in *record.Delta) kernel.Vector {
 	v.out.Reset()
 	for range in.N {
 		v.out.AppendValue(v.next())
 	}
-	return Vector{&v.out, -1, 0}
+	return kernel.Vector{Col: &v.out, Mask: -1}
 }
 
-func (v *volatile) safe() bool        { return true }
+func (v *volatile) Safe() bool        { return true }
 func (v *volatile) Columns(func(int)) {}
 func (v *volatile) Trim()             { v.out = record.NewColumn(v.out.Type, 0) }

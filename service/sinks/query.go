@@ -3,6 +3,7 @@ package sinks
 import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -44,7 +45,7 @@ func newSinkQuery(p *plan.Plan) (*sinkQuery, error) {
 		}
 	}
 	var err error
-	q.frag, err = dataflow.New(ops, dataflow.Env{Mode: dataflow.Live, AppendOnly: true})
+	q.frag, err = dataflow.New(ops, operator.Env{Mode: dataflow.Live, AppendOnly: true})
 	return q, err
 }
 
@@ -57,7 +58,7 @@ func (q *sinkQuery) run(tick ids.Tick, rows *record.Delta) (*record.Delta, strin
 	if err := q.frag.Push(0, in); err != nil {
 		return nil, "", err
 	}
-	if _, err := q.frag.EndTick(tick, dataflow.NoMarks); err != nil {
+	if _, err := q.frag.EndTick(tick, operator.NoMarks); err != nil {
 		return nil, "", err
 	}
 	return reading.Scaled(q.out, q.frag.Detach()), q.frag.TakeCounts().LastError, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -255,7 +256,7 @@ func (ex *Executor) checkSink(ctx context.Context, st *syntax.CreateSink, def *i
 		return fault.New(fault.Unavailable, "the sink's input was dropped concurrently")
 	}
 	if in.Plan != nil {
-		if _, err := dataflow.New(in.Plan.Stages[0].Ops, dataflow.Env{Mode: dataflow.Live}); err != nil {
+		if _, err := dataflow.New(in.Plan.Stages[0].Ops, operator.Env{Mode: dataflow.Live}); err != nil {
 			return fault.Wrap(fault.Unsupported, err, "sink %q", st.Name)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
@@ -31,7 +32,7 @@ func runnable(name string, p *plan.Plan) error {
 				return fault.SQL(fault.Unsupported, "0A000", "view %q reads dead letters, which only ad hoc queries can read", name)
 			}
 		}
-		if _, err := dataflow.New(p.Stages[i].Ops, dataflow.Env{Mode: dataflow.Live}); err != nil {
+		if _, err := dataflow.New(p.Stages[i].Ops, operator.Env{Mode: dataflow.Live}); err != nil {
 			return fault.Wrap(fault.Unsupported, err, "view %q", name)
 		}
 	}

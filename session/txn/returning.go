@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
@@ -92,12 +93,12 @@ func (r *returnedRows) send(out result.Output) error {
 
 // compute evaluates r over rows. The result is nil if it is empty.
 func compute(r *sql.RowExprs, rows *record.Delta, tick ids.Tick) (*record.Delta, error) {
-	frag, err := dataflow.New(r.Ops(), dataflow.Env{Mode: dataflow.AdHoc, NowTick: tick})
+	frag, err := dataflow.New(r.Ops(), operator.Env{Mode: dataflow.AdHoc, NowTick: tick})
 	if err != nil {
 		return nil, err
 	}
 	if err := frag.Push(0, rows); err != nil {
 		return nil, err
 	}
-	return frag.EndTick(tick, dataflow.NoMarks)
+	return frag.EndTick(tick, operator.NoMarks)
 }

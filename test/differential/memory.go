@@ -13,6 +13,7 @@ import (
 	clustercatalog "github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
@@ -190,7 +191,7 @@ func (m *memory) createView(v *View, step int) (*shape, error) {
 		return nil, err
 	}
 	for i := range p.Stages {
-		if _, err := dataflow.New(p.Stages[i].Ops, dataflow.Env{Mode: dataflow.Live}); err != nil {
+		if _, err := dataflow.New(p.Stages[i].Ops, operator.Env{Mode: dataflow.Live}); err != nil {
 			return nil, err
 		}
 	}

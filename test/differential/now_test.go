@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -107,7 +108,7 @@ type staged struct {
 	sum   zset
 }
 
-func stagesOf(t *testing.T, p *plan.Plan, env dataflow.Env) *staged {
+func stagesOf(t *testing.T, p *plan.Plan, env operator.Env) *staged {
 	s := &staged{t: t, p: p, sum: zset{}}
 	for i := range p.Stages {
 		f, err := dataflow.New(p.Stages[i].Ops, env)
@@ -143,7 +144,7 @@ func (s *staged) tick(at ids.Tick, rows [][]record.Value) {
 				}
 			}
 		}
-		out, err := f.EndTick(at, dataflow.NoMarks)
+		out, err := f.EndTick(at, operator.NoMarks)
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -198,7 +199,7 @@ func compareNow(t *testing.T, rng *rand.Rand, condition string, steady bool, beg
 	query := fmt.Sprintf("SELECT id, (%s) AS r FROM s", condition)
 	live, adHoc := planOf(t, "CREATE MATERIALIZED VIEW v AS "+query), planOf(t, query)
 	rows := nowRows(rng, begin)
-	view := stagesOf(t, live, dataflow.Env{Mode: dataflow.Live})
+	view := stagesOf(t, live, operator.Env{Mode: dataflow.Live})
 	at := ids.Tick(begin.UnixMicro())
 	var seen []zset // of the last days
 	for step := range 300 {
@@ -211,7 +212,7 @@ func compareNow(t *testing.T, rng *rand.Rand, condition string, steady bool, beg
 			}
 			view.advance(at)
 		}
-		now := stagesOf(t, adHoc, dataflow.Env{Mode: dataflow.AdHoc, NowTick: ids.Tick(plan.NowAt(int64(at)))})
+		now := stagesOf(t, adHoc, operator.Env{Mode: dataflow.AdHoc, NowTick: ids.Tick(plan.NowAt(int64(at)))})
 		now.tick(at, rows)
 		if seen = append(seen, now.sum); len(seen) > 100 {
 			seen = seen[1:]

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/test/systems"
 )
 
@@ -157,7 +157,7 @@ func BenchmarkAsOf(b *testing.B) {
 				view := market.view(b, tradesWithQuotes)
 				for _, in := range ticks {
 					scans := view.scans(in)
-					cpu.time(func() { must(view.run(scans, dataflow.NoWatermark)) })
+					cpu.time(func() { must(view.run(scans, operator.NoWatermark)) })
 				}
 			}
 			b.ReportMetric(float64(cpu.total)/float64(b.N*n), "cpu-ns/trade")

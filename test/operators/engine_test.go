@@ -12,6 +12,8 @@ import (
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -158,7 +160,7 @@ func expect(t testing.TB, what string, got, want bag) {
 // countingState counts the entries and bytes that operators read and write, as a measure of work that does not depend
 // on the machine.
 type countingState struct {
-	state           dataflow.MemState
+	state           opstate.MemState
 	accesses, bytes int
 }
 
@@ -233,7 +235,7 @@ func (c catalog) tryQuery(query string, in input) (bag, error) {
 		return nil, err
 	}
 	e := newEngine(p, dataflow.AdHoc)
-	return e.rows, e.tryTick(in, dataflow.NoWatermark)
+	return e.rows, e.tryTick(in, operator.NoWatermark)
 }
 
 // query runs an ad-hoc query over rows.
@@ -250,7 +252,7 @@ func (c catalog) query(t testing.TB, query string, in input) bag {
 func (e *engine) restart() {
 	e.fragments = nil
 	for i, s := range e.plan.Stages {
-		env := dataflow.Env{Mode: e.mode}
+		env := operator.Env{Mode: e.mode}
 		if e.mode == dataflow.Live {
 			env.State = &e.states[i]
 		}
@@ -273,14 +275,14 @@ func (e *engine) scans(in input) map[*plan.Scan]*record.Delta {
 
 // run processes one tick and returns its output. The watermark is in seconds.
 func (e *engine) run(scans map[*plan.Scan]*record.Delta, watermark int64) (*record.Delta, error) {
-	marks := dataflow.NoMarks
-	if watermark != dataflow.NoWatermark {
-		marks = dataflow.Marks{Watermark: watermark * 1e6, Horizon: watermark * 1e6}
+	marks := operator.NoMarks
+	if watermark != operator.NoWatermark {
+		marks = operator.Marks{Watermark: watermark * 1e6, Horizon: watermark * 1e6}
 	}
 	return e.runWith(scans, marks)
 }
 
-func (e *engine) runWith(scans map[*plan.Scan]*record.Delta, marks dataflow.Marks) (*record.Delta, error) {
+func (e *engine) runWith(scans map[*plan.Scan]*record.Delta, marks operator.Marks) (*record.Delta, error) {
 	e.ticks++
 	outputs := make([]*record.Delta, len(e.fragments))
 	for i, f := range e.fragments {
@@ -317,7 +319,7 @@ func (e *engine) tryTick(in input, watermark int64) error {
 // tick processes one tick without a watermark.
 func (e *engine) tick(t testing.TB, in input) {
 	t.Helper()
-	e.tickAt(t, in, dataflow.NoWatermark)
+	e.tickAt(t, in, operator.NoWatermark)
 }
 
 func (e *engine) tickAt(t testing.TB, in input, watermark int64) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -141,7 +142,7 @@ func TestMatchBackfill(t *testing.T) {
 	events := payments(rng, 150_000, 500)
 	want := signals.query(t, probe, eventsIn(events))
 	rng.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
-	for _, phase := range []dataflow.Phase{dataflow.PhaseLive, dataflow.PhaseLast} {
+	for _, phase := range []operator.Phase{operator.PhaseLive, operator.PhaseLast} {
 		view := signals.view(t, probe)
 		for piece := range slices.Chunk(events, 30_000) {
 			view.tick(t, eventsIn(piece))

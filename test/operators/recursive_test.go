@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -153,7 +153,7 @@ func TestRecursionLimits(t *testing.T) {
 		"UNION ALL SELECT n, c FROM r":                       "did not finish after",
 		"UNION ALL SELECT b, c FROM r JOIN t_edges ON a = n": "times in one iteration",
 	} {
-		expectState(t, term, graph.view(t, recursion{term: term}.sql()).tryTick(in, dataflow.NoWatermark), "54000", message)
+		expectState(t, term, graph.view(t, recursion{term: term}.sql()).tryTick(in, operator.NoWatermark), "54000", message)
 	}
 	for term, message := range map[string]string{
 		"UNION ALL SELECT max(n), max(c) FROM r HAVING max(n) < 3":           "an aggregate",
@@ -194,7 +194,7 @@ func reachable(t testing.TB, shape string, n int) (*engine, func() int) {
 	return view, func() (changed int) {
 		e := pick(rng, edges...)
 		for _, weight := range []int64{-1, 1} {
-			changed += must(view.run(view.scans(input{"t_edges": {{e, weight}}}), dataflow.NoWatermark)).N
+			changed += must(view.run(view.scans(input{"t_edges": {{e, weight}}}), operator.NoWatermark)).N
 		}
 		return changed
 	}

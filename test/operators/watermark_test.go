@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 )
 
 // Key 0 carries the watermark to the end while the partition of key 1 is idle. That partition then catches up.
@@ -20,16 +20,16 @@ func TestLaggingPartitionCatchesUp(t *testing.T) {
 		for i := range 24 {
 			events[i%2] = append(events[i%2], event{i % 2, i / 2, rng.IntN(4)})
 		}
-		step := func(batch []event, marks dataflow.Marks) {
+		step := func(batch []event, marks operator.Marks) {
 			view.rows.addDelta(must(view.runWith(view.scans(eventsIn(batch)), marks)))
 			view.restart()
 		}
-		step(events[0], dataflow.Marks{Watermark: 1000e6, Horizon: dataflow.NoWatermark})
+		step(events[0], operator.Marks{Watermark: 1000e6, Horizon: operator.NoWatermark})
 		for i := range events[1] { // neighbors are swapped, which a delay of 2 seconds allows
 			reached := int64(i|1-2) * 1e6
-			step(events[1][i^1:][:1], dataflow.Marks{Watermark: 1000e6, Horizon: reached, Lagging: true, Slowest: reached})
+			step(events[1][i^1:][:1], operator.Marks{Watermark: 1000e6, Horizon: reached, Lagging: true, Slowest: reached})
 		}
-		step(nil, dataflow.Marks{Watermark: 1000e6, Horizon: 1000e6})
+		step(nil, operator.Marks{Watermark: 1000e6, Horizon: 1000e6})
 		inStep.tickAt(t, eventsIn(append(events[0], events[1]...)), 1000)
 		expect(t, query, view.rows, inStep.rows)
 		_, _, got := view.work()

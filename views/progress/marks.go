@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 )
@@ -14,31 +14,31 @@ import (
 // MarkStep says that a stage's marks change at a tick, and to what.
 type MarkStep struct {
 	Tick  ids.Tick
-	Marks dataflow.Marks
+	Marks operator.Marks
 	// Streams is set if some stream has a limit on how far its watermark lags. The marks then also rise with the ticks up to
 	// the next step: see At. That costs no steps, however long the streams are quiet.
 	Streams []StreamMarks
 }
 
 // NoStep stands for the time before the first step.
-var NoStep = MarkStep{Marks: dataflow.NoMarks}
+var NoStep = MarkStep{Marks: operator.NoMarks}
 
 // StreamMarks is one stream's marks as its records give them.
 type StreamMarks struct {
-	Marks  dataflow.Marks
+	Marks  operator.Marks
 	Behind int64 // see StreamTime
 	Idle   bool  // it does not hold back the watermark of the other streams
 }
 
 // At returns the marks at a tick from this step up to the next one.
-func (s *MarkStep) At(tick ids.Tick) dataflow.Marks {
+func (s *MarkStep) At(tick ids.Tick) operator.Marks {
 	if s.Streams == nil {
 		return s.Marks
 	}
 	var watermark combined
 	horizon := int64(math.MaxInt64)
 	for _, stream := range s.Streams {
-		floor := int64(dataflow.NoWatermark)
+		floor := int64(operator.NoWatermark)
 		if stream.Behind > 0 {
 			floor = int64(tick) - stream.Behind
 		}
@@ -46,7 +46,7 @@ func (s *MarkStep) At(tick ids.Tick) dataflow.Marks {
 		horizon = min(horizon, max(stream.Marks.Horizon, floor))
 	}
 	reached := max(watermark.value, s.Marks.Watermark)
-	return dataflow.Marks{Watermark: reached, Horizon: min(horizon, reached)}
+	return operator.Marks{Watermark: reached, Horizon: min(horizon, reached)}
 }
 
 // combined is the least time of the active streams, or the greatest time if all streams are idle.
@@ -98,7 +98,7 @@ type Clock struct {
 	plan    *ClockPlan
 	streams []*watermark
 	now     ids.Tick
-	Current dataflow.Marks
+	Current operator.Marks
 	byTime  bool          // some stream has StreamTime.Behind
 	each    []StreamMarks // of the last step, if byTime; immutable
 	scratch []StreamMarks
@@ -154,7 +154,7 @@ func (p *ClockPlan) WatermarkID(i int) uint64 {
 }
 
 func NewClock(p *ClockPlan) *Clock {
-	c := &Clock{plan: p, Current: dataflow.Marks{Watermark: p.Initial.orNone(), Horizon: dataflow.NoWatermark}}
+	c := &Clock{plan: p, Current: operator.Marks{Watermark: p.Initial.orNone(), Horizon: operator.NoWatermark}}
 	for i := range p.Streams {
 		s := &p.Streams[i]
 		w := newWatermark(len(s.Absent), s.Delay, s.Idle, s.Born)
@@ -196,7 +196,7 @@ func (c *Clock) update() bool {
 	for i, w := range c.streams {
 		s := &c.plan.Streams[i]
 		idle := c.plan.Idleness && w.allIdle && (w.current.Set || !s.Awaited)
-		c.scratch = append(c.scratch, StreamMarks{dataflow.Marks{Watermark: w.current.orNone(), Horizon: w.horizon.orNone()}, s.Behind, idle})
+		c.scratch = append(c.scratch, StreamMarks{operator.Marks{Watermark: w.current.orNone(), Horizon: w.horizon.orNone()}, s.Behind, idle})
 		slowest.add(w.slowest, idle)
 	}
 	last := c.step()
@@ -274,7 +274,7 @@ func (c *Clock) Watermarks() []WatermarkValue {
 		out[i] = w.current
 	}
 	if own := c.Current.Watermark; c.plan.Idleness {
-		out = append(out, WatermarkValue{Set: own != dataflow.NoWatermark, Value: own})
+		out = append(out, WatermarkValue{Set: own != operator.NoWatermark, Value: own})
 	}
 	return out
 }

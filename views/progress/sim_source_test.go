@@ -3,7 +3,7 @@ package progress
 import (
 	"math"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 )
 
@@ -246,7 +246,7 @@ func (s *sim) watermarkAt(tick ids.Tick) int64 {
 		least = greatest
 	}
 	if least == math.MinInt64 {
-		return dataflow.NoWatermark
+		return operator.NoWatermark
 	}
 	return least - simDelay
 }

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 )
 
@@ -135,7 +135,7 @@ func (t *simTarget) history(w *Work[delivery]) {
 	if w.Finish {
 		t.ends(s.shape.Created)
 		t.applied = s.shape.Created
-		marks := int64(dataflow.NoWatermark)
+		marks := int64(operator.NoWatermark)
 		for _, step := range w.Steps {
 			if step.Tick <= t.applied {
 				marks = step.Marks.Watermark
@@ -182,7 +182,7 @@ func (t *simTarget) see(watermark int64) {
 
 func (t *simTarget) live(w *Work[delivery]) {
 	s := t.sim
-	marks, steps := int64(dataflow.NoWatermark), w.Steps
+	marks, steps := int64(operator.NoWatermark), w.Steps
 	end := func(tick ids.Tick) {
 		for len(steps) > 0 && steps[0].Tick <= tick {
 			marks, steps = steps[0].Marks.Watermark, steps[1:]

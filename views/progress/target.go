@@ -5,11 +5,11 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 )
 
-var noMarks = dataflow.NoMarks
+var noMarks = operator.NoMarks
 
 // Target is one target partition as its group knows it.
 type Target[R any] struct {

@@ -3,7 +3,7 @@ package progress
 import (
 	"math"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 )
 
@@ -18,7 +18,7 @@ type WatermarkValue struct {
 
 func (w WatermarkValue) orNone() int64 {
 	if !w.Set {
-		return dataflow.NoWatermark
+		return operator.NoWatermark
 	}
 	return w.Value
 }
@@ -148,7 +148,7 @@ func (w *watermark) raise(tick ids.Tick) bool {
 	if w.horizon = (WatermarkValue{}); events == present && present > 0 {
 		w.horizon = WatermarkValue{Set: true, Value: w.less(lowest)}
 	}
-	w.slowest, w.allIdle = dataflow.NoWatermark, active == 0
+	w.slowest, w.allIdle = operator.NoWatermark, active == 0
 	v := least
 	if active == 0 {
 		if events == 0 {

@@ -1,7 +1,7 @@
 package store
 
 import (
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/number"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -31,12 +31,12 @@ func (g *groupedPlan) prefix() []byte { return []byte{byte(g.Op)} }
 // groupedReader reads rows from the entries of groups. Not safe for concurrent use.
 type groupedReader struct {
 	plan   *groupedPlan
-	groups *dataflow.GroupRows
+	groups *aggregate.GroupRows
 	view   record.Delta
 }
 
 func (g *groupedPlan) reader(schema record.Schema) (*groupedReader, error) {
-	groups, err := dataflow.NewGroupRows(g.Op, g.op)
+	groups, err := aggregate.NewGroupRows(g.Op, g.op)
 	if err != nil {
 		return nil, err
 	}

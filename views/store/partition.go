@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -102,7 +102,7 @@ func (p *Partition) GiveUp() {
 }
 
 // State is what the stage's operators keep their state in.
-func (p *Partition) State() dataflow.State { return p.state }
+func (p *Partition) State() opstate.State { return p.state }
 
 // Release closes what scans and lookups have left open. It has to follow each piece of work.
 func (p *Partition) Release() error {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/sorting"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -67,14 +67,14 @@ func rankedRows(p *plan.Plan) *rankedPlan {
 			return nil
 		}
 	}
-	r.prefix = dataflow.NewTopNRows(r.index, r.op).Prefix()
+	r.prefix = sorting.NewTopNRows(r.index, r.op).Prefix()
 	return r
 }
 
 // rankedReader reads rows from the entries of groups. Not safe for concurrent use.
 type rankedReader struct {
 	codec  *Codec
-	groups *dataflow.TopNRows
+	groups *sorting.TopNRows
 	view   record.Delta
 	key    []byte
 }
@@ -94,7 +94,7 @@ func (c *Codec) reader() (stateRows, error) {
 	switch {
 	case c.ranked != nil:
 		return &rankedReader{
-			codec: c, groups: dataflow.NewTopNRows(c.ranked.index, c.ranked.op), view: record.Delta{Cols: make([]record.Column, len(c.schema))},
+			codec: c, groups: sorting.NewTopNRows(c.ranked.index, c.ranked.op), view: record.Delta{Cols: make([]record.Column, len(c.schema))},
 		}, nil
 	case c.upserted != nil:
 		return &upsertedReader{codec: c}, nil

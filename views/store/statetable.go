@@ -145,7 +145,7 @@ func (s *stateTable) find(key []byte) (int32, error) {
 	return i, nil
 }
 
-// Get implements dataflow.State. What isn't there is only remembered where the store would have to be asked again.
+// Get implements opstate.State. What isn't there is only remembered where the store would have to be asked again.
 func (s *stateTable) Get(key []byte) ([]byte, bool, error) {
 	if s.complete {
 		if _, known, _ := s.peek(key); !known && s.unstored(key) {
@@ -159,7 +159,7 @@ func (s *stateTable) Get(key []byte) ([]byte, bool, error) {
 	return s.young.value(i), true, nil
 }
 
-// Warm implements dataflow.Warmer.
+// Warm implements opstate.Warmer.
 func (s *stateTable) Warm(keys [][]byte) {
 	s.young.warm(keys)
 	if s.old != nil {
@@ -167,7 +167,7 @@ func (s *stateTable) Warm(keys [][]byte) {
 	}
 }
 
-// Expect implements dataflow.Expecter.
+// Expect implements opstate.Expecter.
 func (s *stateTable) Expect(keys int) bool {
 	s.young.reserve(keys)
 	return s.complete && s.forgotten.bytes == 0 && s.old == nil && len(s.young.entries) == 0
@@ -215,7 +215,7 @@ func (s *stateTable) entryFor(key []byte) int32 {
 	return i
 }
 
-// Set implements dataflow.State.
+// Set implements opstate.State.
 func (s *stateTable) Set(key, value []byte) error {
 	i := s.entryFor(key)
 	s.young.put(i, value)
@@ -224,7 +224,7 @@ func (s *stateTable) Set(key, value []byte) error {
 	return nil
 }
 
-// Append implements dataflow.Appender.
+// Append implements opstate.Appender.
 func (s *stateTable) Append(key, more []byte) error {
 	if _, err := s.lookup(key); err != nil {
 		return err
@@ -237,7 +237,7 @@ func (s *stateTable) Append(key, more []byte) error {
 	return nil
 }
 
-// Delete implements dataflow.State.
+// Delete implements opstate.State.
 func (s *stateTable) Delete(key []byte) error {
 	i := s.entryFor(key)
 	e := &s.young.entries[i]
@@ -260,7 +260,7 @@ func (s *stateTable) order(lo, hi []byte) *keyOrder {
 	return s.orders[at]
 }
 
-// Scan implements dataflow.State: the dirty entries in order, merged with the store's.
+// Scan implements opstate.State: the dirty entries in order, merged with the store's.
 func (s *stateTable) Scan(lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
 	dirty := s.order(lo, hi)
 	from := append(append([]byte(nil), s.prefix...), lo...)

@@ -12,12 +12,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/storage"
 )
 
-var _ dataflow.State = (*stateTable)(nil)
+var _ opstate.State = (*stateTable)(nil)
 
 func memStore(t testing.TB) *storage.Store {
 	o := storage.DefaultOptions()

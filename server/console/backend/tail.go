@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
@@ -257,7 +258,7 @@ func (t *tail) add(ctx context.Context, p ids.PartitionID, b *internalv1.Records
 		return err
 	}
 	dec.AvroSource = t.backend.Avro.Source(ctx)
-	frag, err := dataflow.New(first.Ops, dataflow.Env{Mode: dataflow.AdHoc, NowTick: ids.Tick(b.Tick), Partition: p, AppendOnly: true})
+	frag, err := dataflow.New(first.Ops, operator.Env{Mode: dataflow.AdHoc, NowTick: ids.Tick(b.Tick), Partition: p, AppendOnly: true})
 	if err != nil {
 		return err
 	}
@@ -287,7 +288,7 @@ func (t *tail) add(ctx context.Context, p ids.PartitionID, b *internalv1.Records
 	if err := frag.Push(leaf, rows); err != nil {
 		return err
 	}
-	d, err := frag.EndTick(ids.Tick(b.Tick), dataflow.NoMarks)
+	d, err := frag.EndTick(ids.Tick(b.Tick), operator.NoMarks)
 	if err != nil {
 		return err
 	}

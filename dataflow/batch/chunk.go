@@ -1,0 +1,24 @@
+package batch
+
+import "github.com/millrace/millrace/record"
+
+// ChunkRows is the maximum number of rows that operators pass to each other at once. It is a multiple of 8, so that bitmaps
+// split at byte boundaries.
+const ChunkRows = 4096
+
+// ChunkBytes is the size of variable-length values at which a chunk ends early, in operators that repeat rows or read them
+// from disk.
+const ChunkBytes = 4 << 20
+
+// VarlenBytes returns the size of the variable-length values of row i in the needed columns, or in all if need is nil.
+func VarlenBytes(d *record.Delta, i int, need []bool) (n int) {
+	for c := range d.Cols {
+		if col := &d.Cols[c]; (need == nil || need[c]) && col.Type.Varlen() {
+			n += int(col.Offsets[i+1] - col.Offsets[i])
+		}
+	}
+	return n
+}
+
+// ArenaBytes is the target size of the buffer in which an operator holds encoded groups.
+const ArenaBytes = 1 << 18

@@ -1,0 +1,73 @@
+package operator
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/opstate"
+	"github.com/millrace/millrace/internal/buffer"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/record"
+)
+
+// Env is what a fragment needs besides its plan.
+type Env struct {
+	// Mode determines the effect of a failed call.
+	Mode kernel.Mode
+	// State holds the stage's state. If it is nil, the state is kept in memory.
+	State opstate.State
+	// NowTick is the tick that an ad-hoc statement reads, for current_tick() and now().
+	NowTick ids.Tick
+	// Partition is the fragment's partition. It is 0 on the gateway of an ad-hoc statement.
+	Partition ids.PartitionID
+	// AppendOnly promises that the stage retracts no rows. Its output is then not consolidated.
+	AppendOnly bool
+	// Withhold lets aggregates keep large results back until the end of a backfill. Older builds cannot continue from such state.
+	Withhold bool
+	// Watch is called frequently, if set, with the approximate number of additional bytes that are held until the tick ends. Its
+	// error ends the fragment, so it can enforce both memory and time limits.
+	Watch func(more int64) error
+	// Room is an optional pool for the variable-length values of a tick.
+	Room *buffer.Pool
+	// System resolves the functions of plan.ExprSystem. It may be nil.
+	System expr.SystemFunctions
+	// Spill optionally stores the rows of an ad-hoc sort that exceed SpillAfter.
+	Spill Spill
+	// SpillAfter is the number of bytes that a sort keeps in memory before it spills.
+	SpillAfter int64
+	// Pass optionally receives sorted output in chunks during EndTick, which then returns no rows. It must not retain them.
+	Pass func(*record.Delta) error
+}
+
+// Statement returns the context for compiling expressions.
+func (e *Env) Statement() expr.Statement { return expr.Statement{Now: e.NowTick, System: e.System} }
+
+// NestedEnv returns the environment of a fragment that an operator runs as a part of itself.
+func NestedEnv(env Env, state opstate.State) Env {
+	env.State, env.AppendOnly, env.Spill, env.Pass = state, false, nil, nil
+	return env
+}
+
+// AdoptCounts adds the errors that a nested fragment has counted to those of the enclosing fragment.
+func AdoptCounts(to *kernel.Faults, c kernel.Counts) {
+	if c.Errors > 0 {
+		to.LeaveOut(errors.New(c.LastError), c.Errors)
+	}
+}
+
+// Spill stores sorted runs outside of memory. Its creator is responsible for removing them.
+type Spill interface {
+	// NewRun begins another run.
+	NewRun() (SpillRun, error)
+}
+
+// SpillRun is a sequence of blocks that is written completely and then read once, in order.
+type SpillRun interface {
+	// Append writes a block.
+	Append(block []byte) error
+	// Next returns the next block, which is valid until the next call; nil after the last one.
+	Next() ([]byte, error)
+	// Close frees the run's storage.
+	Close() error
+}

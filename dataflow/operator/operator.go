@@ -1,0 +1,70 @@
+package operator
+
+import (
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/record"
+)
+
+// Backlogged is an operator that leaves work on a backfill until the last of its rows has arrived. In PhaseLast it does a
+// bounded amount of that work at a time.
+type Backlogged interface {
+	// Backlog reports whether such work remains.
+	Backlog() bool
+}
+
+// HasBacklog reports whether op is Backlogged and has work left.
+func HasBacklog(op any) bool {
+	b, ok := op.(Backlogged)
+	return ok && b.Backlog()
+}
+
+// WatermarkDriven is an operator that may emit rows without input when the watermark advances.
+type WatermarkDriven interface {
+	// NextDue returns the lowest watermark at which it has rows to emit, if there is one.
+	NextDue() (watermark int64, ok bool)
+}
+
+// ClockDriven is an operator that may emit rows without input when now() advances.
+type ClockDriven interface {
+	// NextTick returns the lowest tick at which it may emit rows, if there is one.
+	NextTick() (tick ids.Tick, ok bool)
+}
+
+// Operator is one step of a stage.
+type Operator interface {
+	Port
+	// EndTick updates the state and emits the tick's remaining rows. All inputs have already ended the tick.
+	EndTick(tick ids.Tick, marks Marks) error
+}
+
+// Port receives the rows of one input of an operator.
+type Port interface {
+	// Push accepts up to batch.ChunkRows rows of the current tick, which are valid only during the call. It must not write to
+	// the state.
+	Push(in *record.Delta) error
+}
+
+// MultiInput is an operator with a separate port for each input. Its own Push is never called. The ports receive their rows
+// in any order.
+type MultiInput interface {
+	// Port returns the port for input i of the plan.
+	Port(i int) Port
+}
+
+// Prefilter is an operator that discards most rows by a few columns. A join consults it before copying the other columns.
+type Prefilter interface {
+	// FilterColumns returns those columns, or nil if the operator needs all rows.
+	FilterColumns() []int
+	// Filter returns the indexes of the wanted rows. Only the FilterColumns of in are valid. Unless the result is empty, the
+	// next Push must have exactly these rows.
+	Filter(in *record.Delta) ([]int32, error)
+}
+
+// Forgetter is an operator whose keys can expire by a TTL.
+type Forgetter interface {
+	Operator
+	// ExpirableKeys returns the input columns of the key, or nil if the operator's plan rules out a TTL.
+	ExpirableKeys() []int
+	// Forget retracts the rows of the given keys and deletes their state. It is called when no pushed rows are pending.
+	Forget(keys *record.Delta) error
+}
