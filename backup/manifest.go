@@ -112,7 +112,7 @@ func decodeManifest(content []byte) (*internalv1.BackupManifest, error) {
 		return nil, fault.New(fault.Corrupted, "it is not a backup manifest, or it is damaged")
 	case string(number) != "1":
 		return nil, fault.New(fault.Unsupported, "it has format %q, written by a newer version of Millrace; this is %s, which supports format %d",
-			number, version.String(), Version).WithReason(version.ReasonNewerFormat)
+			number, version.Number, Version).WithReason(version.ReasonNewerFormat)
 	case len(rest) < sha256.Size:
 		return nil, fault.New(fault.Corrupted, "it is damaged: it is truncated")
 	}

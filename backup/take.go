@@ -181,7 +181,7 @@ func (t *taking) run(ctx context.Context, client millracev1.BackupClient) (err e
 func (t *taking) pull(ctx context.Context) (*internalv1.BackupManifest, error) {
 	c := t.cut
 	m := &internalv1.BackupManifest{
-		ClusterId: c.ClusterId, Tick: c.Tick, BegunUs: t.began.UnixMicro(), WrittenBy: version.String(), StoreFormat: c.StoreFormat, Catalog: c.Catalog,
+		ClusterId: c.ClusterId, Tick: c.Tick, BegunUs: t.began.UnixMicro(), WrittenBy: version.Number, StoreFormat: c.StoreFormat, Catalog: c.Catalog,
 		Partitions: make([]*internalv1.BackupPartition, len(c.Partitions)),
 	}
 	if err := t.series.begin(m, c); err != nil {

@@ -69,7 +69,7 @@ func (a *application) followOwner(relation string) {
 // privileges.
 func (a *application) withChangeStreams(c *internalv1.ChangeGrants) []*internalv1.ObjectName {
 	all := slices.Clip(c.Objects)
-	if !c.Revoke || a.cmd.Version <= version20086f11 {
+	if !c.Revoke || a.cmd.Version <= release03 {
 		return all
 	}
 	for _, on := range c.Objects {

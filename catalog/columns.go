@@ -83,7 +83,7 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	def := editStream(a.st.Streams[at])
 	uniques := def.Uniques
 	def.Stream = next
-	if next.MaxAheadUs != old.MaxAheadUs && a.cmd.Version > version20086f11 {
+	if next.MaxAheadUs != old.MaxAheadUs && a.cmd.Version > release03 {
 		def.MaxAheadSince = a.st.NextObjectId
 	}
 	for _, ch := range c.Changes {
@@ -441,7 +441,7 @@ func (a *application) moveReaders(old object, to *internalv1.ViewDef) {
 
 // allowAltitudes lets the records of a new schema have altitudes in GeoJSON, once all nodes decode them.
 func (a *application) allowAltitudes(reading *millracev1.Reading, columns []*millracev1.Column) {
-	if a.cmd.Version > version20086f11 && reading != nil && record.HasGeometry(columns) {
+	if a.cmd.Version > release03 && reading != nil && record.HasGeometry(columns) {
 		reading.Altitudes = true
 	}
 }

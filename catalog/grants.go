@@ -239,7 +239,7 @@ func (a *application) setOwner(c *internalv1.SetOwner) error {
 		return err
 	}
 	a.transferOwnership(a.entry(on.Class, on.Name), owner)
-	if on.Class == access.Relation && a.cmd.Version > version20086f11 {
+	if on.Class == access.Relation && a.cmd.Version > release03 {
 		a.followOwner(on.Name)
 	}
 	return nil

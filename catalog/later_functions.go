@@ -13,7 +13,7 @@ import (
 
 // hideFromEarlierCalls keeps a function that has just got its name out of the existing calls of that name.
 func (a *application) hideFromEarlierCalls(f *internalv1.FunctionDef) {
-	if a.cmd.Version <= version20086f11 {
+	if a.cmd.Version <= release03 {
 		return
 	}
 	calls := a.callsOf(f.Name)

@@ -16,7 +16,7 @@ func TestObjectLimit(t *testing.T) {
 		objects  int
 		accepted bool
 	}{
-		{versionBf9dab99, 9_999, true}, {versionBf9dab99, 10_000, false}, {CurrentVersion, 19_999, true}, {CurrentVersion, 20_000, false},
+		{release02, 9_999, true}, {release02, 10_000, false}, {CurrentVersion, 19_999, true}, {CurrentVersion, 20_000, false},
 	} {
 		st := &internalv1.ClusterState{Version: c.version, ClusterId: "c", PartitionCount: 1, NextObjectId: uint64(c.objects) + 1}
 		for id := range uint64(c.objects) {

@@ -13,7 +13,7 @@ func LenientBelow(st *internalv1.ClusterState) uint64 {
 
 // migrate adapts existing objects when an upgrade or a restore raises the state to a version.
 func (a *application) migrate(version uint32, lenientBelow uint64) {
-	if a.st.Version > version20086f11 || version <= version20086f11 {
+	if a.st.Version > release03 || version <= release03 {
 		return
 	}
 	for at, s := range a.st.Streams {

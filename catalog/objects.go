@@ -319,7 +319,7 @@ func (a *application) createView(c *internalv1.CreateView) error {
 	}
 	def := proto.CloneOf(c.Def)
 	def.Id, def.CreatedTick = id, a.cmd.Tick
-	if a.cmd.Version >= version20086f11 {
+	if a.cmd.Version >= release03 {
 		def.KeylessPartition = uint32(id % uint64(ViewWidth(a.st, def)))
 	}
 	a.st.Views = append(slices.Clip(a.st.Views), def)

@@ -154,7 +154,7 @@ func (a *application) swapView(c *internalv1.SwapView) error {
 	case def.ReplacementGroup != 0:
 		a.swapGroup(Group(a.st, def))
 		return nil
-	case objs[was].kind == kindTable && a.cmd.Version < version20086f11:
+	case objs[was].kind == kindTable && a.cmd.Version < release03:
 		a.moveReaders(objs[was], def)
 	case objs[was].kind == kindTable:
 		a.redirectReaders(a.st.Views[a.view(def.Replaces)], def)
@@ -175,7 +175,7 @@ func (a *application) swapNames(pending *internalv1.ViewDef) {
 	def, old := a.editView(a.view(pending.Id)), a.editView(a.view(pending.Replaces))
 	def.Replaces, def.ReplacementGroup, def.SwapIndex = 0, 0, a.index
 	old.ReplacedBy, old.SwapIndex = def.Id, a.index
-	if a.cmd.Version >= version20086f11 {
+	if a.cmd.Version >= release03 {
 		old.LastTick = a.cmd.Tick // in case all nodes stop before RecordSwap
 	}
 	a.moveChanges(old.Id, def.Id)
@@ -216,7 +216,7 @@ func (a *application) dropReplaced(c *internalv1.DropReplaced) error {
 // longer switch as a whole, so it is dropped too.
 func (a *application) closeOverHidden(drop map[uint64]bool) {
 	dropped := func(id uint64) bool { return drop[id] }
-	for more := a.cmd.Version >= version20086f11; more; {
+	for more := a.cmd.Version >= release03; more; {
 		more = false
 		for _, v := range a.st.Views {
 			if v.Replaces == 0 && v.ReplacedBy == 0 {

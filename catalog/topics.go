@@ -216,12 +216,12 @@ func (a *application) addPartitions(o object, def *internalv1.StreamDef, n uint3
 	if s.Topic == nil {
 		s.Topic = &millracev1.Topic{Partitions: have, ClusterPartitions: have}
 	}
-	if a.cmd.Version > versionBf9dab99 { // earlier releases continued the formula of the first partitions
+	if a.cmd.Version > release02 { // earlier releases continued the formula of the first partitions
 		s.Topic.Extents = ring.TopicOf(s.Topic).Widened(int(n), CurrentPartitions(a.st), ids.Tick(max(a.cmd.Tick, 1))).Extents
 	}
 	s.Topic.Partitions = n
 	// A view's plan depends on the set of lanes. Without extents, its watermark cannot tell when a partition was added.
-	timeless := a.cmd.Version <= versionBf9dab99
+	timeless := a.cmd.Version <= release02
 	planned := lanesOf(s.Topic) > len(s.Topic.Lanes) || timeless && s.WatermarkColumn != ""
 	var aliases []uint64
 	for _, d := range a.st.Streams {

@@ -15,15 +15,15 @@ import (
 // The numbers have gaps because the first two releases counted single changes. Their states and commands can have any version from 1 up to that of the
 // release, and all of these are readable. docs/contributing.md describes how a release changes this list.
 const (
-	version47d7088  = 3
-	versionBf9dab99 = 16
-	version20086f11 = 17
-	versionNext     = 18
+	release01 = 3  // commit 47d7088
+	release02 = 16 // commit bf9dab99
+	release03 = 17 // commit 20086f11
+	release04 = 18
 
 	// CurrentVersion is the cluster version of this binary.
-	CurrentVersion = versionNext
+	CurrentVersion = release04
 	// PreviousVersion is the floor for running nodes: a rolling upgrade is supported from this version only.
-	PreviousVersion = version20086f11
+	PreviousVersion = release03
 )
 
 // releases names the earlier releases, in ascending order.
@@ -31,9 +31,9 @@ var releases = []struct {
 	version uint32
 	name    string
 }{
-	{version47d7088, "47d7088"},
-	{versionBf9dab99, "bf9dab99"},
-	{version20086f11, "20086f11"},
+	{release01, "0.1.0"},
+	{release02, "0.2.0"},
+	{release03, "0.3.0"},
 }
 
 // ReleaseName returns the name of the earliest release that understands a cluster version. It is empty for CurrentVersion and later ones.
@@ -52,9 +52,9 @@ const ReasonOlderNode = "OLDER_NODE"
 // Upgraded reports whether every member runs this release, so that its features and formats may be used. Once true, it stays true.
 func Upgraded(st *internalv1.ClusterState) bool { return st.GetVersion() >= CurrentVersion }
 
-// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 20086f11. It is false only while a node replays the state of an earlier
+// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 0.3.0. It is false only while a node replays the state of an earlier
 // release, whose ticks are not aligned and whose commands must have the same results as before.
-func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion() >= version20086f11 }
+func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion() >= release03 }
 
 // RequireUpgrade returns an error that names the feature unless the cluster is Upgraded. The coordinator's method of the same name also names the
 // node that is not upgraded.

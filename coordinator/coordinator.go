@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/version"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/storage"
@@ -235,7 +236,7 @@ func (c *Coordinator) start() error {
 	}
 	meta := &internalv1.GossipMeta{
 		ClusterId: c.id.cluster, NodeId: string(c.id.node), Name: c.cfg.Name, Grpc: c.cfg.GRPC,
-		Format: cmp.Or(c.cfg.version, catalog.CurrentVersion), Build: gossipedBuild(), StartedUs: c.began.UnixMicro(),
+		Format: cmp.Or(c.cfg.version, catalog.CurrentVersion), Build: version.Number, StartedUs: c.began.UnixMicro(),
 	}
 	g, err := startGossip(c.cfg.Gossip, c.incarnation, meta, c.log, c.withNames, c.kick)
 	if err != nil {

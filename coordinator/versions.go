@@ -16,18 +16,10 @@ import (
 // raiseWait bounds how long a statement waits for the leader to raise the cluster version after the last node was upgraded.
 const raiseWait = 5 * time.Second
 
-// maxBuild bounds the version string in gossip, whose metadata may have 512 bytes in total.
-const maxBuild = 56
-
-func gossipedBuild() string {
-	v := version.String()
-	return v[:min(len(v), maxBuild)]
-}
-
 // NodeVersion returns the version of a member's binary, or "" while the member is unreachable.
 func (c *Coordinator) NodeVersion(id ids.NodeID) string {
 	if id == c.id.node {
-		return gossipedBuild()
+		return version.Number
 	}
 	if peer, ok := c.findPeer(id); ok {
 		return buildOf(peer)
@@ -50,8 +42,9 @@ func (c *Coordinator) advertisedVersion() uint32 {
 	return g.self.Format
 }
 
+// buildOf returns the version of a peer. Releases before 0.4.0 do not report a number, so their cluster version identifies them.
 func buildOf(peer *internalv1.GossipMeta) string {
-	return cmp.Or(catalog.OneLine(peer.Build), catalog.ReleaseName(peer.Format))
+	return cmp.Or(catalog.ReleaseName(peer.Format), catalog.OneLine(peer.Build))
 }
 
 // UpgradeBlocker describes a member that keeps the cluster version from rising, with the remedy. It returns "" if there is none.
@@ -70,10 +63,10 @@ func (c *Coordinator) UpgradeBlocker() string {
 		}
 		switch peer, ok := c.findPeer(ids.NodeID(m.Id)); {
 		case ok && peer.Format < catalog.CurrentVersion:
-			return fmt.Sprintf("node %q runs an older version of Millrace (%s); restart it with version %s", m.Name, buildOf(peer), version.String())
+			return fmt.Sprintf("node %q runs an older version of Millrace (%s); restart it with version %s", m.Name, buildOf(peer), version.Number)
 		case !ok && m.State != drained:
 			unreachable = fmt.Sprintf("node %q is unreachable and may run an older version of Millrace; start it with version %s, or remove it with millrace cluster remove",
-				m.Name, version.String())
+				m.Name, version.Number)
 		}
 	}
 	return unreachable
@@ -145,7 +138,7 @@ func (l *leadership) checkJoiner(m *internalv1.Member) error {
 		return nil
 	case peer.Format < l.c.State().Version && catalog.Upgraded(l.c.State()):
 		return fault.New(fault.Conflict, "node %q runs an older version of Millrace (%s), and the cluster is already upgraded; start the node with version %s",
-			catalog.OneLine(m.Name), buildOf(peer), version.String()).WithReason(version.ReasonNewerFormat)
+			catalog.OneLine(m.Name), buildOf(peer), version.Number).WithReason(version.ReasonNewerFormat)
 	case peer.Format < catalog.PreviousVersion:
 		return unsupportedUpgrade(peer)
 	}
@@ -182,6 +175,6 @@ func unsupportedUpgrade(peer *internalv1.GossipMeta) error {
 		release = "Millrace " + name
 	}
 	return fault.New(fault.Conflict, "node %q runs %s, and version %s supports rolling upgrades only from %s; upgrade all nodes to %s first, "+
-		"or stop all nodes and then start all of them with version %s", catalog.OneLine(peer.Name), release, version.String(), previous, previous, version.String()).
+		"or stop all nodes and then start all of them with version %s", catalog.OneLine(peer.Name), release, version.Number, previous, previous, version.Number).
 		WithReason(catalog.ReasonOlderNode)
 }

@@ -58,12 +58,12 @@ func TestClusterVersion(t *testing.T) {
 	}
 	vacuum := &internalv1.Command{Op: &internalv1.Command_VacuumTable{VacuumTable: &internalv1.VacuumTable{Log: 1}}}
 	_, err := leader.Propose(t.Context(), vacuum)
-	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"vacuum_table"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (20086f11)`) {
+	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"vacuum_table"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (0.3.0)`) {
 		t.Errorf("a new feature in a mixed cluster: %v", err)
 	}
 
 	pretendRelease(t, other, leader, 0)
-	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 47d7088") || !strings.Contains(err.Error(), "upgrade all nodes to 20086f11 first") {
+	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 0.1.0") || !strings.Contains(err.Error(), "upgrade all nodes to 0.3.0 first") {
 		t.Errorf("a node that is two releases behind joins: %v", err)
 	}
 

@@ -29,6 +29,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
+	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/server/registry"
 	"github.com/millrace/millrace/service/activity"
@@ -249,7 +250,7 @@ func (n *Node) announce(ctx, gctx context.Context, ready func(Addresses) error) 
 			n.written.Start(tick)
 			n.readiness.MarkServing()
 			n.servers.grpc.MarkServing()
-			n.log.Info("ready", "name", n.coord.Name(), "id", n.id, "after", time.Since(n.started).Round(time.Millisecond))
+			n.log.Info("ready", "name", n.coord.Name(), "id", n.id, "version", version.Number, "after", time.Since(n.started).Round(time.Millisecond))
 			n.warnOfPartitions(catalog.PartitionCounts(n.applied.State()))
 			n.addresses().warnIfUnauthenticated(n.log)
 			return ready(n.addresses())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
@@ -17,7 +18,7 @@ import (
 
 // serverVersion is reported to PostgreSQL clients, which choose their catalog queries by it.
 const (
-	serverVersion    = "15.0 (Millrace)"
+	serverVersion    = "15.0 (Millrace " + version.Number + ")"
 	serverVersionNum = "150000"
 )
 

@@ -128,12 +128,12 @@ func newer(fs vfs.FS, dir, has, knows string) error {
 	if line, err := readLine(fs, fs.PathJoin(dir, writerFile)); err == nil && line != "" {
 		by = "Millrace " + strconv.QuoteToGraphic(line)
 	}
-	return fault.New(fault.Unsupported, "the store in %s was written by %s, in %s; this is Millrace %s, which supports up to %s. Nothing was changed: start that version or a later one", dir, by, has, version.String(), knows).WithReason(version.ReasonNewerFormat)
+	return fault.New(fault.Unsupported, "the store in %s was written by %s, in %s; this is Millrace %s, which supports up to %s. Nothing was changed: start that version or a later one", dir, by, has, version.Number, knows).WithReason(version.ReasonNewerFormat)
 }
 
 // finishFormat notes that the store is there, in a format.
 func finishFormat(fs vfs.FS, dir, kind string, format int) error {
-	if err := replaceFile(fs, dir, formatTemp, writerFile, version.String()+"\n"); err != nil {
+	if err := replaceFile(fs, dir, formatTemp, writerFile, version.Number+"\n"); err != nil {
 		return classify(err, "write %s in %s", writerFile, dir)
 	}
 	return writeLine(fs, dir, formatLine(kind, format))

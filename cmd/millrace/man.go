@@ -51,7 +51,7 @@ func writeManuals(dir string, c *cobra.Command) error {
 func manual(name string, c *cobra.Command) string {
 	var b strings.Builder
 	section := func(title string) { fmt.Fprintf(&b, ".SH %s\n", title) }
-	fmt.Fprintf(&b, ".TH %s 1 \"\" %s \"Millrace\"\n", quoteRoff(strings.ToUpper(name)), quoteRoff(version.String()))
+	fmt.Fprintf(&b, ".TH %s 1 \"\" %s \"Millrace\"\n", quoteRoff(strings.ToUpper(name)), quoteRoff(version.Number))
 	section("NAME")
 	fmt.Fprintf(&b, "%s \\- %s\n", roff(name), roff(c.Short))
 	section("SYNOPSIS")

@@ -54,7 +54,7 @@ func (a *app) prompt(ctx context.Context, s *shell) error {
 	}
 	defer in.Close()
 	defer context.AfterFunc(ctx, func() { in.Close() })() // the end of the program ends the waiting for a line
-	fmt.Fprintf(a.stderr, "Millrace %s. Type help for help.\n", version.String())
+	fmt.Fprintf(a.stderr, "Millrace %s. Type help for help.\n", version.Number)
 	if marks {
 		return a.converse(ctx, s, pastingEditor{in, a.stdout})
 	}

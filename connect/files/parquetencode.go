@@ -52,7 +52,7 @@ func newParquetEncoder(out io.Writer, shapes []*shape, compression string) *parq
 	e := &parquetEncoder{shredder: newShredder(shapes), out: &counted{Writer: out}}
 	// Iceberg's vectorized reader in Spark cannot decode the library's defaults, such as DELTA_LENGTH_BYTE_ARRAY for text.
 	e.w = parquet.NewGenericWriter[any](e.out, parquet.NewSchema("row", groupOf(shapes)), parquet.DataPageVersion(1), parquet.DefaultEncoding(&parquet.Plain),
-		parquet.Compression(parquetCodecs[compression]), parquet.CreatedBy("millrace", version.String(), ""))
+		parquet.Compression(parquetCodecs[compression]), parquet.CreatedBy("millrace", version.Number, ""))
 	return e
 }
 

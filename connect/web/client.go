@@ -68,7 +68,7 @@ func New(o connect.Options) (*Client, error) {
 	if server.TLS != nil {
 		base.Scheme, server.TLS.ServerName = "https", "" // the transport uses the name of each host
 	}
-	c := &Client{Header: http.Header{"User-Agent": {"millrace/" + version.String()}}, base: base, servers: servers, gzip: o.Text("compression") == "gzip"}
+	c := &Client{Header: http.Header{"User-Agent": {"millrace/" + version.Number}}, base: base, servers: servers, gzip: o.Text("compression") == "gzip"}
 	c.Credentials = "user, password and token"
 	if err := addHeaders(c.Header, o); err != nil {
 		return nil, err

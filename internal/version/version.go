@@ -1,4 +1,4 @@
-// Package version tells which version of Millrace this binary is, and refuses what only a newer one knows.
+// Package version holds the version of Millrace, and the error for data that a newer version wrote.
 package version
 
 import (
@@ -7,6 +7,9 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
+// Number is the version of this source. docs/contributing.md describes how a release changes it.
+const Number = "0.4.0"
+
 // ReasonNewerFormat is the reason of Newer's errors.
 const ReasonNewerFormat = "NEWER_FORMAT"
 
@@ -14,23 +17,17 @@ const ReasonNewerFormat = "NEWER_FORMAT"
 // data away. what names it with its article.
 func Newer(what string, has, knows int) *fault.Error {
 	return fault.New(fault.Unsupported, "%s has format %d, written by a newer version of Millrace; this is %s, which supports up to format %d. No data "+
-		"is lost: start the newer version on this data", what, has, String(), knows).WithReason(ReasonNewerFormat)
+		"is lost: start the newer version on this data", what, has, Number, knows).WithReason(ReasonNewerFormat)
 }
 
-// String is what Go recorded of the module and its commit when the binary was built.
-func String() string {
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "unknown"
-	}
-	v := info.Main.Version
-	if v == "" || v == "(devel)" {
-		v = "devel"
-	}
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" && v == "devel" {
-			v += "-" + s.Value[:min(12, len(s.Value))]
+// Commit returns the abbreviated commit from which the binary was built, or "" if the build did not record it.
+func Commit() string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				return s.Value[:min(12, len(s.Value))]
+			}
 		}
 	}
-	return v
+	return ""
 }

@@ -110,9 +110,12 @@ func (r *release) identify() error {
 	if err != nil {
 		return err
 	}
-	r.version = strings.TrimPrefix(info.Main.Version, "v")
-	if r.version == "" || r.version == "(devel)" {
-		r.version = "0.0.0-devel"
+	line, err := r.output(r.built("millrace"), "version")
+	if err != nil {
+		return err
+	}
+	if _, err := fmt.Sscanf(string(line), "millrace %s", &r.version); err != nil {
+		return fmt.Errorf("reading the version in %q: %w", line, err)
 	}
 	r.time = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // of sources without their history
 	for _, s := range info.Settings {

@@ -107,7 +107,7 @@ type laneTask struct {
 
 // New returns a Service that delivers nothing until Run is called.
 func New(d Deps) *Service {
-	return &Service{Deps: d, client: notify.NewClient("Millrace/" + version.String()), wake: make(chan struct{}, 1), alerts: map[string]*alertTask{}}
+	return &Service{Deps: d, client: notify.NewClient("Millrace/" + version.Number), wake: make(chan struct{}, 1), alerts: map[string]*alertTask{}}
 }
 
 // Configure signals a new catalog. It does not block.

@@ -62,4 +62,4 @@ func (s *Scrape) Put(name string, v float64, labels ...string) {
 	s.ch <- prometheus.MustNewConstMetric(s.descs[name], kind, v, labels...)
 }
 
-func reportBuild(s *Scrape) { s.Put("build_info", 1, version.String(), runtime.Version()) }
+func reportBuild(s *Scrape) { s.Put("build_info", 1, version.Number, runtime.Version()) }

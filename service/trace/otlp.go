@@ -73,7 +73,7 @@ func encode(node string, spans []Span) ([]byte, error) {
 		all[i] = encodeSpan(&spans[i])
 	}
 	return json.Marshal(otlpRequest{[]resourceSpans{{
-		Resource:   resource{attributes([]Attr{{"service.name", "millrace"}, {"service.instance.id", node}, {"service.version", version.String()}})},
+		Resource:   resource{attributes([]Attr{{"service.name", "millrace"}, {"service.instance.id", node}, {"service.version", version.Number}})},
 		ScopeSpans: []scopeSpans{{scope{Name: "millrace"}, all}},
 	}}})
 }

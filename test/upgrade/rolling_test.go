@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/version"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/test/process"
 )
@@ -106,7 +108,7 @@ func checkMixed(t *testing.T, upgraded, old *process.Node, prefix string) {
 		}
 	}
 	for _, node := range upgraded.Show("SHOW NODES") {
-		if node["version"] == "" {
+		if v := node["version"]; v != version.Number && v != catalog.ReleaseName(catalog.PreviousVersion) {
 			t.Errorf("SHOW NODES reports %v", node)
 		}
 	}
