@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/leaks"
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -198,7 +199,7 @@ func (s *script) await(want ...string) {
 		if got = append(got, s.came()...); len(got) >= len(want) {
 			break
 		}
-		wait(s.t.Context(), 10*time.Millisecond)
+		_ = retry.Pause(s.t.Context(), 10*time.Millisecond)
 	}
 	if !slices.Equal(got, want) {
 		s.t.Fatalf("got %q, want %q", got, want)

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"runtime"
 	"time"
+
+	"github.com/millrace/millrace/internal/retry"
 )
 
 // command takes the lines that a command prints, also those of its errors.
@@ -31,7 +33,7 @@ func (in *command) run(ctx context.Context) error {
 		if in.Every > 0 {
 			pause = time.Duration(in.Every) - time.Since(began)
 		}
-		wait(ctx, pause)
+		_ = retry.Pause(ctx, pause)
 	}
 	return nil
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/text/encoding"
+
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -95,7 +97,7 @@ func (in *files) run(ctx context.Context) error {
 	defer in.closeAll()
 	for ctx.Err() == nil {
 		if !in.step(ctx) {
-			wait(ctx, readEvery)
+			_ = retry.Pause(ctx, readEvery)
 		}
 	}
 	return nil
@@ -271,7 +273,7 @@ func (in *files) save(ctx context.Context, records [][]byte, stored func()) {
 		}
 		if ctx.Err() == nil {
 			in.log.Error("cannot write to the buffer; reading is paused", "error", err)
-			wait(ctx, longPause)
+			_ = retry.Pause(ctx, longPause)
 		}
 	}
 }

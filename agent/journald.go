@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/millrace/millrace/internal/retry"
 )
 
 // JournaldInput reads the journal of systemd.
@@ -83,7 +85,7 @@ func (in *journald) run(ctx context.Context) error {
 			in.out.log.Warn("cannot follow the journal; retrying", "error", text)
 			told = text
 		}
-		wait(ctx, restartAfter)
+		_ = retry.Pause(ctx, restartAfter)
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -65,7 +67,7 @@ func serveDatagrams(ctx context.Context, addr string, take func(message []byte, 
 	for ctx.Err() == nil {
 		n, from, err := conn.ReadFrom(buf)
 		if err != nil {
-			wait(ctx, firstPause)
+			_ = retry.Pause(ctx, firstPause)
 			continue
 		}
 		take(buf[:n], hostOf(from))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 // Networks that a port may have.
@@ -101,7 +102,7 @@ func (p *Port) serveConns(ctx context.Context, log *slog.Logger, serve func(cont
 	for ctx.Err() == nil {
 		conn, err := listener.Accept()
 		if err != nil {
-			wait(ctx, firstPause) // too many open files pass
+			_ = retry.Pause(ctx, firstPause) // too many open files pass
 			continue
 		}
 		select {
@@ -165,6 +166,6 @@ func follow(ctx context.Context, store *certs.Store, log *slog.Logger) {
 		if file, at := store.Expiring(time.Now()); file != "" {
 			log.Warn("a certificate expires soon; senders will then reject it", "folder", store.Dir(), "file", file, "expires", at)
 		}
-		wait(ctx, toldEvery)
+		_ = retry.Pause(ctx, toldEvery)
 	}
 }

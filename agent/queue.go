@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -157,7 +158,7 @@ func (q *queue) keep(ctx context.Context, failed func(error)) {
 		case <-tick.C:
 		case <-q.awaited:
 			awaited = true
-			wait(ctx, confirmDelay)
+			_ = retry.Pause(ctx, confirmDelay)
 		case <-ctx.Done():
 		}
 		q.mu.Lock()
@@ -168,7 +169,7 @@ func (q *queue) keep(ctx context.Context, failed func(error)) {
 		q.mu.Unlock()
 		if err != nil {
 			failed(err)
-			wait(ctx, longPause)
+			_ = retry.Pause(ctx, longPause)
 		}
 	}
 }

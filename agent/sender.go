@@ -63,7 +63,7 @@ func (s *sender) run(ctx context.Context) {
 			s.log.Error("a buffer entry was lost", "error", err)
 			if err := s.q.sent(lines); err != nil {
 				s.log.Error("cannot write to the buffer", "error", err)
-				wait(ctx, longPause)
+				_ = retry.Pause(ctx, longPause)
 			}
 			continue
 		}
@@ -83,14 +83,7 @@ func (s *sender) run(ctx context.Context) {
 			told = text
 		}
 		s.stream = nil // it may be another one by now
-		wait(ctx, backoff.Next())
-	}
-}
-
-func wait(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
+		_ = retry.Pause(ctx, backoff.Next())
 	}
 }
 

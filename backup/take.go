@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/objstore"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -98,9 +99,7 @@ func take(ctx context.Context, files *inventory, dial Dialer, series *series, pr
 			pause *= time.Duration(2*attempt - 1)
 			moved = time.Now()
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if retry.Pause(ctx, pause) != nil {
 			return nil, err
 		}
 	}

@@ -58,7 +58,7 @@ func (c *Client) first(ctx context.Context) error {
 	var errs []error
 	for round, patience := range []time.Duration{silence, 4 * silence} {
 		if round > 0 {
-			if err := pause(ctx, secondChance); err != nil {
+			if err := retry.Pause(ctx, secondChance); err != nil {
 				break
 			}
 		}
@@ -216,7 +216,7 @@ func (c *Client) eachFor(ctx context.Context, patience time.Duration, fn func(co
 			return cmp.Or(reason, err)
 		}
 		if tries%nodes == 0 { // all have been asked
-			if serr := pause(ctx, retryDelay(tries/nodes, err)); serr != nil {
+			if serr := retry.Pause(ctx, retryDelay(tries/nodes, err)); serr != nil {
 				return outOfTime(ctx, n, cmp.Or(reason, err))
 			}
 		}
@@ -265,18 +265,6 @@ func retryDelay(n int, err error) time.Duration {
 		d = max(d, min(f.RetryAfter, maxRetryAfter))
 	}
 	return d
-}
-
-// pause waits for d or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // SeenTick returns the highest tick that this client has seen in an acknowledgement or an answer.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -87,7 +88,7 @@ func (a Cluster) WaitDrained(ctx context.Context, node string, progress func(*mi
 		if !found {
 			return fault.New(fault.NotFound, "node %q is not in the cluster", node)
 		}
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := retry.Pause(ctx, pollInterval); err != nil {
 			return fault.Wrap(fault.KindOfContext(ctx), err, "node %q is still draining", node)
 		}
 	}

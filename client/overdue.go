@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -24,7 +25,7 @@ func (p *Producer) watchOverdue() {
 			p.tasks.Go(func() { p.rerouteFrom(nodes[turn%len(nodes)]) })
 			p.tasks.Go(func() { p.rerouteFrom(nodes[(turn+1)%len(nodes)]) })
 		}
-		if pause(p.ctx, checkInterval/2) != nil {
+		if retry.Pause(p.ctx, checkInterval/2) != nil {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -533,7 +534,7 @@ func (p *Producer) route() {
 		}
 		again.Reset(wait/2 + rand.N(wait))
 		wait = min(wait+wait/4, maxRouteInterval)
-		if err := pause(p.ctx, minRouteInterval/2); err != nil {
+		if err := retry.Pause(p.ctx, minRouteInterval/2); err != nil {
 			return
 		}
 	}

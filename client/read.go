@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -127,7 +128,7 @@ func (c *Client) Read(ctx context.Context, stream string, opts ...ReadOption) it
 			r.resume()
 			nodes := c.leave(n)
 			if tries >= nodes {
-				if perr := pause(ctx, retryDelay(tries, err)); perr != nil {
+				if perr := retry.Pause(ctx, retryDelay(tries, err)); perr != nil {
 					yield(Record{}, fault.Wrap(fault.KindOfContext(ctx), perr, "read of %q", stream))
 					return
 				}

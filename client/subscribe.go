@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
@@ -77,7 +78,7 @@ func (c *Client) Subscribe(ctx context.Context, view string, opts ...SubscribeOp
 			}
 			nodes := c.leave(n)
 			if tries >= nodes {
-				if perr := pause(ctx, retryDelay(tries, err)); perr != nil {
+				if perr := retry.Pause(ctx, retryDelay(tries, err)); perr != nil {
 					yield(nil, fault.Wrap(fault.KindOfContext(ctx), perr, "subscription to %q", view))
 					return
 				}

@@ -24,9 +24,7 @@ func (c *Coordinator) memberLoop(ctx context.Context) {
 		return
 	}
 	for {
-		select {
-		case <-time.After(rejoinEvery):
-		case <-ctx.Done():
+		if retry.Pause(ctx, rejoinEvery) != nil {
 			return
 		}
 		c.rejoin()

@@ -30,21 +30,18 @@ func (c *Coordinator) Propose(ctx context.Context, cmd *internalv1.Command) (*in
 	if err := c.checkFeatures(cmd); err != nil {
 		return nil, err
 	}
-	backoff := retry.Backoff{Min: retryStep / 5, Max: retryMost / 2}
-	for {
+	return retry.Call(ctx, retry.Backoff{Min: retryStep / 5, Max: retryMost / 2}.Delay, func(int) (*internalv1.CommandResult, bool, error) {
 		res, err := c.proposeOnce(ctx, cmd)
 		if err == nil {
 			if err := c.states.waitDelivered(ctx, res.Index); err != nil {
 				// It has taken effect; only this node is late.
 				c.log.Info("a command took effect before this node saw it", "index", res.Index, "error", err)
 			}
-			return res, nil
+			return res, false, nil
 		}
 		again, final := c.retryable(cmd, err)
-		if !again || backoff.Wait(ctx) != nil {
-			return nil, final
-		}
-	}
+		return nil, again, final
+	})
 }
 
 // retryable decides what an error of one attempt means.
@@ -250,18 +247,13 @@ func (c *Coordinator) Remove(ctx context.Context, node ids.NodeID, force bool) e
 		ctx, cancel = context.WithTimeout(ctx, proposeLimit)
 		defer cancel()
 	}
-	backoff := retry.Backoff{Min: retryStep, Max: retryMost}
-	for {
+	return retry.Do(ctx, retry.Backoff{Min: retryStep, Max: retryMost}.Delay, func(int) (bool, error) {
 		err := c.removeOnce(ctx, string(node), force)
 		if err == nil {
-			return nil
+			return false, nil
 		}
-		cmd := &internalv1.Command{Op: &internalv1.Command_RemoveMember{}}
-		again, final := c.retryable(cmd, err)
-		if !again || backoff.Wait(ctx) != nil {
-			return final
-		}
-	}
+		return c.retryable(&internalv1.Command{Op: &internalv1.Command_RemoveMember{}}, err)
+	})
 }
 
 func (c *Coordinator) removeOnce(ctx context.Context, nameOrID string, force bool) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -29,9 +30,7 @@ const takeOver = time.Second
 // leading returns the leadership of this node, or how to answer without one.
 func (s *service) leading(ctx context.Context) (*leadership, error) {
 	for end := time.Now().Add(takeOver); s.c.elected() && s.c.lead.Load() == nil && time.Now().Before(end); {
-		select {
-		case <-time.After(2 * time.Millisecond):
-		case <-ctx.Done():
+		if retry.Pause(ctx, 2*time.Millisecond) != nil {
 			return nil, ctxError(ctx, "waiting for this node to assume leadership")
 		}
 	}

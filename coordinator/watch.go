@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -109,9 +110,7 @@ func (c *Coordinator) leaderLost(ctx context.Context) {
 	if !voter {
 		return
 	}
-	select {
-	case <-time.After(time.Duration(rank) * succeedStep):
-	case <-ctx.Done():
+	if retry.Pause(ctx, time.Duration(rank)*succeedStep) != nil {
 		return
 	}
 	if now, _ := c.leaderID(); now != leader || c.raft.State() != raft.Follower {
@@ -142,9 +141,7 @@ func (c *Coordinator) foundGone(ctx context.Context, id ids.NodeID, now time.Tim
 func (c *Coordinator) refuses(ctx context.Context, id ids.NodeID) bool {
 	for again := range 2 {
 		if again > 0 {
-			select {
-			case <-time.After(knockPause):
-			case <-ctx.Done():
+			if retry.Pause(ctx, knockPause) != nil {
 				return false
 			}
 		}

@@ -93,12 +93,12 @@ func (srv *Server) FindKey(ctx context.Context, log *millracev1.Stream, keys *re
 			return 0, nil, err
 		}
 	}
-	for {
-		tick, found, err := s.writer.FindKey(ctx, log, keys)
-		if !reading.IsReplaced(err) && !reading.Elsewhere(err) && !txn.TickExpired(err) || retry.Pause(ctx, retry.Soon) != nil {
-			return tick, found, err
-		}
-	}
+	var tick ids.Tick
+	found, err := retry.Call(ctx, retry.Promptly, func(int) (found []byte, again bool, err error) {
+		tick, found, err = s.writer.FindKey(ctx, log, keys)
+		return found, reading.IsReplaced(err) || reading.Elsewhere(err) || txn.TickExpired(err), err
+	})
+	return tick, found, err
 }
 
 // QueryAsNode runs a query with the privileges of the node, at a tick no older than seen.

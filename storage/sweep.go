@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 // Value files are freed behind the deletions: the reclaimer calls sweep after it has compacted what was deleted.
@@ -205,10 +206,8 @@ func (s *Store) sweepFiles(ctx context.Context, files []*sweepFile, count map[ui
 		if look == readersLooks {
 			return true, nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Pause(ctx, readersPause) != nil {
 			return false, nil
-		case <-time.After(readersPause):
 		}
 	}
 	for _, f := range free {

@@ -125,17 +125,16 @@ const syncTimeout = 5 * time.Second
 func (a *Applied) Sync(ctx context.Context) error {
 	ctx, cancel := retry.WithinDeadline(ctx, syncTimeout)
 	defer cancel()
-	for {
+	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		index, err := a.leader.Barrier(ctx)
 		switch {
 		case err == nil:
-			return a.Reached(ctx, index)
+			return false, a.Reached(ctx, index)
 		case ctx.Err() == nil && !fault.Retryable(err):
-			return err
-		case retry.Pause(ctx, retry.Soon) != nil:
-			return fault.New(fault.Unavailable, "this node's catalog may be out of date, and the cluster's leader is not responding; run millrace cluster status to see which nodes are reachable").WithReason("NO_LEADER").WithRetryAfter(retry.Soon)
+			return false, err
 		}
-	}
+		return true, fault.New(fault.Unavailable, "this node's catalog may be out of date, and the cluster's leader is not responding; run millrace cluster status to see which nodes are reachable").WithReason("NO_LEADER").WithRetryAfter(retry.Soon)
+	})
 }
 
 // Reached waits until this node's parts know the state of a Raft index.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -120,9 +121,6 @@ func (w *Writer) keep(ctx context.Context, at Place, from Source) {
 			said = err.Error()
 			w.log.Warn("could not write a view's changelog for Kafka clients; retrying", "view", from.Name, "partition", at.Partition, "error", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryPause):
-		}
+		_ = retry.Pause(ctx, retryPause)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -69,7 +70,7 @@ const changesWithin = 3 * time.Second
 func (t *Topics) AwaitRows(ctx context.Context, view, log uint64) {
 	ctx, cancel := context.WithTimeout(ctx, changesWithin)
 	defer cancel()
-	for {
+	_ = retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		var rows, records uint64
 		asked := 0
 		stats, _ := t.Stats.All(ctx, &internalv1.StatsRequest{}, changesWithin)
@@ -86,13 +87,6 @@ func (t *Topics) AwaitRows(ctx context.Context, view, log uint64) {
 				}
 			}
 		}
-		if asked >= t.Applied.Snapshot().Partitions() && records >= rows {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
+		return asked < t.Applied.Snapshot().Partitions() || records < rows, nil
+	})
 }

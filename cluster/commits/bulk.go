@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
@@ -59,7 +60,7 @@ func (s *Server) BeginBulk(ctx context.Context, tables []ids.StreamID) (*Bulk, e
 	beating, cancel := context.WithCancel(ctx)
 	var heart sync.WaitGroup
 	heart.Go(func() {
-		for sleep(beating, bulkHeartbeat) {
+		for retry.Pause(beating, bulkHeartbeat) == nil {
 			_, _ = b.send(beating, b.emptyBatches()) // Commit notices a lost lock
 		}
 	})
@@ -113,20 +114,19 @@ func (b *Bulk) send(ctx context.Context, batches []*internalv1.CommitBatch) (*at
 	for i, msg := range batches {
 		pieces[i] = piece{at: i, msg: msg}
 	}
-	for tries := 1; ; tries++ {
+	return retry.Call(patient, betweenTries, func(int) (*attempt, bool, error) {
 		t := &attempt{srv: b.srv, id: b.id, bases: [][]ids.Offset{make([]ids.Offset, len(pieces))}, partitions: map[ids.PartitionID]ids.Epoch{}}
 		err := t.write(patient, pieces)
 		switch {
 		case err == nil:
-			return t, nil
+			return t, false, nil
 		case fault.HasReason(err, partition.ReasonEnded):
-			return nil, errBulkAborted()
+			return nil, false, errBulkAborted()
 		case ctx.Err() != nil || fault.HasReason(err, storage.ReasonDiskFull) || !transient(err) && patient.Err() == nil:
-			return nil, err
-		case !sleep(patient, betweenTries(tries)):
-			return nil, fault.Wrap(fault.Unavailable, err, "the table is locked or unavailable, and nothing was changed")
+			return nil, false, err
 		}
-	}
+		return nil, true, fault.Wrap(fault.Unavailable, err, "the table is locked or unavailable, and nothing was changed")
+	})
 }
 
 // ReasonAborted is the reason of the error for a transaction that the cluster has aborted. Nothing was changed, and it can be run again.

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -70,15 +71,13 @@ func (s *Server) Commit(ctx context.Context, seen ids.Tick, writes []Write, clai
 		return Result{}, err
 	}
 	writes = append(writes[:len(writes):len(writes)], more...)
-	for tries := 1; ; tries++ {
+	return retry.Call(ctx, betweenTries, func(int) (Result, bool, error) {
 		if res, ok, err := s.together(ctx, seen, writes); ok {
-			return res, err
+			return res, false, err
 		}
 		res, err := s.try(ctx, seen, writes)
-		if !transient(err) || fault.ReasonOf(err) == "OUTCOME_UNKNOWN" || fault.HasReason(err, storage.ReasonDiskFull) || !sleep(ctx, betweenTries(tries)) {
-			return res, err
-		}
-	}
+		return res, transient(err) && fault.ReasonOf(err) != "OUTCOME_UNKNOWN" && !fault.HasReason(err, storage.ReasonDiskFull), err
+	})
 }
 
 // transient reports whether the same batches may be accepted later. Batches with a stale width must be placed again by the caller.

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -166,15 +167,13 @@ func (s *Server) Unresolved(p ids.PartitionID, id uint64) {
 
 // decide asks the transaction's coordinator, wherever it is, until it answers or ctx ends.
 func (s *Server) decide(ctx context.Context, req *internalv1.CommitDecideRequest) (*Decision, error) {
-	for {
+	return retry.Call(ctx, retry.Every(5*time.Millisecond), func(int) (*Decision, bool, error) {
 		d, err := s.decideOnce(ctx, req)
 		if err == nil || fault.KindOf(err) == fault.Unsupported {
-			return d, err
+			return d, false, err
 		}
-		if !sleep(ctx, 5*time.Millisecond) {
-			return nil, err
-		}
-	}
+		return nil, true, err
+	})
 }
 
 func (s *Server) decideOnce(ctx context.Context, req *internalv1.CommitDecideRequest) (*Decision, error) {
@@ -196,18 +195,6 @@ func (s *Server) decideOnce(ctx context.Context, req *internalv1.CommitDecideReq
 	defer cancel()
 	d, err := internalv1.NewCommitsClient(conn).Decide(ctx, req)
 	return d, fromRPC(err)
-}
-
-// sleep waits; false: ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // fromRPC is fault.FromGRPC that keeps nil.

@@ -153,12 +153,10 @@ func (h *Hub) firstTick(ctx context.Context, o *sql.Object) (ids.Tick, error) {
 func (h *Hub) awaitReader(ctx context.Context) (leave func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, h.cfg.StatementTimeout)
 	defer cancel()
-	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}
-	for {
-		if leave, err = h.cfg.Readers.Enter(); err == nil || retry.Pause(ctx, backoff.Next()) != nil {
-			return leave, err
-		}
-	}
+	return retry.Call(ctx, retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}.Delay, func(int) (func(), bool, error) {
+		leave, err := h.cfg.Readers.Enter()
+		return leave, err != nil, err
+	})
 }
 
 // checkRetained returns an error if retention may have removed records of a stream that are newer than a tick. A reader of the log would skip

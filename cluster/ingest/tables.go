@@ -195,17 +195,15 @@ func (ap *Appender) appendAndWait(ctx context.Context, job appendJob) (*millrace
 	}
 	results := make(chan result, 1)
 	job.done = func(a *millracev1.Appended, err error) { results <- result{a, err} }
-	for {
+	return retry.Call(ctx, retry.Promptly, func(int) (*millracev1.Appended, bool, error) {
 		ap.router.append(ctx, job)
 		select {
 		case r := <-results:
-			if !notAppended(r.err) || retry.Pause(ctx, retry.Soon) != nil {
-				return r.appended, r.err
-			}
+			return r.appended, notAppended(r.err), r.err
 		case <-ctx.Done():
-			return nil, fault.Wrap(fault.Unavailable, ctx.Err(), "the outcome of the append to %q is unknown", job.stream.Name).WithReason("OUTCOME_UNKNOWN")
+			return nil, false, fault.Wrap(fault.Unavailable, ctx.Err(), "the outcome of the append to %q is unknown", job.stream.Name).WithReason("OUTCOME_UNKNOWN")
 		}
-	}
+	})
 }
 
 func (ap *Appender) refusedRows(who access.Identity, table string, err error) {

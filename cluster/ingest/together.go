@@ -15,13 +15,12 @@ import (
 
 // AppendTogether implements millracev1.IngestServer.
 func (ap *Appender) AppendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest) (*millracev1.AppendTogetherResponse, error) {
-	for until := time.Now().Add(ap.StatementTimeout); ; {
+	until := time.Now().Add(ap.StatementTimeout)
+	return retry.Call(ctx, retry.Promptly, func(int) (*millracev1.AppendTogetherResponse, bool, error) {
 		resp, err := ap.appendTogether(ctx, req)
 		// A commit that is refused for a width has no effect, so all records are placed again.
-		if !staleWidth(err) || time.Now().After(until) || retry.Pause(ctx, retry.Soon) != nil {
-			return resp, err
-		}
-	}
+		return resp, staleWidth(err) && !time.Now().After(until), err
+	})
 }
 
 func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest) (*millracev1.AppendTogetherResponse, error) {

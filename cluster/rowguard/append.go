@@ -3,7 +3,6 @@ package rowguard
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -65,7 +64,7 @@ func (g Guard) Append(ctx context.Context, batches []*Batch, idempotent bool, se
 			return err
 		}
 		current = true
-		if err := retry.Pause(ctx, time.Duration(1+rand.IntN(4*min(attempt, 8)))*time.Millisecond); err != nil {
+		if err := retry.Pause(ctx, retry.AfterConflict(attempt)); err != nil {
 			return fault.Wrap(fault.Unavailable, err, "table %q: other clients keep changing the same rows; retry", pending[0].writer.table.Name).WithReason("TABLE_BUSY")
 		}
 	}

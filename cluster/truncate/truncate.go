@@ -42,7 +42,7 @@ func (t *Truncator) Stream(ctx context.Context, stream uint64) error {
 		return fault.SQL(fault.NotFound, "42P01", "the stream was dropped")
 	}
 	done := make([]bool, t.Applied.Snapshot().PartitionsOf(def))
-	for {
+	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		c := t.Applied.Snapshot()
 		led := map[ids.NodeID][]uint32{}
 		for i := range done {
@@ -65,12 +65,10 @@ func (t *Truncator) Stream(ctx context.Context, stream uint64) error {
 			return g.Wait()
 		})
 		if err == nil {
-			return nil
+			return false, nil
 		}
-		if !fault.Retryable(err) || retry.Pause(ctx, retry.Soon) != nil {
-			return fault.Wrap(fault.KindOf(err), err, "stream %q may be truncated in only some partitions; run TRUNCATE again", def.Name)
-		}
-	}
+		return fault.Retryable(err), fault.Wrap(fault.KindOf(err), err, "stream %q may be truncated in only some partitions; run TRUNCATE again", def.Name)
+	})
 }
 
 // whileFlushingViews runs f. A log is kept until the views over it are durable on all replicas, so while f takes long, every node is asked to flush them.
@@ -141,15 +139,13 @@ func (t *Truncator) Local(ctx context.Context, req *internalv1.TruncateRequest) 
 
 // trimWhenFree removes the records below an offset from all in-sync replicas, once no view or open transaction needs them.
 func trimWhenFree(ctx context.Context, host *partition.Host, p ids.PartitionID, log ids.StreamID, to ids.Offset) error {
-	for {
+	return retry.Do(ctx, retry.Every(truncatePause), func(int) (bool, error) {
 		_, err := host.TrimTo(ctx, p, log, to)
 		if err == nil {
-			return host.Trimmed(ctx, p)
+			return false, host.Trimmed(ctx, p)
 		}
 		// Giving up before the deadline lets the cause reach the client, instead of a timeout.
 		deadline, limited := ctx.Deadline()
-		if !fault.HasReason(err, partition.ReasonInUse) || limited && time.Until(deadline) < 2*truncatePause || retry.Pause(ctx, truncatePause) != nil {
-			return err
-		}
-	}
+		return fault.HasReason(err, partition.ReasonInUse) && (!limited || time.Until(deadline) >= 2*truncatePause), err
+	})
 }

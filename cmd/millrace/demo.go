@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/examples"
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -188,9 +189,7 @@ func (d *demo) await(ctx context.Context, done func(*millracev1.DescribeResponse
 		if err == nil && done(c) {
 			return c, nil
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if retry.Pause(ctx, 50*time.Millisecond) != nil {
 			return nil, errors.Join(errors.New("the cluster did not become stable in time"), err)
 		}
 	}
@@ -212,9 +211,7 @@ func (d *demo) replay(ctx context.Context) (uint64, error) {
 	for i := range d.flights {
 		due := time.Duration(float64(d.options.replay) * float64(i) / float64(len(d.flights)))
 		if ahead := due - time.Since(begin); ahead > 2*time.Millisecond {
-			select {
-			case <-time.After(ahead):
-			case <-ctx.Done():
+			if retry.Pause(ctx, ahead) != nil {
 				return 0, errors.Join(ctx.Err(), p.Close(context.WithoutCancel(ctx)))
 			}
 		}
@@ -233,9 +230,7 @@ func (d *demo) replay(ctx context.Context) (uint64, error) {
 // growHalfway adds a node when half of the flights are sent, and tells what moved.
 func (d *demo) growHalfway(ctx context.Context) error {
 	for !d.sent.half() {
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
+		if retry.Pause(ctx, 20*time.Millisecond) != nil {
 			return ctx.Err()
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/examples"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -183,9 +184,7 @@ func (x *exampleData) sendUntil(ctx context.Context, end time.Time) error {
 			if err := x.flush(ctx); err != nil {
 				return err
 			}
-			select {
-			case <-time.After(time.Until(x.through)):
-			case <-ctx.Done():
+			if retry.Pause(ctx, time.Until(x.through)) != nil {
 				return ctx.Err()
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/restore"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -88,10 +89,7 @@ func (n *spareNode) digest(ctx context.Context, tick uint64) ([]*millracev1.Obje
 		if !fault.Retryable(err) && fault.KindOf(err) != fault.Deadline || ctx.Err() != nil {
 			return nil, err
 		}
-		select {
-		case <-time.After(reportInterval):
-		case <-ctx.Done():
-		}
+		_ = retry.Pause(ctx, reportInterval)
 	}
 }
 

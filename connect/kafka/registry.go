@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record/avro"
 )
 
@@ -103,10 +104,8 @@ func (s *schemas) schema(ctx context.Context, id uint32) (*avro.Decoder, error) 
 			}
 		case errors.As(err, &refused) && refused.Status == http.StatusNotFound:
 			if time.Now().Before(deadline) && !s.unknown[id] {
-				select {
-				case <-ctx.Done():
+				if retry.Pause(ctx, unknownPause) != nil {
 					return nil, ctx.Err()
-				case <-time.After(unknownPause):
 				}
 				continue
 			}

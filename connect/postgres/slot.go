@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -52,18 +53,9 @@ FROM pg_replication_slots LEFT JOIN pg_stat_activity a ON a.pid = active_pid WHE
 		if time.Now().After(deadline) || row[2] == "" && time.Until(deadline) < releaseTimeout-2*time.Second {
 			return fault.New(fault.Unavailable, "replication slot %s is in use by server process %s (%s); stop that client, or name another slot", slot, row[0], row[1])
 		}
-		if err := pause(ctx, retryPause); err != nil {
-			return err
+		if retry.Pause(ctx, retryPause) != nil {
+			return context.Cause(ctx)
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
 	}
 }
 

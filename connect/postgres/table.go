@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 // capturedTable is a Millrace table during one Read. Only the goroutine of Read uses it.
@@ -239,8 +240,8 @@ func (r *reader) checkAfter(ctx context.Context, t *capturedTable) error {
 		if len(xids) > 0 && int32(r.xid-xids[0]) < 0 && !slices.Contains(xids[1:], r.xid) {
 			return r.check(ctx, t)
 		}
-		if err := pause(ctx, retryPause); err != nil {
-			return err
+		if retry.Pause(ctx, retryPause) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -27,8 +29,11 @@ func (c *capture) watchCatalog(ctx context.Context, polls chan<- poll) error {
 	var session *conn
 	defer func() { _ = session.close() }()
 	for wait := pollEvery; ; {
-		err := pause(ctx, wait)
-		if err == nil && (session == nil || time.Since(session.opened) > sessionLifetime) {
+		if retry.Pause(ctx, wait) != nil {
+			return context.Cause(ctx)
+		}
+		var err error
+		if session == nil || time.Since(session.opened) > sessionLifetime {
 			_ = session.close()
 			session, err = c.dial(ctx, false)
 		}
@@ -89,8 +94,8 @@ func (r *reader) duplicateQueries() map[*capturedTable]string {
 // only with an error.
 func (c *capture) watchKeys(ctx context.Context, queries map[*capturedTable]string, duplicates chan<- *capturedTable) error {
 	for wait := duplicatesEvery; ; {
-		if err := pause(ctx, wait); err != nil {
-			return err
+		if retry.Pause(ctx, wait) != nil {
+			return context.Cause(ctx)
 		}
 		started := time.Now()
 		session, err := c.dial(ctx, false)

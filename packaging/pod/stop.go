@@ -7,6 +7,8 @@ import (
 	"log"
 	"slices"
 	"time"
+
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -102,9 +104,7 @@ func (p *pod) awaitSpared(ctx context.Context) error {
 				said = behind
 			}
 		}
-		select {
-		case <-time.After(p.askEvery):
-		case <-ctx.Done():
+		if retry.Pause(ctx, p.askEvery) != nil {
 			log.Printf("%s is still not in sync after %v; stopping anyway", said, sparedWithin)
 			return nil
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 )
 
@@ -38,9 +39,7 @@ func (s *Server) settled(ctx context.Context, t *topic, i int32, epoch int32) (p
 		if code := fence(log, epoch); code != 0 || log.Settled {
 			return log, code
 		}
-		select {
-		case <-time.After(settleCheck):
-		case <-ctx.Done():
+		if retry.Pause(ctx, settleCheck) != nil {
 			return log, kerr.OffsetNotAvailable.Code
 		}
 	}

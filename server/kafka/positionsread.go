@@ -52,18 +52,16 @@ func (p PositionReader) SourcePositions(ctx context.Context, stream, round uint6
 
 // ask sends a request to the coordinator of a key until it succeeds or ctx ends. handle returns the response's error code.
 func (p PositionReader) ask(ctx context.Context, key string, req kmsg.Request, handle func(kmsg.Response) int16) error {
-	for {
+	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		resp, err := p.askOnce(ctx, key, req)
 		if err == nil {
 			err = kerr.ErrorForCode(handle(resp))
 		}
 		if err == nil {
-			return nil
+			return false, nil
 		}
-		if retry.Pause(ctx, retry.Soon) != nil {
-			return fault.Wrap(fault.Unavailable, err, "could not read the positions that the previous release stored")
-		}
-	}
+		return true, fault.Wrap(fault.Unavailable, err, "could not read the positions that the previous release stored")
+	})
 }
 
 func (p PositionReader) askOnce(ctx context.Context, key string, req kmsg.Request) (kmsg.Response, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/txn"
@@ -52,25 +53,21 @@ func (s *Server) askToJoin(ctx context.Context, id string, who txn.Producer, add
 			req.Partitions = append(req.Partitions, &txn.Partition{Partition: uint32(m.Partition), Stream: uint64(m.Stream)})
 		}
 	}
-	for {
+	return retry.Call(ctx, retry.Every(10*time.Millisecond), func(int) (uint64, bool, error) {
 		if resp := s.joinAtCoordinator(ctx, req); resp != nil {
 			switch e := kerr.TypedErrorForCode(int16(resp.Code)); {
 			case resp.Code == 0 && len(resp.Outside) > 0:
-				return 0, kerr.InvalidTxnState
+				return 0, false, kerr.InvalidTxnState
 			case resp.Code == 0:
-				return resp.Number, nil
+				return resp.Number, false, nil
 			case e == kerr.ProducerFenced: // those who send records know it by the older name
-				return 0, kerr.InvalidProducerEpoch
+				return 0, false, kerr.InvalidProducerEpoch
 			case e != kerr.NotCoordinator && e != kerr.CoordinatorLoadInProgress && e != kerr.CoordinatorNotAvailable && e != kerr.ConcurrentTransactions:
-				return 0, e
+				return 0, false, e
 			}
 		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-			return 0, kerr.NotEnoughReplicas // which every client takes for a reason to try again
-		}
-	}
+		return 0, true, kerr.NotEnoughReplicas // which every client takes for a reason to try again
+	})
 }
 
 // joinAtCoordinator asks the coordinator once; nil: it didn't answer.

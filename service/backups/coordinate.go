@@ -70,19 +70,17 @@ func (s *Service) begin(ctx context.Context, req *millracev1.BeginBackupRequest)
 		return nil, err
 	}
 	until := time.Now().Add(beginTimeout)
-	for {
+	return retry.Call(ctx, retry.Promptly, func(int) (*backup, bool, error) {
 		b, err := s.try(ctx, have)
 		if err == nil && req.Continuous {
 			b.continueSeries(req.Checkpoint)
 		}
 		if err == nil || !fault.Retryable(err) || time.Now().After(until) {
-			return b, err
+			return b, false, err
 		}
 		s.Log.Debug("cannot begin a backup; retrying", "error", err)
-		if retry.Pause(ctx, retry.Soon) != nil {
-			return nil, err
-		}
-	}
+		return nil, true, err
+	})
 }
 
 func archivedLogs(req *millracev1.BeginBackupRequest) ([]*internalv1.ArchiveHave, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -140,7 +141,7 @@ func (s *positionStore) commit(ctx context.Context, writes []commits.Write, chan
 			return errFenced
 		}
 		s.tick = max(s.tick, stored.tick)
-		pause(ctx, 10*time.Millisecond)
+		_ = retry.Pause(ctx, 10*time.Millisecond)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 )
@@ -88,7 +89,7 @@ func (r *Runner) start(j *Job, old *task) *task {
 		defer close(t.ended)
 		if old != nil {
 			<-old.ended
-			pause(ctx, restartPause) // a script that creates many tables restarts their capture only a few times
+			_ = retry.Pause(ctx, restartPause) // a script that creates many tables restarts their capture only a few times
 		}
 		t.health.Keep(ctx, t.log, t.secrets, t.run)
 	})

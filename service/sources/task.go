@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -81,24 +82,17 @@ func (t *task) retry(stream uint64) {
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
 // run reads the source until ctx ends or something fails.
 func (t *task) run(ctx context.Context) error {
 	for {
 		err := t.guarded(func() error { return t.once(ctx) })
 		if errors.Is(err, errFenced) {
-			pause(ctx, fencedPause)
+			_ = retry.Pause(ctx, fencedPause)
 		}
 		if !errors.Is(err, connect.ErrRestart) || ctx.Err() != nil {
 			return err
 		}
-		pause(ctx, restartPause)
+		_ = retry.Pause(ctx, restartPause)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -67,7 +68,7 @@ func (r *Runner) AwaitSnapshot(ctx context.Context, def *internalv1.StreamDef, h
 
 // awaitCheckpoint returns a tick at which the checkpoint of a table satisfies done, or 0 if the table has halted before.
 func (r *Runner) awaitCheckpoint(ctx context.Context, def *internalv1.StreamDef, halted Halted, done func(*checkpoint) bool) (ids.Tick, error) {
-	for ; ; pause(ctx, pollInterval) {
+	for ; ; _ = retry.Pause(ctx, pollInterval) {
 		at, err := r.loadCheckpoint(ctx, KeyOf(def))
 		if err != nil {
 			return 0, err

@@ -108,10 +108,7 @@ func (e *exporter) Run(ctx context.Context, trouble func(error)) error {
 			e.dropped.Add(uint64(len(batch)))
 			batch = batch[:0]
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		_ = retry.Pause(ctx, pause)
 	}
 }
 

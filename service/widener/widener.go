@@ -86,22 +86,20 @@ func (w *Widener) awaitDrained(ctx context.Context, log ids.StreamID, attempt ui
 		return 0, err
 	}
 	obstacle := error(fault.New(fault.Unavailable, "a node is not responding"))
-	for {
+	return retry.Call(ctx, retry.Every(drainPoll), func(int) (ids.Tick, bool, error) {
 		def := w.Applied.Snapshot().Streams[log]
 		if !catalog.IsFenced(def) || def.Widening.Attempt != attempt {
-			return 0, obstacle
+			return 0, false, obstacle
 		}
 		last, err := w.Logs.CheckWidening(ctx, def)
 		if err == nil {
-			return last, nil
+			return last, false, nil
 		}
 		if ctx.Err() == nil {
 			obstacle = err
 		}
-		if retry.Pause(ctx, drainPoll) != nil {
-			return 0, obstacle
-		}
-	}
+		return 0, true, obstacle
+	})
 }
 
 // Configure wakes Run, which sleeps while no table is being widened.

@@ -72,13 +72,12 @@ func (ex *Executor) onSinkNode(ctx context.Context, st syntax.Statement, name st
 		return err
 	}
 	sink := &connectors.Connected{Sink: true, Status: &internalv1.ConnectorStatus{Object: def.Id}}
-	for deadline := time.Now().Add(ex.tx.Timeout()); ; {
+	deadline := time.Now().Add(ex.tx.Timeout())
+	return retry.Do(ctx, retry.Every(sinkMovePause), func(int) (bool, error) {
 		node, err := ex.cluster.QueryClient(connectors.RunnerOf(ex.catalog.Snapshot(), sink))
 		if err == nil {
 			err = fault.FromGRPC(call(ctx, node, &internalv1.SinkRequest{Sink: def.Id}))
 		}
-		if err == nil || !fault.Retryable(err) || time.Now().After(deadline) || retry.Pause(ctx, sinkMovePause) != nil {
-			return err
-		}
-	}
+		return err != nil && fault.Retryable(err) && !time.Now().After(deadline), err
+	})
 }

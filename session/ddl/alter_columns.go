@@ -371,14 +371,11 @@ func (al *Alterer) alter(ctx context.Context, cmd *internalv1.AlterColumns) (not
 	if err := al.subjects.refreshAvro(ctx, cmd, ""); err != nil {
 		return nil, err
 	}
-	var res *internalv1.CommandResult
-	for {
+	res, err := retry.Call(ctx, retry.Promptly, func(int) (*internalv1.CommandResult, bool, error) {
 		cmd.Unaffected = al.unaffected(al.catalog.Snapshot(), cmd.Name, cmd.Changes)
-		res, err = al.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: cmd}})
-		if !fault.HasReason(err, catalog.ReasonBeingReplaced) || retry.Pause(ctx, retry.Soon) != nil {
-			break
-		}
-	}
+		res, err := al.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: cmd}})
+		return res, fault.HasReason(err, catalog.ReasonBeingReplaced), err
+	})
 	if err != nil || res.ObjectId == 0 {
 		return result.Notices(res), err
 	}

@@ -91,17 +91,16 @@ const newColumnsWait = 5 * time.Second
 func (ex *Executor) retryWhileReplaced(ctx context.Context, text string, create func(context.Context) error) error {
 	ctx, cancel := retry.WithinDeadline(ctx, ex.tx.Timeout())
 	defer cancel()
-	for began := time.Now(); ; {
+	began := time.Now()
+	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		err := create(ctx)
 		// The catalog reports dependents only if they were created after the statement was planned.
 		replaced := fault.HasReason(err, catalog.ReasonBeingReplaced) || fault.HasReason(err, catalog.ReasonDependents)
 		if kind := fault.KindOf(err); kind == fault.Invalid || kind == fault.NotFound {
 			replaced = time.Since(began) < newColumnsWait && replacing(ex.catalog.Snapshot(), text)
 		}
-		if !replaced || retry.Pause(ctx, retry.Soon) != nil {
-			return err
-		}
-	}
+		return replaced, err
+	})
 }
 
 // replacing reports whether a text names a view that is about to be replaced.

@@ -69,23 +69,21 @@ func (sv *Service) notifications(ctx context.Context) (*millracev1.Stream, error
 // followNotifications implements channels.Follow. After a network partition it resumes where it stopped.
 func (sv *Service) followNotifications(ctx context.Context, after ids.Tick, take func(ids.Tick, []channels.Notification, bool)) error {
 	to := &notificationReader{take: take, done: after}
-	for {
+	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		c := sv.catalog.Snapshot()
 		o := c.ByName[notificationsStream]
 		if !c.Internal(o) {
-			return fault.New(fault.NotFound, "stream %s no longer exists", notificationsStream)
+			return false, fault.New(fault.NotFound, "stream %s no longer exists", notificationsStream)
 		}
 		err := sv.follower.FollowLog(ctx, reading.FollowedLog(o, o.Columns), to.done, to)
 		if ctx.Err() != nil || sv.lifetime.Serving().Err() != nil {
-			return nil
+			return false, nil
 		}
 		if !fault.Retryable(err) {
-			return err
+			return false, err
 		}
-		if retry.Pause(ctx, retry.Soon) != nil {
-			return nil
-		}
-	}
+		return true, nil
+	})
 }
 
 // notificationReader decodes the stream's records.

@@ -2,9 +2,7 @@ package txn
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
@@ -77,7 +75,7 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 		if since, err = wr.recheckConstraints(ctx, changes); err != nil {
 			return err
 		}
-		if err := retry.Pause(ctx, time.Duration(1+rand.IntN(4))*time.Millisecond); err != nil {
+		if err := retry.Pause(ctx, retry.AfterConflict(1)); err != nil {
 			return fault.Wrap(fault.Unavailable, err, "too many concurrent changes of the same rows; retry the transaction").WithReason("TABLE_BUSY")
 		}
 	}

@@ -80,15 +80,14 @@ func (wr *Writer) apply(ctx context.Context, set *CommitSet) (ids.Tick, error) {
 
 // applyPlaced commits the set that fill produces. If a log has been widened meanwhile, it fills a new set, which places the records again.
 func (wr *Writer) applyPlaced(ctx context.Context, fill func(*CommitSet) error) (ids.Tick, error) {
-	for {
+	return retry.Call(ctx, retry.Promptly, func(int) (ids.Tick, bool, error) {
 		set := wr.engine.NewCommitSet()
 		if err := fill(set); err != nil {
-			return 0, err
+			return 0, false, err
 		}
-		if tick, err := wr.apply(ctx, set); !staleWidth(err) || retry.Pause(ctx, retry.Soon) != nil {
-			return tick, err
-		}
-	}
+		tick, err := wr.apply(ctx, set)
+		return tick, staleWidth(err), err
+	})
 }
 
 // staleWidth reports whether nothing was written because this node placed the records by an outdated width.
@@ -99,26 +98,24 @@ func (wr *Writer) send(ctx context.Context, l *logChanges, w commits.Write) (ids
 	writer := wr.engine.tables.writer(ids.StreamID(l.stream.Id))
 	lane, batch := writer.borrow(l.at), w.Batches[0].Batch
 	batch.ProducerId, batch.Sequence = lane.id, lane.next
-	for sent := false; ; sent = true {
+	return retry.Call(ctx, retry.Promptly, func(attempt int) (ids.Tick, bool, error) {
 		appended, err := wr.sendOnce(ctx, l, w)
 		switch {
 		case err == nil:
 			lane.next++
 			writer.release(l.at, lane)
-			return ids.Tick(appended.Tick), nil
+			return ids.Tick(appended.Tick), false, nil
 		case fault.HasReason(err, partition.ReasonChanged), staleWidth(err):
 			writer.release(l.at, lane)
-			return 0, err
-		case !sent && fault.HasReason(err, storage.ReasonDiskFull): // it was rejected, and the disk may stay full for hours
+			return 0, false, err
+		case attempt == 1 && fault.HasReason(err, storage.ReasonDiskFull): // it was rejected, and the disk may stay full for hours
 			writer.release(l.at, lane)
-			return 0, err
+			return 0, false, err
 		case !fault.Retryable(err):
-			return 0, err
+			return 0, false, err
 		}
-		if perr := retry.Pause(ctx, retry.Soon); perr != nil {
-			return 0, fault.Wrap(fault.Unavailable, err, "%q: it is unknown whether partition %d committed the change", l.stream.Name, l.at).WithReason("OUTCOME_UNKNOWN")
-		}
-	}
+		return 0, true, fault.Wrap(fault.Unavailable, err, "%q: it is unknown whether partition %d committed the change", l.stream.Name, l.at).WithReason("OUTCOME_UNKNOWN")
+	})
 }
 
 func (wr *Writer) sendOnce(ctx context.Context, l *logChanges, w commits.Write) (*millracev1.Appended, error) {

@@ -3,8 +3,6 @@ package txn
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
-	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
@@ -56,9 +54,9 @@ func (tc *Controller) runCompound(ctx context.Context, run func() error) error {
 			return err
 		}
 	}
-	for try := 1; ; try++ {
+	return retry.Do(ctx, retry.AfterConflict, func(attempt int) (bool, error) {
 		if err := tc.reader.CatchUp(ctx); err != nil {
-			return err
+			return false, err
 		}
 		tc.outbox.take()
 		tc.begin(syntax.TransactionModes{})
@@ -69,8 +67,6 @@ func (tc *Controller) runCompound(ctx context.Context, run func() error) error {
 			err = tc.Outside(func() error { return tc.commitAll(ctx, &tx) })
 		}
 		var f *fault.Error
-		if !errors.As(err, &f) || f.GetSQLState() != "40001" || try == maxTries || retry.Pause(ctx, time.Duration(1+rand.IntN(4*min(try, 8)))*time.Millisecond) != nil {
-			return err
-		}
-	}
+		return errors.As(err, &f) && f.GetSQLState() == "40001" && attempt < maxTries, err
+	})
 }

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"time"
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/reading"
@@ -275,7 +273,7 @@ func (c *changer) run(ctx context.Context) error {
 			}
 		}
 		// The next tick includes the conflicting change.
-		if err := retry.Pause(ctx, time.Duration(1+rand.IntN(4*min(attempt+1, 8)))*time.Millisecond); err != nil {
+		if err := retry.Pause(ctx, retry.AfterConflict(attempt+1)); err != nil {
 			return fault.Wrap(fault.Unavailable, err, "table %q: too many concurrent changes of the same rows; retry", c.ch.Table.Name).
 				WithReason("TABLE_BUSY")
 		}

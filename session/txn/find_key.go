@@ -13,12 +13,12 @@ import (
 
 // FindKey looks up primary keys in a table, and returns the tick of the read and one key that exists, or nil.
 func (wr *Writer) FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta) (ids.Tick, []byte, error) {
-	for {
-		tick, key, err := wr.findKeyOnce(ctx, log, keys)
-		if !reading.IsReplaced(err) || retry.Pause(ctx, retry.Soon) != nil {
-			return tick, key, err
-		}
-	}
+	var tick ids.Tick
+	key, err := retry.Call(ctx, retry.Promptly, func(int) (key []byte, again bool, err error) {
+		tick, key, err = wr.findKeyOnce(ctx, log, keys)
+		return key, reading.IsReplaced(err), err
+	})
+	return tick, key, err
 }
 
 func (wr *Writer) findKeyOnce(ctx context.Context, log *millracev1.Stream, keys *record.Delta) (ids.Tick, []byte, error) {

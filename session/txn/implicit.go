@@ -3,8 +3,6 @@ package txn
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
-	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
@@ -101,7 +99,7 @@ func (tc *Controller) EndImplicit(ctx context.Context) error {
 		if !errors.As(err, &f) || f.GetSQLState() != "40001" || tx.implicit.sentRows || try == maxTries {
 			return err
 		}
-		if retry.Pause(ctx, time.Duration(1+rand.IntN(4*min(try, 8)))*time.Millisecond) != nil || !tc.replay(ctx, tx.implicit) {
+		if retry.Pause(ctx, retry.AfterConflict(try)) != nil || !tc.replay(ctx, tx.implicit) {
 			return err
 		}
 	}

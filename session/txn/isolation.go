@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
@@ -148,7 +146,7 @@ func (wr *Writer) appendSerialized(ctx context.Context, stream *millracev1.Strea
 		return errors.Join(set.AddRecords(stream, records), set.serialize(readBy(l), l.Tick))
 	})
 	if fault.HasReason(err, partition.ReasonChanged) {
-		return retry.Pause(ctx, time.Duration(1+rand.IntN(8))*time.Millisecond) == nil, err
+		return retry.Pause(ctx, retry.AfterConflict(2)) == nil, err
 	}
 	if err == nil {
 		wr.reader.Acknowledge(tick)

@@ -18,17 +18,15 @@ import (
 
 // CatchUp advances the session's minimum read tick past all writes that have been acknowledged so far.
 func (rd *Reader) CatchUp(ctx context.Context) error {
-	for {
+	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		tick, err := rd.engine.leader.NewestTick(ctx)
 		if err == nil {
 			rd.Seen = max(rd.Seen, tick)
 			rd.engine.leader.RequestTick()
-			return nil
+			return false, nil
 		}
-		if perr := retry.Pause(ctx, retry.Soon); perr != nil || !fault.Retryable(err) {
-			return err
-		}
-	}
+		return fault.Retryable(err), err
+	})
 }
 
 // PlanRead plans a statement and chooses its tick. It plans again if a view was replaced meanwhile. now is as in openQuery.
