@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -12,15 +13,12 @@ import (
 // it. Package partition repeats the key.
 const RetentionSuspended = "millrace.retention.suspended"
 
-// notificationsStream carries NOTIFY payloads to current listeners. Its records have no value after a restore.
-const notificationsStream = "_notifications"
-
 // suspendRetention marks all streams, or removes the marks of an earlier restore. Without the mark, a backup that is older than a stream's retention
 // would be emptied within seconds of the first start.
 func suspendRetention(st *internalv1.ClusterState, at ids.Tick, suspend bool) {
 	for _, def := range st.Streams {
 		delete(def.Configs, RetentionSuspended)
-		if !suspend || def.Internal || def.Stream.Name == notificationsStream {
+		if !suspend || def.Internal || def.Stream.Name == internaltable.Notifications { // NOTIFY payloads have no value after a restore
 			continue
 		}
 		if def.Configs == nil {

@@ -17,15 +17,14 @@ import (
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka"
 	"github.com/millrace/millrace/server/registry"
 	registrystore "github.com/millrace/millrace/server/registry/store"
-	"github.com/millrace/millrace/service/alerts"
 	"github.com/millrace/millrace/service/monitor"
-	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/views"
 )
@@ -264,7 +263,7 @@ func (n *Node) load() coordinator.Load {
 // problems, including that one, and the table that lets sinks keep exporting data.
 func (n *Node) vital(log ids.StreamID) bool {
 	c := n.applied.Snapshot()
-	return c != nil && slices.ContainsFunc([]string{monitor.ProblemTable, alerts.NotifiedTable, alerts.HistoryTable, sinks.ProgressTable}, func(name string) bool {
+	return c != nil && slices.ContainsFunc([]string{internaltable.Problems, internaltable.Notified, internaltable.AlertHistory, internaltable.Sinks}, func(name string) bool {
 		o := c.ByName[name]
 		return c.Internal(o) && catalogcache.RecordsOf(o.Stream) == log
 	})

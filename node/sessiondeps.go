@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/server/kafka"
@@ -141,7 +142,7 @@ func (r sessionRegistry) Subject(ctx context.Context, name string) (*ddl.Subject
 }
 
 func (sessionRegistry) Relations(subject string) (topic, table string) {
-	return registry.TopicOf(subject), registry.Table
+	return registry.TopicOf(subject), internaltable.Registry
 }
 
 func (r sessionRegistry) Versions(ctx context.Context, subject string) ([]show.SchemaVersion, error) {

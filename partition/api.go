@@ -48,9 +48,6 @@ type AppendRequest struct {
 	Checked bool
 }
 
-// EndsStream is the internal stream whose batches prepare the ends of Kafka producers' transactions.
-const EndsStream = "_ends"
-
 // ReasonChanged is the reason of a conditional append's refusal.
 const ReasonChanged = "CHANGED_SINCE"
 

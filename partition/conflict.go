@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 )
 
 // maxKeys bounds the changed keys that a primary knows of a log, twice over, and those that one transaction holds by themselves: beyond, it holds
@@ -194,7 +195,7 @@ func (r *replica) mustWait(q *appendReq) bool {
 func (r *replica) endsIn(x *ownTransaction, table ids.StreamID) bool {
 	return slices.Contains(x.ends, table) || x.inherited && slices.ContainsFunc(x.streams, func(s ids.StreamID) bool {
 		def := r.cat.streams[s]
-		return def.GetInternal() && def.GetStream().GetName() == EndsStream
+		return def.GetInternal() && def.GetStream().GetName() == internaltable.Ends
 	})
 }
 

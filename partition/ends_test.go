@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/recordbatch"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -15,7 +16,7 @@ func TestEndsOfProducers(t *testing.T) {
 	const stream, table, ends = 1, 2, 3
 	c := newCluster(t, 3, 1, patient)
 	c.state.Streams[table-1].Stream.PrimaryKey = []string{"k"}
-	c.state.Streams[ends-1].Internal, c.state.Streams[ends-1].Stream.Name = true, EndsStream
+	c.state.Streams[ends-1].Internal, c.state.Streams[ends-1].Stream.Name = true, internaltable.Ends
 	c.startAll()
 	for _, log := range []ids.StreamID{stream, table} {
 		c.mustRecords(0, log, kafkaBody(7, 0, 0, transactional, "a"))

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -20,48 +21,39 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// MakeInternal runs the CREATE TABLE of an internal table, unless the table exists. It fails with Exists if a user's object has the name.
-func (srv *Server) MakeInternal(ctx context.Context, text string) error {
-	statements, err := parser.Parse(text)
+// MakeInternal creates a table or stream of package internaltable, unless it exists. It fails with Exists if a user's object has the name.
+func (srv *Server) MakeInternal(ctx context.Context, name string) error {
+	cmd, err := createInternal(name)
 	if err != nil {
 		return err
 	}
-	st := statements[0].(*syntax.CreateTable)
-	def, err := sql.TableOf(st)
-	if err != nil {
-		return err
-	}
-	if _, there := srv.catalog.Snapshot().ByName[def.Name]; !there {
-		_, err := Own(srv).tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{
-			Log: &internalv1.StreamDef{Stream: def, Sql: text, Internal: true}, IfNotExists: true,
-		}}})
-		if err != nil {
+	if _, there := srv.catalog.Snapshot().ByName[name]; !there || cmd.GetCreateStream() != nil {
+		if _, err := Own(srv).tx.Propose(ctx, cmd); err != nil {
 			return err
 		}
 	}
-	if c := srv.catalog.Snapshot(); !c.Internal(c.ByName[def.Name]) {
-		return fault.SQL(fault.Exists, "42P07", "%q already exists, but the cluster needs that name for an internal relation; rename it", def.Name)
+	if c := srv.catalog.Snapshot(); !c.Internal(c.ByName[name]) {
+		return fault.SQL(fault.Exists, "42P07", "%q already exists, but the cluster needs that name for an internal relation; rename it", name)
 	}
 	return nil
 }
 
-// MakeInternalStream is MakeInternal for a stream.
-func (srv *Server) MakeInternalStream(ctx context.Context, text string) error {
-	parsed, err := parser.Parse(text)
+// createInternal returns the command that creates an internal table or stream.
+func createInternal(name string) (*internalv1.Command, error) {
+	def := &internalv1.StreamDef{Sql: internaltable.Definition(name), Internal: true}
+	if def.Sql == "" {
+		return nil, fault.New(fault.Internal, "internal relation %q has no SQL definition", name)
+	}
+	parsed, err := parser.Parse(def.Sql)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	def, err := sql.StreamOf(parsed[0].(*syntax.CreateStream))
-	if err != nil {
-		return err
+	if table, ok := parsed[0].(*syntax.CreateTable); ok {
+		def.Stream, err = sql.TableOf(table)
+		return &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: def, IfNotExists: true}}}, err
 	}
-	_, err = Own(srv).tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-		Def: &internalv1.StreamDef{Stream: def, Sql: text, Internal: true}, IfNotExists: true,
-	}}})
-	if c := srv.catalog.Snapshot(); err == nil && !c.Internal(c.ByName[def.Name]) {
-		return fault.SQL(fault.Exists, "42P07", "%q already exists, but the cluster needs that name for an internal relation; rename it", def.Name)
-	}
-	return err
+	def.Stream, err = sql.StreamOf(parsed[0].(*syntax.CreateStream))
+	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def, IfNotExists: true}}}, err
 }
 
 // OwnSQL runs a statement with parameters as the node, which may change internal tables. row, unless it is nil, receives each result row.

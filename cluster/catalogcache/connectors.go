@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -110,9 +111,6 @@ func ConnectorOf(by *internalv1.Connector) *syntax.Connected {
 	return &syntax.Connected{Type: by.Type, Connection: by.Connection, Options: catalog.StatedOptions(by), Secrets: by.Secrets}
 }
 
-// deadTable is the internal table of the rows that sinks' targets have refused. It comes with the first one.
-const deadTable = "_sink_dead"
-
 var deadFields = record.Schema{{Name: "tick", Type: record.BigInt}, {Name: "number", Type: record.BigInt}, {Name: "row", Type: record.JSONB}, {Name: "error", Type: record.Text},
 	{Name: "at", Type: record.TimestampTZ}}
 
@@ -123,8 +121,8 @@ func (c *Snapshot) RefusedBy(name string) *sql.Object {
 		return nil
 	}
 	o := &sql.Object{Kind: syntax.ObjectPlainView, ID: sink.Id, Name: name, Columns: deadFields}
-	if c.Internal(c.ByName[deadTable]) {
-		o.Text = fmt.Sprintf(`CREATE VIEW dead AS SELECT "tick", "number", "row", "error", "time" AS "at" FROM %s WHERE sink = %d`, deadTable, sink.Id)
+	if c.Internal(c.ByName[internaltable.SinkDead]) {
+		o.Text = fmt.Sprintf(`CREATE VIEW dead AS SELECT "tick", "number", "row", "error", "time" AS "at" FROM %s WHERE sink = %d`, internaltable.SinkDead, sink.Id)
 	} else {
 		o.Text = "CREATE VIEW dead AS SELECT NULL::BIGINT, NULL::BIGINT, NULL::JSONB, NULL::TEXT, NULL::TIMESTAMPTZ WHERE false"
 	}

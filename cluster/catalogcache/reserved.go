@@ -1,23 +1,17 @@
 package catalogcache
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // BuiltInAlert is the name of the alert that reports the cluster's own problems.
 const BuiltInAlert = "cluster"
-
-// systemNames are the names of the cluster's own tables and streams. Most of them are created at their first use, so their names must be kept free.
-var systemNames = []string{
-	"_alert_history", "_audit", "_claims", "_commits", "_ends", "_kafka_state", "_notifications", "_notified", "_problems", "_registry", "_sink_dead", "_sinks",
-	"_source_positions", "__consumer_offsets",
-}
 
 // CheckNames refuses a client's command if it would take a name that is not the client's to take. Every protocol that creates objects passes through
 // it. displaces reports that the command replaces the built-in alert.
@@ -28,7 +22,7 @@ func (c *Snapshot) CheckNames(who access.Identity, cmd *internalv1.Command) (dis
 	names, temporary := newNames(cmd)
 	for i, name := range names {
 		switch {
-		case slices.Contains(systemNames, name) && (c.ByName[name] == nil || c.Internal(c.ByName[name])):
+		case internaltable.IsReserved(name) && (c.ByName[name] == nil || c.Internal(c.ByName[name])):
 			return false, fault.SQL(fault.Invalid, "42939", "the name %q is reserved for the cluster's own use; choose another name", name)
 		case i == 0 && !temporary && strings.HasPrefix(c.schema(name), TemporaryPrefix):
 			return false, ErrNotTemporary

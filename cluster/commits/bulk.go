@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -38,7 +39,7 @@ type Bulk struct {
 
 // BeginBulk locks tables, by their logs, in all their partitions. A tick that is issued afterwards includes every change that precedes the transaction.
 func (s *Server) BeginBulk(ctx context.Context, tables []ids.StreamID) (*Bulk, error) {
-	log, err := s.ownLog(ctx, ClaimsStream)
+	log, err := s.ownLog(ctx, internaltable.Claims)
 	if err != nil {
 		return nil, err
 	}

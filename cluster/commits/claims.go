@@ -8,14 +8,12 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
-
-// ClaimsStream is the internal stream that has an entry for each transaction with claims, which partition.Claims are.
-const ClaimsStream = "_claims"
 
 // claimsKept is how long entries stay that only hold their transactions open, in microseconds. Nobody reads them.
 const claimsKept = 60_000_000
@@ -43,12 +41,7 @@ func (s *Server) ownLog(ctx context.Context, name string) (ids.StreamID, error) 
 	if id := find(); id != 0 {
 		return id, nil
 	}
-	_, err := s.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-		Def: &internalv1.StreamDef{Internal: true, Stream: &millracev1.Stream{
-			Name: name, Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}, RetentionUs: claimsKept,
-		}},
-		IfNotExists: true,
-	}}})
+	_, err := s.Propose(ctx, internaltable.CreateRaw(name, claimsKept))
 	if err != nil {
 		return 0, err
 	}
@@ -74,7 +67,7 @@ func (s *Server) claim(ctx context.Context, claims []Claim) ([]Write, error) {
 	if len(claims) == 0 {
 		return nil, nil
 	}
-	log, err := s.ownLog(ctx, ClaimsStream)
+	log, err := s.ownLog(ctx, internaltable.Claims)
 	if err != nil {
 		return nil, err
 	}

@@ -7,11 +7,11 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// Logs in which a Kafka producer's transaction ends are prepared as those of any transaction, by a batch of partition.EndsStream in each partition. How it
+// Logs in which a Kafka producer's transaction ends are prepared as those of any transaction, by a batch of internaltable.Ends in each partition. How it
 // ends isn't decided here, but by the producer's coordinator.
 
 // Ends are logs by partition of the cluster.
@@ -24,7 +24,7 @@ const (
 	endsSoon = 100 * time.Millisecond
 )
 
-// endsLog is what is known of partition.EndsStream.
+// endsLog is what is known of internaltable.Ends.
 type endsLog struct {
 	mu      sync.Mutex
 	id      ids.StreamID // 0: not found yet
@@ -41,11 +41,11 @@ func (s *Server) endsLog(ctx context.Context) (ids.StreamID, error) {
 	if s.ends.refused != nil && time.Now().Before(s.ends.until) {
 		return 0, s.ends.refused
 	}
-	id, err := s.ownLog(ctx, partition.EndsStream)
+	id, err := s.ownLog(ctx, internaltable.Ends)
 	again := endsAgain
 	if err != nil && fault.KindOf(err) != fault.Exists {
 		// The error must be retryable. Otherwise the transaction would commit at a different tick in each log.
-		err, again = fault.Wrap(fault.Unavailable, err, "could not create %q", partition.EndsStream), endsSoon
+		err, again = fault.Wrap(fault.Unavailable, err, "could not create %q", internaltable.Ends), endsSoon
 	}
 	s.ends.id, s.ends.refused, s.ends.until = id, err, time.Now().Add(again)
 	return id, err

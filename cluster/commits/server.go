@@ -14,13 +14,11 @@ import (
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
-
-// StreamName is the internal stream that has the decisions.
-const StreamName = "_commits"
 
 // Logs is what transactions need of the node's partitions; partition.Host has it.
 type Logs interface {
@@ -65,7 +63,7 @@ func New(d Deps) *Server {
 	s := &Server{Deps: d}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.journal = journal.New(journal.Config{
-		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.Changed, Propose: d.Propose, Log: d.Log, Stream: StreamName, Urgent: true, SnapshotBytes: d.JournalBytes,
+		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.Changed, Propose: d.Propose, Log: d.Log, Stream: internaltable.Commits, Urgent: true, SnapshotBytes: d.JournalBytes,
 		Kinds: []journal.Kind{{Prefix: keyPrefix, Open: func(l *journal.Lead) journal.State {
 			return &lead{srv: s, journal: l, ids: NewDecisions(), changed: make(chan struct{})}
 		}}},

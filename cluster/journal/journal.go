@@ -9,14 +9,11 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/ring"
 )
-
-// StreamName is the internal stream's.
-const StreamName = "_kafka_state"
 
 // Reasons of errors, beside the kinds' own.
 const (
@@ -53,7 +50,7 @@ type Logs interface {
 
 // Config is what a journal works with.
 type Config struct {
-	Stream  string // the internal stream's name; empty: StreamName
+	Stream  string // the internal stream's name; empty: internaltable.KafkaState
 	Urgent  bool   // see partition.AppendRequest
 	Self    ids.NodeID
 	Logs    Logs
@@ -81,7 +78,7 @@ func New(cfg Config) *Journal {
 		cfg.SnapshotBytes = 16 << 20
 	}
 	if cfg.Stream == "" {
-		cfg.Stream = StreamName
+		cfg.Stream = internaltable.KafkaState
 	}
 	cfg.Propose = Applied(cfg.Propose, cfg.State, cfg.Changed)
 	return &Journal{cfg: cfg, leads: map[ids.PartitionID]*Lead{}, again: make(chan struct{}, 1)}
@@ -178,12 +175,7 @@ func (j *Journal) create(ctx context.Context) error {
 
 // Create proposes the stream, whether or not it is there. As any command, that gives the cluster's state the version that the stream needs.
 func (j *Journal) Create(ctx context.Context) error {
-	_, err := j.cfg.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-		Def: &internalv1.StreamDef{Internal: true, Stream: &millracev1.Stream{
-			Name: j.cfg.Stream, Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}},
-		}},
-		IfNotExists: true,
-	}}})
+	_, err := j.cfg.Propose(ctx, internaltable.CreateRaw(j.cfg.Stream, 0))
 	if err == nil && j.streamOf(j.cfg.State()) == 0 {
 		err = fault.New(fault.Exists, "a user object named %q exists, but Kafka groups and transactions need this name for an internal stream; rename the object", j.cfg.Stream)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 )
 
 // accessPage is one of the lists of the Access section.
@@ -20,7 +21,7 @@ type accessPage struct {
 
 func (s *Server) accessPage(ctx context.Context, current string, l *listing) *accessPage {
 	tabs := []tab{{Title: "Roles", Path: "/access"}, {Title: "Grants", Path: "/access/grants"}, {Title: "Tokens", Path: "/access/tokens"}}
-	if s.backend.Sees(ctx, "") || s.backend.Can(ctx, Select, auditStream) {
+	if s.backend.Sees(ctx, "") || s.backend.Can(ctx, Select, internaltable.Audit) {
 		tabs = append(tabs, tab{Title: "Audit log", Path: "/access/audit"})
 	}
 	who, err := s.backend.Who(ctx)

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/millrace/millrace/internal/internaltable"
 )
 
 const (
-	// auditStream is the name of the audit log. It exists once authentication is on.
-	auditStream = "_audit"
 	// auditEvents bounds the events that the page reads.
 	auditEvents = 1000
 )
@@ -33,7 +33,7 @@ func (s *Server) loadAudit(r *http.Request) (any, error) {
 		return nil, err
 	}
 	p := &auditPage{accessPage: s.accessPage(r.Context(), "Audit log", &listing{}), Periods: auditPeriods, Period: period, Failures: q.Has("failures")}
-	if p.Open || !s.backend.Known(auditStream) {
+	if p.Open || !s.backend.Known(internaltable.Audit) {
 		return p, nil
 	}
 	where := "at >= now() - INTERVAL " + sqlText(period)
@@ -43,7 +43,7 @@ func (s *Server) loadAudit(r *http.Request) (any, error) {
 	if text := strings.TrimSpace(q.Get("q")); text != "" {
 		where += " AND strpos(lower(concat_ws(' ', role, address, action, object, outcome)), lower(" + sqlText(text) + ")) > 0"
 	}
-	l, err := s.list(r.Context(), fmt.Sprintf("SELECT * FROM %s WHERE %s ORDER BY at DESC LIMIT %d", auditStream, where, auditEvents))
+	l, err := s.list(r.Context(), fmt.Sprintf("SELECT * FROM %s WHERE %s ORDER BY at DESC LIMIT %d", internaltable.Audit, where, auditEvents))
 	p.listing, p.Truncated = l.browse(q, "page"), len(l.Rows) == auditEvents
 	return p, err
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/server/registry"
 )
 
@@ -13,7 +14,7 @@ import (
 func (s *Server) authorizeRegistry(r *http.Request) error {
 	ctx, subject := r.Context(), r.PathValue("subject")
 	topic := s.Auth.Relation(registry.TopicOf(subject))
-	all := access.Object{Class: access.Relation, Name: registry.Table, Kind: "table"}
+	all := access.Object{Class: access.Relation, Name: internaltable.Registry, Kind: "table"}
 	who, err := s.Auth.Who(ctx)
 	if err != nil {
 		return err

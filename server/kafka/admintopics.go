@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -138,8 +139,8 @@ func (s *Server) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest,
 	if !validTopic(asked.Topic) {
 		return nil, refuse(kerr.InvalidTopicException, `Invalid topic name %.300q: a name must have 1 to 249 letters, digits, dots, underscores and hyphens, and cannot be "." or ".."`, asked.Topic)
 	}
-	if asked.Topic == offsetsTopic {
-		return nil, refuse(kerr.TopicAlreadyExists, "Topic %q is an internal topic.", offsetsTopic)
+	if asked.Topic == internaltable.ConsumerOffsets {
+		return nil, refuse(kerr.TopicAlreadyExists, "Topic %q is an internal topic.", internaltable.ConsumerOffsets)
 	}
 	if other := s.topics().taken(asked.Topic); other != "" { // "already exists" would say that it can be written to
 		return nil, refuse(kerr.InvalidTopicException, "A %s named %q already exists, and topics share its namespace; choose another name.", other, asked.Topic)

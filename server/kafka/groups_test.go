@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/group"
 )
@@ -381,7 +382,7 @@ func TestJournalIsShortened(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	end, err := k.host.End(l.Partition(), k.srv.topics().byName[journal.StreamName].logs[0])
+	end, err := k.host.End(l.Partition(), k.srv.topics().byName[internaltable.KafkaState].logs[0])
 	if err != nil || end.Start < 300 || end.Bytes > 10_000 {
 		t.Errorf("the log: %+v, %v", end, err)
 	}

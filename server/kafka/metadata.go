@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -116,7 +117,7 @@ func (s *Server) describeTopic(ctx context.Context, c *client, asked kmsg.Metada
 		return out
 	}
 	name := *asked.Topic
-	if name == offsetsTopic && s.topics().byName[name] == nil { // the journal is created by its first use
+	if name == internaltable.ConsumerOffsets && s.topics().byName[name] == nil { // the journal is created by its first use
 		if _, _, err := s.journal.Partition(ctx, name); err != nil {
 			out.ErrorCode = kerr.LeaderNotAvailable.Code
 			return out

@@ -6,15 +6,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
-// offsetsTopic is where lag monitors read the groups' commits. It has no log of its own: it is the coordinators' journal, whose entries about
-// groups are converted to Kafka's format when they are fetched. The other entries leave gaps in the offsets, as in any compacted topic.
-const offsetsTopic = "__consumer_offsets"
+// Lag monitors read the groups' commits from __consumer_offsets. That topic has no log of its own: it is the coordinators' journal, whose entries
+// about groups are converted to Kafka's format when they are fetched. The other entries leave gaps in the offsets, as in any compacted topic.
 
 // The versions of Kafka's records that are written. They are the newest without tagged fields, which older monitors cannot parse.
 const (
@@ -26,14 +26,14 @@ const (
 // addOffsetsTopic makes the journal's topic readable under that name too. It is not in t.all, where it would count the log twice.
 func (t *topics) addOffsetsTopic(journal *topic) {
 	p := *journal
-	p.name, p.id, p.groupOffsets = offsetsTopic, TopicID(t.state, journal.def.Stream.Id|1<<63), true
+	p.name, p.id, p.groupOffsets = internaltable.ConsumerOffsets, TopicID(t.state, journal.def.Stream.Id|1<<63), true
 	p.def = &internalv1.StreamDef{Stream: journal.def.Stream, Internal: true, Configs: map[string]string{"cleanup.policy": "compact"}}
 	t.byName[p.name], t.byID[p.id] = &p, &p
 }
 
 // listed returns the topics that a client gets when it asks for all.
 func (c *client) listed(t *topics) (out []*topic) {
-	if offsets := t.byName[offsetsTopic]; offsets != nil && c.sees(offsets) {
+	if offsets := t.byName[internaltable.ConsumerOffsets]; offsets != nil && c.sees(offsets) {
 		out = append(out, offsets)
 	}
 	for _, p := range t.all {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/internaltable"
 )
 
 // rule is what a request needs, as the table of handlers says for each. Whoever has it not is refused: the whole request, or what it says of a topic, a
@@ -50,9 +51,9 @@ func (c *client) checkTopic(t *topic, name string) error {
 	case t == nil && (name == "" || p.MayCreate(c.is.Identity, name) == nil):
 		return nil
 	case t != nil && t.groupOffsets && c.rule.topics&^access.Select == 0 && !c.rule.owner:
-		err := p.Monitor(c.is.Identity, "reading "+offsetsTopic)
+		err := p.Monitor(c.is.Identity, "reading "+internaltable.ConsumerOffsets)
 		if err != nil {
-			c.srv.noteRefusal(c, offsetsTopic, err)
+			c.srv.noteRefusal(c, internaltable.ConsumerOffsets, err)
 		}
 		return err
 	case t != nil && name == "" && !c.sees(t):

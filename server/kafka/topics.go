@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/ring"
 )
@@ -71,7 +71,7 @@ type topic struct {
 	internal     bool   // the cluster's own, or a coordinator's
 	view         uint64 // the id of the view whose changes it has; 0: it is a stream or table
 	table        bool   // its records need keys, each in the partition that is the key's
-	groupOffsets bool   // it is offsetsTopic
+	groupOffsets bool   // it is internaltable.ConsumerOffsets
 	layout       ring.Topic
 	logs         []ids.StreamID // by lane
 
@@ -114,12 +114,12 @@ func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
 		for _, log := range p.logs {
 			t.byLog[log] = p
 		}
-		if p.name == offsetsTopic {
+		if p.name == internaltable.ConsumerOffsets {
 			continue // earlier versions created it as an ordinary topic; SQL still sees that one
 		}
 		t.all = append(t.all, p)
 		t.byName[p.name], t.byID[p.id] = p, p
-		if p.internal && p.name == journal.StreamName {
+		if p.internal && p.name == internaltable.KafkaState {
 			t.addOffsetsTopic(p)
 		}
 	}

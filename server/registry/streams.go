@@ -14,9 +14,6 @@ func TopicOf(subject string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(subject, "-value"), "-key")
 }
 
-// Table is the internal table that holds the entries. Privileges on it apply to all subjects.
-const Table = "_registry"
-
 // Subject is a snapshot of a subject, for the definition of a stream or table.
 type Subject struct {
 	Format string                   // of the records that the latest schema describes

@@ -12,16 +12,11 @@ import (
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
 )
-
-// HistoryTable has a row for each episode in which an instance of an alert fired.
-const HistoryTable = "_alert_history"
-
-const createHistory = `CREATE TABLE _alert_history (alert TEXT, instance TEXT, fired_at TIMESTAMPTZ, resolved_at TIMESTAMPTZ,
-	labels JSONB, severity TEXT, summary TEXT, PRIMARY KEY (alert, instance, fired_at))`
 
 const (
 	historyKept  = 30 * 24 * time.Hour
@@ -32,7 +27,7 @@ const (
 	historyQueue = 20_000          // episodes waiting to be written; more are dropped with a warning
 )
 
-// alertHistory writes an alert's episodes into HistoryTable.
+// alertHistory writes an alert's episodes into internaltable.AlertHistory.
 type alertHistory struct {
 	svc   *Service
 	alert string
@@ -108,12 +103,12 @@ func (h *alertHistory) run(ctx context.Context) {
 
 // write stores the waiting episodes.
 func (h *alertHistory) write(ctx context.Context) error {
-	there, err := h.svc.SQL.HasInternal(ctx, HistoryTable)
+	there, err := h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory)
 	if err != nil {
 		return err
 	}
 	if !there && h.alert != catalogcache.BuiltInAlert { // make the table queryable before anything fires, but only in a cluster with alerts
-		if err := h.svc.SQL.MakeInternal(ctx, createHistory); err != nil && fault.KindOf(err) != fault.Exists {
+		if err := h.svc.SQL.MakeInternal(ctx, internaltable.AlertHistory); err != nil && fault.KindOf(err) != fault.Exists {
 			return err
 		}
 	}
@@ -138,7 +133,7 @@ func (h *alertHistory) write(ctx context.Context) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	if err := h.svc.SQL.MakeInternal(ctx, createHistory); err != nil {
+	if err := h.svc.SQL.MakeInternal(ctx, internaltable.AlertHistory); err != nil {
 		return err
 	}
 	if err := h.insert(ctx, batch, rows); err != nil {
@@ -248,7 +243,7 @@ func (h *alertHistory) wrote(batch []episodeID, rows []episode) {
 
 // end resolves all episodes of a dropped alert.
 func (h *alertHistory) end(ctx context.Context) {
-	there, err := h.svc.SQL.HasInternal(ctx, HistoryTable)
+	there, err := h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory)
 	for ; ctx.Err() == nil && (there || err != nil); _ = retry.Pause(ctx, historyRetry) {
 		if err == nil {
 			_, err = h.svc.SQL.OwnSQL(ctx, "UPDATE _alert_history SET resolved_at = $2 WHERE alert = $1 AND resolved_at IS NULL", nil, systable.Text(h.alert), systable.Time(h.svc.Clock.Time()))
@@ -256,13 +251,13 @@ func (h *alertHistory) end(ctx context.Context) {
 		if err == nil || !fault.Retryable(err) {
 			return
 		}
-		there, err = h.svc.SQL.HasInternal(ctx, HistoryTable)
+		there, err = h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory)
 	}
 }
 
 // sweep deletes the episodes that are older than historyKept. It covers all alerts, because a dropped or quiet alert does not sweep its own.
 func (h *alertHistory) sweep(ctx context.Context) {
-	if there, err := h.svc.SQL.HasInternal(ctx, HistoryTable); err != nil || !there {
+	if there, err := h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory); err != nil || !there {
 		return
 	}
 	_, err := h.svc.SQL.OwnSQL(ctx, "DELETE FROM _alert_history WHERE resolved_at < $1", nil, systable.Time(h.svc.Clock.Time().Add(-historyKept)))

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/version"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -31,7 +32,7 @@ import (
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
 	HasInternal(ctx context.Context, name string) (bool, error)
-	MakeInternal(ctx context.Context, text string) error
+	MakeInternal(ctx context.Context, name string) error
 }
 
 // Startup reports whether the node has caught up with the cluster state. Before that, it replays states that may be long outdated.
@@ -71,7 +72,7 @@ type Deps struct {
 }
 
 // Service delivers the alerts that belong to this node. An alert belongs to the primary of the partition that its name hashes to. If two nodes
-// both claim an alert, the row versions in NotifiedTable decide.
+// both claim an alert, the row versions in internaltable.Notified decide.
 type Service struct {
 	Deps
 	client *notify.Client
@@ -278,7 +279,7 @@ func (t *Service) runLanes(a *alertTask, c *catalogcache.Snapshot, selected func
 
 // forget deletes the notification state of a dropped receiver, which a new receiver of the same name must not inherit.
 func (t *Service) forget(ctx context.Context, alert, receiver string) {
-	if there, err := t.SQL.HasInternal(ctx, NotifiedTable); err != nil || !there {
+	if there, err := t.SQL.HasInternal(ctx, internaltable.Notified); err != nil || !there {
 		return
 	}
 	if _, err := t.SQL.OwnSQL(ctx, "DELETE FROM _notified WHERE alert = $1 AND receiver = $2", nil, systable.Text(alert), systable.Text(receiver)); err != nil {
@@ -382,7 +383,7 @@ func (t *Service) end(a *alertTask, c *catalogcache.Snapshot) {
 
 // resolveDropped finds alerts that were dropped while no node owned them, and notifies their receivers.
 func (t *Service) resolveDropped(ctx context.Context, c *catalogcache.Snapshot) {
-	if there, err := t.SQL.HasInternal(ctx, NotifiedTable); err != nil || !there {
+	if there, err := t.SQL.HasInternal(ctx, internaltable.Notified); err != nil || !there {
 		return
 	}
 	alerts := map[string]bool{}

@@ -7,18 +7,12 @@ import (
 
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
 )
 
-// NotifiedTable stores what receivers have been sent. It has a row for each alert and endpoint with a notification that was sent or was about
-// to be.
-const NotifiedTable = "_notified"
-
-const createNotified = `CREATE TABLE _notified (alert TEXT, receiver TEXT, endpoint TEXT, version BIGINT NOT NULL, told JSONB NOT NULL,
-	PRIMARY KEY (alert, receiver, endpoint))`
-
-// tableStore implements notify.Store for one lane, in NotifiedTable.
+// tableStore implements notify.Store for one lane, in internaltable.Notified.
 type tableStore struct {
 	svc                       *Service
 	alert, receiver, endpoint string
@@ -35,7 +29,7 @@ func (s *tableStore) Load(ctx context.Context) (told *notify.Told, version int64
 	if s.fallback != nil {
 		return s.fallback.Load(ctx)
 	}
-	if there, err := s.svc.SQL.HasInternal(ctx, NotifiedTable); err != nil {
+	if there, err := s.svc.SQL.HasInternal(ctx, internaltable.Notified); err != nil {
 		return nil, 0, err
 	} else if !there { // make the table queryable as soon as there is a receiver
 		return nil, 0, s.makeTable(ctx)
@@ -75,7 +69,7 @@ func (s *tableStore) Save(ctx context.Context, version int64, told *notify.Told)
 
 // makeTable creates the table if it is missing. If its name is taken, the store falls back to memory.
 func (s *tableStore) makeTable(ctx context.Context) error {
-	err := s.svc.SQL.MakeInternal(ctx, createNotified)
+	err := s.svc.SQL.MakeInternal(ctx, internaltable.Notified)
 	if fault.KindOf(err) != fault.Exists {
 		return err
 	}
@@ -132,7 +126,7 @@ type ReceiverResult struct {
 // ReceiverResults returns the last result of each receiver that has been notified.
 func (t *Service) ReceiverResults(ctx context.Context) (map[string]ReceiverResult, error) {
 	out := map[string]ReceiverResult{}
-	if there, err := t.SQL.HasInternal(ctx, NotifiedTable); err != nil || !there {
+	if there, err := t.SQL.HasInternal(ctx, internaltable.Notified); err != nil || !there {
 		return out, err
 	}
 	_, err := t.SQL.OwnSQL(ctx, "SELECT receiver, told FROM _notified", func(d *record.Delta, i int) {

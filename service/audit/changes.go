@@ -9,13 +9,14 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/sources"
 )
 
 // Job returns the source that writes changes of the catalog to the audit stream, or nil if that stream does not exist.
 func (l *Log) Job(c *catalogcache.Snapshot) *sources.Job {
-	o := c.ByName[Stream]
+	o := c.ByName[internaltable.Audit]
 	if !c.Internal(o) {
 		return nil
 	}

@@ -15,14 +15,9 @@ import (
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/record"
 )
-
-// Stream is the name of the audit log.
-const Stream = "_audit"
-
-const createAudit = `CREATE STREAM _audit (at TIMESTAMPTZ, node TEXT, role TEXT, address TEXT, action TEXT, object TEXT, outcome TEXT, times BIGINT)
-	WITH (format = 'json', retention = '90 days')`
 
 // logEntry is a record of the stream.
 type logEntry struct {
@@ -53,7 +48,7 @@ func (e logEntry) json() []byte {
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
 	HasInternal(ctx context.Context, name string) (bool, error)
-	MakeInternalStream(ctx context.Context, text string) error
+	MakeInternal(ctx context.Context, name string) error
 }
 
 // Deps is what a Log needs.
@@ -146,17 +141,17 @@ func (l *Log) Run(ctx context.Context) error {
 
 // createStream creates the stream if it is missing.
 func (l *Log) createStream(ctx context.Context) error {
-	there, err := l.SQL.HasInternal(ctx, Stream)
+	there, err := l.SQL.HasInternal(ctx, internaltable.Audit)
 	if err != nil || there {
 		return err
 	}
-	return l.SQL.MakeInternalStream(ctx, createAudit)
+	return l.SQL.MakeInternal(ctx, internaltable.Audit)
 }
 
 // appendEntries appends entries to the stream.
 func (l *Log) appendEntries(ctx context.Context, entries []logEntry) error {
 	text, values := strings.Builder{}, make([]record.Value, 0, 8*len(entries))
-	text.WriteString("INSERT INTO " + Stream + " VALUES ")
+	text.WriteString("INSERT INTO " + internaltable.Audit + " VALUES ")
 	for i, e := range entries {
 		if i > 0 {
 			text.WriteString(", ")

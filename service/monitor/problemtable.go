@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/health"
@@ -16,13 +17,11 @@ import (
 // alert, cluster, is an ordinary alert over that table.
 
 const (
-	ProblemTable = "_problems"
 	builtInAlert = catalogcache.BuiltInAlert
 
-	problemDefinition = `CREATE TABLE ` + ProblemTable + ` (problem TEXT, object TEXT, severity TEXT, text TEXT, advice TEXT, PRIMARY KEY (problem, object))`
 	// The severity is a label, so that receivers can route by it.
 	builtInDefinition = `CREATE ALERT ` + builtInAlert + ` WITH (for = '30 seconds', labels = 'problem, object, severity', summary = '{text}: {advice}')
-AS SELECT problem, object, severity, text, advice FROM ` + ProblemTable
+AS SELECT problem, object, severity, text, advice FROM ` + internaltable.Problems
 
 	// problemsEvery is the interval between updates. The first comes that long after a node becomes the leader, so a short-lived cluster never
 	// creates the table.
@@ -95,7 +94,7 @@ func (p *problemWriter) update(ctx context.Context) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	if err := p.mon.SQL.OwnAppend(ctx, ProblemTable, changes); err != nil {
+	if err := p.mon.SQL.OwnAppend(ctx, internaltable.Problems, changes); err != nil {
 		return err
 	}
 	p.stored = now
@@ -105,7 +104,7 @@ func (p *problemWriter) update(ctx context.Context) error {
 // prepare creates the table and the alert, and reports whether the table can be written.
 func (p *problemWriter) prepare(ctx context.Context) (ok bool, err error) {
 	c := p.mon.Applied.Snapshot()
-	err = p.mon.SQL.MakeInternal(ctx, problemDefinition)
+	err = p.mon.SQL.MakeInternal(ctx, internaltable.Problems)
 	if err == nil && !c.State.HadBuiltIn {
 		err = p.makeAlert(ctx)
 	}
@@ -118,7 +117,7 @@ func (p *problemWriter) prepare(ctx context.Context) (ok bool, err error) {
 		p.mon.Log.Info("cannot create the built-in alert for the cluster's problems", "error", err)
 	}
 	c = p.mon.Applied.Snapshot()
-	return c.Internal(c.ByName[ProblemTable]), nil
+	return c.Internal(c.ByName[internaltable.Problems]), nil
 }
 
 func (p *problemWriter) makeAlert(ctx context.Context) error {
@@ -132,7 +131,7 @@ func (p *problemWriter) makeAlert(ctx context.Context) error {
 // read loads the rows that an earlier leader has written.
 func (p *problemWriter) read(ctx context.Context) error {
 	stored := map[[2]string]health.Problem{}
-	_, err := p.mon.SQL.OwnSQL(ctx, "SELECT problem, object, severity, text, advice FROM "+ProblemTable, func(d *record.Delta, i int) {
+	_, err := p.mon.SQL.OwnSQL(ctx, "SELECT problem, object, severity, text, advice FROM "+internaltable.Problems, func(d *record.Delta, i int) {
 		text := func(c int) string { return string(record.AppendText(nil, &d.Cols[c], i)) }
 		stored[[2]string{text(0), text(1)}] = health.Problem{Name: text(0), Object: text(1), Severity: text(2), Text: text(3), Advice: text(4)}
 	})

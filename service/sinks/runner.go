@@ -30,7 +30,7 @@ import (
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
 	HasInternal(ctx context.Context, name string) (bool, error)
-	MakeInternal(ctx context.Context, text string) error
+	MakeInternal(ctx context.Context, name string) error
 }
 
 // Binder resolves the definition of a sink into its connector and the specification that the connector is opened with.
@@ -92,7 +92,7 @@ type Deps struct {
 const keepEvery = 5 * time.Second
 
 // Runner runs the sinks that belong to this node. A sink belongs to the primary of the partition that its ID hashes to. If two nodes briefly
-// claim a sink, the epoch in ProgressTable fences the older one, as does the epoch in a target that stores one.
+// claim a sink, the epoch in internaltable.Sinks fences the older one, as does the epoch in a target that stores one.
 type Runner struct {
 	Deps
 	wake chan struct{} // buffered: there is a new catalog

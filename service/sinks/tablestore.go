@@ -12,18 +12,11 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/record"
 )
 
-// The internal tables that store the progress of sinks, and the rows that their targets rejected.
 const (
-	ProgressTable = "_sinks"
-	sinkDeadTable = "_sink_dead"
-
-	createSinks = `CREATE TABLE _sinks (sink BIGINT PRIMARY KEY, epoch BIGINT NOT NULL, round BIGINT NOT NULL, tick BIGINT NOT NULL, passed BIGINT NOT NULL,
-	offsets JSONB NOT NULL)`
-	createSinkDead = `CREATE TABLE _sink_dead (sink BIGINT, tick BIGINT, number BIGINT, "row" JSONB NOT NULL, error TEXT NOT NULL, "time" TIMESTAMPTZ NOT NULL,
-	PRIMARY KEY (sink, tick, number))`
 
 	// maxSinkDead is about how many rejected rows are kept per sink. The oldest are deleted.
 	maxSinkDead = 10_000
@@ -35,7 +28,7 @@ const (
 type tableStore struct {
 	sql  Statements
 	sink uint64
-	dead int // rows in sinkDeadTable since it was trimmed
+	dead int // rows in internaltable.SinkDead since it was trimmed
 }
 
 func (s *tableStore) id() record.Value { return systable.BigInt(int64(s.sink)) }
@@ -51,7 +44,7 @@ func fenced(tag string, err error) error {
 // Begin implements Store.
 func (s *tableStore) Begin(ctx context.Context) (Progress, error) {
 	p := Progress{}
-	if err := s.sql.MakeInternal(ctx, createSinks); err != nil {
+	if err := s.sql.MakeInternal(ctx, internaltable.Sinks); err != nil {
 		return p, err
 	}
 	_, err := s.sql.OwnSQL(ctx, "SELECT epoch, round, tick, passed, offsets FROM _sinks WHERE sink = $1", func(d *record.Delta, i int) {
@@ -85,7 +78,7 @@ func (s *tableStore) Save(ctx context.Context, p Progress) error {
 
 // Refuse implements Store.
 func (s *tableStore) Refuse(ctx context.Context, rows []Refusal) error {
-	if err := s.sql.MakeInternal(ctx, createSinkDead); err != nil {
+	if err := s.sql.MakeInternal(ctx, internaltable.SinkDead); err != nil {
 		return err
 	}
 	if err := s.insertAll(ctx, rows); err != nil {
@@ -148,7 +141,7 @@ func (s *tableStore) trim(ctx context.Context) error {
 
 // DeadLetters implements Store.
 func (s *tableStore) DeadLetters(ctx context.Context) (dead DeadLetters, err error) {
-	if there, err := s.sql.HasInternal(ctx, sinkDeadTable); err != nil || !there {
+	if there, err := s.sql.HasInternal(ctx, internaltable.SinkDead); err != nil || !there {
 		return dead, err
 	}
 	_, err = s.sql.OwnSQL(ctx, `SELECT error, "time" FROM _sink_dead WHERE sink = $1`, func(d *record.Delta, i int) {
@@ -162,7 +155,7 @@ func (s *tableStore) DeadLetters(ctx context.Context) (dead DeadLetters, err err
 
 // ForgetRefusals implements Store.
 func (s *tableStore) ForgetRefusals(ctx context.Context, before ids.Tick) error {
-	if there, err := s.sql.HasInternal(ctx, sinkDeadTable); err != nil || !there {
+	if there, err := s.sql.HasInternal(ctx, internaltable.SinkDead); err != nil || !there {
 		return err
 	}
 	_, err := s.sql.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1 AND tick < $2", nil, s.id(), systable.BigInt(int64(before)))
@@ -171,7 +164,7 @@ func (s *tableStore) ForgetRefusals(ctx context.Context, before ids.Tick) error 
 
 // takenTicks returns the tick of each sink's target, or nil if there has never been a sink.
 func (r *Runner) takenTicks(ctx context.Context) (map[uint64]ids.Tick, error) {
-	if there, err := r.SQL.HasInternal(ctx, ProgressTable); err != nil || !there {
+	if there, err := r.SQL.HasInternal(ctx, internaltable.Sinks); err != nil || !there {
 		return nil, err
 	}
 	out := map[uint64]ids.Tick{}
@@ -183,7 +176,7 @@ func (r *Runner) takenTicks(ctx context.Context) (map[uint64]ids.Tick, error) {
 
 // forgetSink deletes the rows of a dropped sink.
 func (r *Runner) forgetSink(ctx context.Context, sink uint64) error {
-	if there, err := r.SQL.HasInternal(ctx, sinkDeadTable); err != nil {
+	if there, err := r.SQL.HasInternal(ctx, internaltable.SinkDead); err != nil {
 		return err
 	} else if there {
 		if _, err := r.SQL.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1", nil, systable.BigInt(int64(sink))); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -52,7 +53,7 @@ func (r *Runner) Drop(ctx context.Context, before *catalogcache.Snapshot, def *i
 func (r *Runner) forget(ctx context.Context, job *Job) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clusterPatience)
 	defer cancel()
-	statement := "DELETE FROM " + positionsTable + " WHERE job = $1"
+	statement := "DELETE FROM " + internaltable.SourcePositions + " WHERE job = $1"
 	var err error
 	if len(job.Targets) == 1 {
 		_, err = r.OwnSQL(ctx, statement, nil, textValue(job.Key))

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
@@ -20,11 +21,6 @@ import (
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
-
-// positionsTable is the internal table in which sources store their positions.
-const positionsTable = "_source_positions"
-
-const createPositions = `CREATE TABLE ` + positionsTable + ` (job TEXT, item TEXT, value TEXT NOT NULL, PRIMARY KEY (job, item))`
 
 // clusterPatience is how long a task waits for the cluster, for example during a failover, before it reports an outage and restarts.
 const clusterPatience = 30 * time.Second
@@ -41,7 +37,7 @@ type positionStore struct {
 // loadCheckpoint reads a job's checkpoint at a recent tick. A job that has never run has an empty one.
 func (r *Runner) loadCheckpoint(ctx context.Context, job string) (*checkpoint, error) {
 	c, at := r.Applied.Current.Load(), newCheckpoint()
-	table := c.ByName[positionsTable]
+	table := c.ByName[internaltable.SourcePositions]
 	if !c.Internal(table) {
 		return at, nil
 	}
@@ -68,7 +64,7 @@ func textValue(s string) record.Value { return record.Value{Type: record.Text, B
 func (r *Runner) takeOver(ctx context.Context, j *Job) (*positionStore, error) {
 	ctx, cancel := context.WithTimeout(ctx, clusterPatience)
 	defer cancel()
-	if err := r.MakeInternal(ctx, createPositions); err != nil {
+	if err := r.MakeInternal(ctx, internaltable.SourcePositions); err != nil {
 		return nil, err
 	}
 	for {
@@ -147,9 +143,9 @@ func (s *positionStore) commit(ctx context.Context, writes []commits.Write, chan
 
 // writes encodes changed rows. The write with the owner row fails if another task has changed that row since this task's previous commit.
 func (s *positionStore) writes(c *catalogcache.Snapshot, changed changes) ([]commits.Write, error) {
-	table := c.ByName[positionsTable]
+	table := c.ByName[internaltable.SourcePositions]
 	if !c.Internal(table) {
-		return nil, fault.New(fault.Unavailable, "table %q does not exist yet", positionsTable)
+		return nil, fault.New(fault.Unavailable, "table %q does not exist yet", internaltable.SourcePositions)
 	}
 	byPartition := map[ids.PartitionID]*rowBatches{}
 	for item, value := range changed {

@@ -18,7 +18,7 @@ import (
 // Statements runs the node's own SQL.
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	MakeInternal(ctx context.Context, text string) error
+	MakeInternal(ctx context.Context, name string) error
 	Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own func(*connect.Connector) []connect.Option) (*connect.Connector, connect.Options, error)
 }
 

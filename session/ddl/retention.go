@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
@@ -73,7 +74,8 @@ func (al *Alterer) AlterRelation(ctx context.Context, st *syntax.AlterColumns, o
 		return al.alterColumns(ctx, st, out) // which reports it, and knows IF EXISTS
 	}
 	// Other internal streams hold state that is read from their beginning.
-	if st.Name != auditStream || al.catalog.Policy().Superuser(al.auth.Current(), tag) != nil {
+	// The audit log is the only internal stream whose retention a superuser may choose.
+	if st.Name != internaltable.Audit || al.catalog.Policy().Superuser(al.auth.Current(), tag) != nil {
 		if err := al.auth.CheckNotInternal(ctx, st.Name); err != nil {
 			return "", err
 		}
@@ -105,6 +107,3 @@ func warnWithoutArchive(c *catalogcache.Snapshot, configs map[string]string, out
 	}
 	return out.Notice("01000", "all records stay on the local disks until the cluster has an archive; set one with millrace cluster archive URL")
 }
-
-// auditStream is the only internal stream whose retention a superuser may choose.
-const auditStream = "_audit"

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -18,7 +19,7 @@ import (
 
 // Streams creates internal streams.
 type Streams interface {
-	MakeInternalStream(ctx context.Context, definition string) error
+	MakeInternal(ctx context.Context, name string) error
 }
 
 // Lifetime runs goroutines until the node stops.
@@ -48,22 +49,17 @@ func NewService(node ids.NodeID, catalog *catalogcache.Applied, streams Streams,
 // QueueUsage returns the fraction of the delivery queue that is in use.
 func (sv *Service) QueueUsage() float64 { return sv.hub.Usage() }
 
-const notificationsStream = "_notifications"
-
-// Listeners follow the end of the stream. Older records are retained only for inspection.
-const createNotifications = `CREATE STREAM _notifications (node TEXT, session BIGINT, channel TEXT, payload TEXT) WITH (format = 'json', retention = '1 hour', retention_bytes = 268435456)`
-
 // notifications returns the stream, and creates it on first use.
 func (sv *Service) notifications(ctx context.Context) (*millracev1.Stream, error) {
-	if c := sv.catalog.Snapshot(); c.Internal(c.ByName[notificationsStream]) {
-		return c.ByName[notificationsStream].Stream, nil
+	if c := sv.catalog.Snapshot(); c.Internal(c.ByName[internaltable.Notifications]) {
+		return c.ByName[internaltable.Notifications].Stream, nil
 	}
 	ctx, cancel := retry.WithinDeadline(ctx, sv.timeout)
 	defer cancel()
-	if err := sv.streams.MakeInternalStream(ctx, createNotifications); err != nil {
+	if err := sv.streams.MakeInternal(ctx, internaltable.Notifications); err != nil {
 		return nil, err
 	}
-	return sv.catalog.Snapshot().ByName[notificationsStream].Stream, nil
+	return sv.catalog.Snapshot().ByName[internaltable.Notifications].Stream, nil
 }
 
 // followNotifications implements channels.Follow. After a network partition it resumes where it stopped.
@@ -71,9 +67,9 @@ func (sv *Service) followNotifications(ctx context.Context, after ids.Tick, take
 	to := &notificationReader{take: take, done: after}
 	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		c := sv.catalog.Snapshot()
-		o := c.ByName[notificationsStream]
+		o := c.ByName[internaltable.Notifications]
 		if !c.Internal(o) {
-			return false, fault.New(fault.NotFound, "stream %s no longer exists", notificationsStream)
+			return false, fault.New(fault.NotFound, "stream %s no longer exists", internaltable.Notifications)
 		}
 		err := sv.follower.FollowLog(ctx, reading.FollowedLog(o, o.Columns), to.done, to)
 		if ctx.Err() != nil || sv.lifetime.Serving().Err() != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/systable"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console"
-	"github.com/millrace/millrace/service/alerts"
 	"github.com/millrace/millrace/service/auth"
 )
 
@@ -22,12 +22,12 @@ func (b *Backend) Episodes(ctx context.Context, limit int) ([]console.Episode, e
 		return nil, err
 	}
 	c := b.Applied.Snapshot()
-	if !c.Internal(c.ByName[alerts.HistoryTable]) { // nothing has fired yet
+	if !c.Internal(c.ByName[internaltable.AlertHistory]) { // nothing has fired yet
 		return nil, nil
 	}
 	where, values := readableEpisodes(c, who)
 	var out []console.Episode
-	query := fmt.Sprintf("SELECT alert, severity, summary, fired_at, resolved_at FROM %s WHERE %s ORDER BY fired_at DESC LIMIT %d", alerts.HistoryTable, where, limit)
+	query := fmt.Sprintf("SELECT alert, severity, summary, fired_at, resolved_at FROM %s WHERE %s ORDER BY fired_at DESC LIMIT %d", internaltable.AlertHistory, where, limit)
 	_, err = b.SQL.OwnSQL(auth.Trusted(ctx), query, func(d *record.Delta, i int) {
 		e := console.Episode{Alert: string(d.Cols[0].At(i)), Severity: string(d.Cols[1].At(i)), Summary: string(d.Cols[2].At(i)), Fired: time.UnixMicro(d.Cols[3].Ints[i]).UTC()}
 		if !d.Cols[4].Null(i) {
@@ -43,7 +43,7 @@ func readableEpisodes(c *catalogcache.Snapshot, who access.Identity) (string, []
 	mayRead := func(name string) bool {
 		return c.Policy.Check(who, access.Select, access.Object{Class: access.Relation, Name: name}) == nil
 	}
-	if mayRead(alerts.HistoryTable) || c.Policy.Monitor(who, "") == nil {
+	if mayRead(internaltable.AlertHistory) || c.Policy.Monitor(who, "") == nil {
 		return "true", nil
 	}
 	terms, values := []string{"false"}, []record.Value(nil)

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/registry"
 	"github.com/millrace/millrace/session"
@@ -14,8 +15,6 @@ import (
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
 )
-
-const createRegistry = `CREATE TABLE _registry (number BIGINT PRIMARY KEY, entry JSONB NOT NULL)`
 
 // Table implements registry.Store in the internal table _registry.
 type Table struct {
@@ -31,7 +30,7 @@ func (t *Table) Load(ctx context.Context, after int64, fresh bool, entry func(in
 	if t.Applied.Snapshot() == nil {
 		return catalogcache.NotReady()
 	}
-	if there, err := t.SQL.HasInternal(ctx, registry.Table); err != nil || !there {
+	if there, err := t.SQL.HasInternal(ctx, internaltable.Registry); err != nil || !there {
 		return err
 	}
 	parsed, err := parser.Parse("SELECT number, entry FROM _registry WHERE number > $1 ORDER BY number")
@@ -60,7 +59,7 @@ func (t *Table) Load(ctx context.Context, after int64, fresh bool, entry func(in
 func (t *Table) Append(ctx context.Context, number int64, text []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, t.StatementTimeout)
 	defer cancel()
-	if err := t.SQL.MakeInternal(ctx, createRegistry); err != nil {
+	if err := t.SQL.MakeInternal(ctx, internaltable.Registry); err != nil {
 		return fault.Wrap(fault.KindOf(err), err, "cannot store schemas")
 	}
 	tag, err := t.SQL.OwnSQL(ctx, "INSERT INTO _registry VALUES ($1, $2) ON CONFLICT DO NOTHING", nil, systable.BigInt(number), systable.Untyped(text))

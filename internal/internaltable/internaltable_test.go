@@ -1,16 +1,15 @@
-package catalogcache
+package internaltable
 
 import (
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
 
-// Every internal table and stream that the node's source defines must have a reserved name.
+// Every internal table and stream that the node's source defines must be declared here, and nowhere else.
 func TestReservedNamesAreComplete(t *testing.T) {
 	definition := regexp.MustCompile(`CREATE (?:TABLE|STREAM) (_\w+)|(?:Table|Stream) += "(_\w+)"`)
 	found := 0
@@ -23,13 +22,21 @@ func TestReservedNamesAreComplete(t *testing.T) {
 		}
 		source, err := os.ReadFile(path)
 		for _, m := range definition.FindAllStringSubmatch(string(source), -1) {
-			if found++; !slices.Contains(systemNames, m[1]+m[2]) {
-				t.Errorf("%s defines %s, which is not in systemNames", path, m[1]+m[2])
+			if found++; filepath.Base(path) != "internaltable.go" || !IsReserved(m[1]+m[2]) {
+				t.Errorf("%s defines %s, which belongs in package internaltable", path, m[1]+m[2])
 			}
 		}
 		return err
 	})
 	if err != nil || found < 8 {
 		t.Errorf("found %d definitions: %v", found, err)
+	}
+}
+
+func TestDefinitionsCreateTheirNames(t *testing.T) {
+	for name := range definitions {
+		if words := strings.Fields(Definition(name)); len(words) > 0 && words[2] != name {
+			t.Errorf("the definition of %s creates %s", name, words[2])
+		}
 	}
 }
