@@ -26,7 +26,7 @@
 //   - The catalog (BackupManifest.catalog) is a ClusterState, whole, as Raft's snapshots hold it, in effect when T closed: streams, tables, views, alerts,
 //     receivers, roles, sinks, brokers' and producers' numbers, members and partitions' configurations as they were.
 //   - Logs are entries in the order of their LSN, all streams of a partition together, each an internalv1.LogEntry: header and payload as the
-//     partition's replicas store them (partition/format.go), so with offsets, ticks, times, epochs and terms. BackupPartition.first and end say which belong to the log. Files may
+//     partition's replicas store them (partition/logformat), so with offsets, ticks, times, epochs and terms. BackupPartition.first and end say which belong to the log. Files may
 //     begin before first, and overlap: an entry that comes again is the same one. An entry whose stream isn't in the catalog, or that ends at or before its
 //     stream's start, has its place in the order, and no payload in a restored log.
 //   - Facts are the pairs that a partition's log store has beside entries and index, as of T, in chunks of storage.Export: where each stream begins and

@@ -3,6 +3,8 @@ package node
 import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/views"
 )
 
@@ -12,7 +14,7 @@ type logReader struct{ host *partition.Host }
 // ReadTicks implements views.LogReader.
 func (r logReader) ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*views.LogBatch) (bool, error)) error {
 	var b views.LogBatch
-	return r.host.ReadTicks(p, stream, from, maxTick, func(in *partition.Batch) (bool, error) {
+	return r.host.ReadTicks(p, stream, from, maxTick, func(in *logformat.Batch) (bool, error) {
 		b = views.LogBatch{
 			BaseOffset: in.BaseOffset, Count: in.Count, Tick: in.Tick, TimeMicros: in.TimeMicros, Schema: in.Schema, Raw: in.Raw,
 			Kafka: in.Kafka, ProducerID: in.ProducerID, Transactional: in.Transactional, Control: in.Control, Committed: in.Committed, First: in.First,
@@ -51,8 +53,8 @@ func (r logReader) LocalStart(p ids.PartitionID, stream ids.StreamID) ids.Offset
 
 // Prefetch implements views.TieredLogs.
 func (r logReader) Prefetch(p ids.PartitionID, stream ids.StreamID, from ids.Offset, wake func(), fn func(base, end ids.Offset, bytes int) bool) bool {
-	err := r.host.ReadReady(p, stream, from, 0, 0, wake, func(b *partition.Batch) (bool, error) {
+	err := r.host.ReadReady(p, stream, from, 0, 0, wake, func(b *logformat.Batch) (bool, error) {
 		return fn(b.BaseOffset, b.BaseOffset+ids.Offset(b.Count), max(len(b.Payload), int(b.UncompressedBytes))), nil
 	})
-	return !partition.IsArchiveError(err) // ReadTicks reports other errors
+	return !tiering.IsArchiveError(err) // ReadTicks reports other errors
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -29,23 +31,15 @@ type Archive struct {
 type archived struct {
 	id   ids.PartitionID
 	hd   *hosted
-	term term // of this node as its primary: as long as it lasts, nothing is taken back
+	term logformat.Term // of this node as its primary: as long as it lasts, nothing is taken back
 
-	first, end LSN    // the entries that there are up to the tick; end is below first when there are none
-	known      LSN    // of these, what `before` has
-	endBytes   uint64 // of all entries up to the tick
-	liveBytes  uint64 // see LiveBytes
-	hist       history
+	first, end logformat.LSN // the entries that there are up to the tick; end is below first when there are none
+	known      logformat.LSN // of these, what `before` has
+	endBytes   uint64        // of all entries up to the tick
+	liveBytes  uint64        // see LiveBytes
+	hist       logformat.History
 	later      overlay // what the entries behind known change
-	streams    []StreamExtent
-}
-
-// StreamExtent is which offsets of a stream a partition has.
-type StreamExtent struct {
-	Stream     ids.StreamID
-	Start, End ids.Offset
-	Since      ids.StreamID // where Start isn't 0: objects of a lower id may have seen what is gone; 0: not known
-	Evicted    bool         // some of the offsets are only in tiered storage
+	streams    []replica.StreamExtent
 }
 
 // NewArchive takes the partitions that are led here. Close it.
@@ -58,11 +52,11 @@ func (h *Host) NewArchive() (*Archive, error) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
 		switch r := hd.r; {
-		case hd.gone || r.role != RolePrimary:
-		case !r.primary.established || r.primary.superseded:
-			err = fault.New(fault.Unavailable, "partition %d: the new primary has not reached the other replicas yet; retry", r.id)
+		case hd.r.Removed() || r.Role() != replica.RolePrimary:
+		case !r.Established():
+			err = fault.New(fault.Unavailable, "partition %d: the new primary has not reached the other replicas yet; retry", r.ID())
 		default:
-			a.parts[r.id] = &archived{id: r.id, hd: hd, term: r.hard.term}
+			a.parts[r.ID()] = &archived{id: r.ID(), hd: hd, term: r.Term()}
 		}
 	})
 	if err != nil {
@@ -100,12 +94,13 @@ func (a *Archive) Closed(t ids.Tick) (bool, error) {
 	for _, p := range a.parts {
 		p.hd.mu.Lock()
 		r := p.hd.r
-		same, closed := !p.hd.gone && r.role == RolePrimary && r.hard.term == p.term, r.primary.hasClosed && r.primary.closed >= t
+		closed, hasClosed := r.ClosedTick()
+		same := !r.Removed() && r.Role() == replica.RolePrimary && r.Term() == p.term
 		p.hd.mu.Unlock()
 		if !same {
 			return false, fault.New(fault.NotPrimary, "partition %d has a new primary", p.id)
 		}
-		if !closed {
+		if !hasClosed || closed < t {
 			return false, nil
 		}
 	}
@@ -127,16 +122,16 @@ func (a *Archive) Cut(t ids.Tick) error {
 // cut finds out what the entries up to the tick that came since NewArchive have changed, by giving them to a replica that was loaded from the
 // snapshot before them, as they would come from a primary.
 func (a *Archive) cut(p *archived, t ids.Tick) error {
-	r := newReplica(p.id, a.h.cfg.Node, a.h.boot, &a.h.opt, loadProducer(a.before, p.id), a.h.cfg.ProducerCache)
+	r := replica.New(p.id, a.h.cfg.Node, a.h.boot, &a.h.opt, logformat.ProducerLoader(a.before, p.id), a.h.cfg.ProducerCache)
 	if err := a.load(r); err != nil {
 		return err
 	}
-	if r.role == RoleFailed {
-		return r.cause
+	if r.Role() == replica.RoleFailed {
+		return r.Status().Err
 	}
-	r.role = RoleNone
-	p.first, p.known = r.hard.first, r.end
-	it, err := a.after.Iter(indexKey(p.id, r.end+1), indexKey(p.id, ^LSN(0)))
+	loaded := r.Index()
+	p.first, p.known = loaded.First, loaded.Last
+	it, err := a.after.Iter(logformat.IndexKey(p.id, loaded.Last+1), logformat.IndexKey(p.id, ^logformat.LSN(0)))
 	if err != nil {
 		return err
 	}
@@ -147,65 +142,57 @@ func (a *Archive) cut(p *archived, t ids.Tick) error {
 	}
 	defer batches.Close()
 	for ok := it.First(); ok; ok = it.Next() {
-		h, _, err := decodeIndex(it.Value())
+		h, _, err := logformat.DecodeIndex(it.Value())
 		if err != nil {
 			return err
 		}
-		if h.tick > t {
+		if h.Tick > t {
 			break
 		}
-		e := &entry{header: h}
-		copy(e.head[:], it.Value())
-		key := logKey(p.id, h.stream, h.base)
-		e.gone = !batches.SeekGE(key) || !bytes.Equal(batches.Key(), key) // a moment ago, by TrimTo or DROP
-		if !r.take(e) {
-			return r.cause
+		e := logformat.Entry{Header: h}
+		copy(e.Encoded[:], it.Value())
+		key := storage.LogKey(p.id, h.Stream, h.Base)
+		e.Gone = !batches.SeekGE(key) || !bytes.Equal(batches.Key(), key) // a moment ago, by TrimTo or DROP
+		changes, err := r.Replay(e)
+		if err != nil {
+			return err
 		}
-		for i := range r.fx.writes {
-			p.later.apply(p.id, &r.fx.writes[i])
-		}
-		r.fx.writes = r.fx.writes[:0]
+		p.later.apply(changes)
 	}
 	if err := it.Error(); err != nil {
 		return err
 	}
-	p.end, p.hist = r.end, r.hist
-	if r.lastTick > t {
-		return fault.New(fault.Internal, "its log had entries of tick %d before tick %d was issued", r.lastTick, t)
+	index := r.Index()
+	if index.LastTick > t {
+		return fault.New(fault.Internal, "its log had entries of tick %d before tick %d was issued", index.LastTick, t)
 	}
-	p.endBytes = r.endBytes
-	for _, st := range r.streams {
-		if st.firstLSN != 0 {
-			batches := min(uint64(r.end-st.firstLSN)+1, uint64(st.next-st.start)) // an upper bound
-			p.liveBytes += st.nextBytes - st.startBytes + batches*headerLen
-		}
-	}
-	p.streams = r.extents()
+	p.end, p.hist, p.endBytes, p.liveBytes = index.Last, index.Terms, index.Bytes, index.LiveBytes
+	p.streams = r.StreamExtents()
 	return nil
 }
 
-func (a *Archive) load(r *replica) error {
-	lo, hi := partitionRange(r.id)
+func (a *Archive) load(r *replica.Replica) error {
+	lo, hi := storage.PartitionRange(r.ID())
 	it, err := a.before.Iter(lo, hi)
 	if err != nil {
 		return err
 	}
 	defer it.Close()
-	return r.load(it)
+	return r.Load(it)
 }
 
 // Extent returns which entries of a partition there are up to the tick; last is below first when there are none.
-func (a *Archive) Extent(p ids.PartitionID) (first, last LSN) {
+func (a *Archive) Extent(p ids.PartitionID) (first, last logformat.LSN) {
 	return a.parts[p].first, a.parts[p].end
 }
 
 // Bytes returns about how many bytes the payloads from an LSN on have.
-func (a *Archive) Bytes(id ids.PartitionID, from LSN) (uint64, error) {
+func (a *Archive) Bytes(id ids.PartitionID, from logformat.LSN) (uint64, error) {
 	p := a.parts[id]
 	if from > p.end {
 		return 0, nil
 	}
-	it, err := a.after.Iter(indexKey(id, from), indexKey(id, p.end+1))
+	it, err := a.after.Iter(logformat.IndexKey(id, from), logformat.IndexKey(id, p.end+1))
 	if err != nil {
 		return 0, err
 	}
@@ -213,60 +200,48 @@ func (a *Archive) Bytes(id ids.PartitionID, from LSN) (uint64, error) {
 	if !it.First() {
 		return 0, it.Error() // retention has just removed them
 	}
-	h, _, err := decodeIndex(it.Value())
-	return min(p.endBytes-min(h.totalBytes, p.endBytes), p.liveBytes), err
+	h, _, err := logformat.DecodeIndex(it.Value())
+	return min(p.endBytes-min(h.TotalBytes, p.endBytes), p.liveBytes), err
 }
 
 // LiveBytes returns an upper bound for the size of the batches that a partition retains up to the tick, including their headers.
 func (a *Archive) LiveBytes(id ids.PartitionID) uint64 { return a.parts[id].liveBytes }
 
 // Streams returns what a partition has of each stream up to the tick.
-func (a *Archive) Streams(p ids.PartitionID) []StreamExtent { return a.parts[p].streams }
+func (a *Archive) Streams(p ids.PartitionID) []replica.StreamExtent { return a.parts[p].streams }
 
 // Streams returns what a partition that is led here has of each stream, as far as it is committed.
-func (h *Host) Streams(p ids.PartitionID) []StreamExtent {
+func (h *Host) Streams(p ids.PartitionID) []replica.StreamExtent {
 	hd := h.slot(p)
 	if hd == nil {
 		return nil
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	if hd.readable() != nil {
+	if hd.r.Readable() != nil {
 		return nil
 	}
-	out := hd.r.extents()
+	out := hd.r.StreamExtents()
 	for i := range out {
-		out[i].End = hd.r.streams[out[i].Stream].committed
-	}
-	return out
-}
-
-func (r *replica) extents() []StreamExtent {
-	out := make([]StreamExtent, 0, len(r.streams))
-	for _, s := range slices.Sorted(maps.Keys(r.streams)) {
-		if isSegmentLog(s) {
-			continue
-		}
-		st, start := r.streams[s], r.logStart(s)
-		out = append(out, StreamExtent{s, start, st.next, r.logSince(s), start < st.start})
+		out[i].End = hd.r.Log(out[i].Stream).Committed
 	}
 	return out
 }
 
 // Has tells whether the partition's log has the entry of this number and term, and so all before it as who has it knows them.
-func (a *Archive) Has(p ids.PartitionID, lsn LSN, epoch ids.Epoch, boot uint64) bool {
+func (a *Archive) Has(p ids.PartitionID, lsn logformat.LSN, epoch ids.Epoch, boot uint64) bool {
 	part := a.parts[p]
-	return part != nil && lsn >= part.first && lsn <= part.end && part.hist.at(lsn) == term{epoch, boot}
+	return part != nil && lsn >= part.first && lsn <= part.end && part.hist.At(lsn) == logformat.Term{Epoch: epoch, Boot: boot}
 }
 
 // Entries calls fn with a partition's entries from an LSN on, in order. They aren't used again.
-func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from LSN, fn func(lsn LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error) error {
+func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logformat.LSN, fn func(lsn logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error) error {
 	p := a.parts[id]
 	from = max(from, p.first)
 	// What came later may be gone from the newer snapshot, and what was there before isn't in the older one.
 	for _, part := range []struct {
 		r    *storage.Snapshot
-		last LSN
+		last logformat.LSN
 	}{{a.before, min(p.known, p.end)}, {a.after, p.end}} {
 		if from > part.last {
 			continue
@@ -279,9 +254,9 @@ func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from LSN, fn 
 	return nil
 }
 
-func (a *Archive) entries(ctx context.Context, r storage.Reader, p *archived, from, last LSN,
-	fn func(lsn LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error) (err error) {
-	it, err := r.Iter(indexKey(p.id, from), indexKey(p.id, last+1))
+func (a *Archive) entries(ctx context.Context, r storage.Reader, p *archived, from, last logformat.LSN,
+	fn func(lsn logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error) (err error) {
+	it, err := r.Iter(logformat.IndexKey(p.id, from), logformat.IndexKey(p.id, last+1))
 	if err != nil {
 		return err
 	}
@@ -291,25 +266,25 @@ func (a *Archive) entries(ctx context.Context, r storage.Reader, p *archived, fr
 		}
 	}()
 	for ok := it.First(); ok; ok = it.Next() {
-		h, _, err := decodeIndex(it.Value())
+		h, _, err := logformat.DecodeIndex(it.Value())
 		if err != nil {
 			return err
 		}
-		if h.lsn != from && from > p.known { // sweeps pause during a backup, so only older entries can have gaps
-			return fault.New(fault.Corrupted, "partition %d: the index has batch %d where batch %d is expected", p.id, h.lsn, from)
+		if h.LSN != from && from > p.known { // sweeps pause during a backup, so only older entries can have gaps
+			return fault.New(fault.Corrupted, "partition %d: the index has batch %d where batch %d is expected", p.id, h.LSN, from)
 		}
-		e := &internalv1.LogEntry{Header: bytes.Clone(it.Value()[:headerLen]), Skipped: uint64(h.lsn - from)}
-		if e.Payload, e.Header, err = readPayload(r, &h, e.Header); err != nil {
+		e := &internalv1.LogEntry{Header: bytes.Clone(it.Value()[:logformat.HeaderLen]), Skipped: uint64(h.LSN - from)}
+		if e.Payload, e.Header, err = logformat.ReadPayload(r, &h, e.Header); err != nil {
 			return err
 		}
 		e.Gone = e.Payload == nil
-		if err := a.h.awaitCopy(ctx, len(e.Payload)+headerLen); err != nil {
+		if err := a.h.awaitCopy(ctx, len(e.Payload)+logformat.HeaderLen); err != nil {
 			return err
 		}
-		if err := fn(h.lsn, h.term.epoch, h.term.boot, e); err != nil {
+		if err := fn(h.LSN, h.Term.Epoch, h.Term.Boot, e); err != nil {
 			return err
 		}
-		from = h.lsn + 1
+		from = h.LSN + 1
 	}
 	if err := it.Error(); err != nil {
 		return err
@@ -325,22 +300,22 @@ const archiveChunk = 1 << 20
 
 // Facts calls fn with what the store has of a partition beside its entries, as of the tick, in chunks of storage.Export. A chunk is valid during the call.
 func (a *Archive) Facts(id ids.PartitionID, fn func(chunk []byte) error) error {
-	lo, hi := partitionRange(id)
+	lo, hi := storage.PartitionRange(id)
 	return a.facts(id, fn, [][2][]byte{{lo, hi}})
 }
 
 // CurrentFacts is Facts without the ended transactions, whose number grows with the log.
 func (a *Archive) CurrentFacts(id ids.PartitionID, fn func(chunk []byte) error) error {
-	lo, hi := partitionRange(id)
-	ended, after := storage.PrefixRange(storage.ReplicaKey(id, keyEnded))
+	lo, hi := storage.PartitionRange(id)
+	ended, after := storage.PrefixRange(storage.ReplicaKey(id, logformat.KeyEnded))
 	return a.facts(id, fn, [][2][]byte{{lo, ended}, {after, hi}})
 }
 
 // Transactions is Facts for the transactions whose markers are at or after an LSN.
-func (a *Archive) Transactions(id ids.PartitionID, from LSN, fn func(chunk []byte) error) error {
+func (a *Archive) Transactions(id ids.PartitionID, from logformat.LSN, fn func(chunk []byte) error) error {
 	p := a.parts[id]
 	if from <= p.first {
-		lo, hi := storage.PrefixRange(storage.ReplicaKey(id, keyEnded))
+		lo, hi := storage.PrefixRange(storage.ReplicaKey(id, logformat.KeyEnded))
 		return a.facts(id, fn, [][2][]byte{{lo, hi}})
 	}
 	markers := map[ids.StreamID]ids.Offset{}
@@ -352,28 +327,28 @@ func (a *Archive) Transactions(id ids.PartitionID, from LSN, fn func(chunk []byt
 	}
 	var ranges [][2][]byte
 	for _, s := range slices.Sorted(maps.Keys(markers)) {
-		ranges = append(ranges, [2][]byte{endedKey(id, s, markers[s]), endedKey(id, s+1, 0)})
+		ranges = append(ranges, [2][]byte{logformat.EndedKey(id, s, markers[s]), logformat.EndedKey(id, s+1, 0)})
 	}
 	return a.facts(id, fn, ranges)
 }
 
 // firstMarkers adds the offset of each stream's first marker among the entries from one LSN through another, unless the stream has one already.
-func firstMarkers(r storage.Reader, p ids.PartitionID, from, last LSN, markers map[ids.StreamID]ids.Offset) error {
+func firstMarkers(r storage.Reader, p ids.PartitionID, from, last logformat.LSN, markers map[ids.StreamID]ids.Offset) error {
 	if from > last {
 		return nil
 	}
-	it, err := r.Iter(indexKey(p, from), indexKey(p, last+1))
+	it, err := r.Iter(logformat.IndexKey(p, from), logformat.IndexKey(p, last+1))
 	if err != nil {
 		return err
 	}
 	defer it.Close()
 	for ok := it.First(); ok; ok = it.Next() {
-		h, _, err := decodeIndex(it.Value())
+		h, _, err := logformat.DecodeIndex(it.Value())
 		if err != nil {
 			return err
 		}
-		if _, known := markers[h.stream]; !known && h.flags.has(flagControl) {
-			markers[h.stream] = h.base
+		if _, known := markers[h.Stream]; !known && h.Flags.Has(logformat.FlagControl) {
+			markers[h.Stream] = h.Base
 		}
 	}
 	return it.Error()
@@ -442,11 +417,11 @@ func skipEntries(it *storage.Iter, ok bool, p ids.PartitionID) (bool, error) {
 		if _, _, _, isLog := storage.ParseLogKey(it.Key()); isLog {
 			_, hi := storage.LogPartitionRange(p)
 			ok = it.SeekGE(hi)
-		} else if _, isIndex := parseIndexKey(it.Key()); isIndex {
-			ok = it.SeekGE(indexKey(p, ^LSN(0)))
-		} else if s, _, isSummary := parseSummaryKey(it.Key()); isSummary {
-			ok = it.SeekGE(summaryKey(p, s+1, 0, 0))
-		} else if _, isPin := parseLSNKey(it.Key(), keyPin); isPin || bytes.Equal(it.Key(), garbageKey(p)) {
+		} else if _, isIndex := logformat.ParseIndexKey(it.Key()); isIndex {
+			ok = it.SeekGE(logformat.IndexKey(p, ^logformat.LSN(0)))
+		} else if s, _, isSummary := logformat.ParseSummaryKey(it.Key()); isSummary {
+			ok = it.SeekGE(logformat.SummaryKey(p, s+1, 0, 0))
+		} else if _, isPin := logformat.ParseLSNKey(it.Key(), logformat.KeyPin); isPin || bytes.Equal(it.Key(), logformat.GarbageKey(p)) {
 			ok = it.Next()
 		} else {
 			return true, nil
@@ -461,21 +436,18 @@ type overlay struct {
 	ranges [][2][]byte       // deleted from the snapshot
 }
 
-// apply adds one write.
-func (o *overlay) apply(p ids.PartitionID, w *write) {
+// apply adds the changes of one entry.
+func (o *overlay) apply(changes []logformat.Mutation) {
 	if o.set == nil {
 		o.set = map[string][]byte{}
 	}
-	for _, m := range w.muts {
-		if m.hi == nil {
-			o.set[string(m.key)] = m.value
+	for _, m := range changes {
+		if m.End == nil {
+			o.set[string(m.Key)] = m.Value
 			continue
 		}
-		o.ranges = append(o.ranges, [2][]byte{m.key, m.hi})
-		maps.DeleteFunc(o.set, func(k string, _ []byte) bool { return k >= string(m.key) && k < string(m.hi) })
-	}
-	if e := w.entry; e != nil && e.rec.n > 0 {
-		o.set[string(producerStoreKey(p, producerKey{e.stream, e.producer}))] = e.rec.append(nil)
+		o.ranges = append(o.ranges, [2][]byte{m.Key, m.End})
+		maps.DeleteFunc(o.set, func(k string, _ []byte) bool { return k >= string(m.Key) && k < string(m.End) })
 	}
 }
 

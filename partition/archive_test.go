@@ -8,6 +8,9 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -15,16 +18,18 @@ import (
 func TestArchive(t *testing.T) {
 	c := newCluster(t, 1, 2, patient).startAll()
 	n := c.nodes["n1"]
-	send := func(seq uint64, value string) AppendResult { return c.must(0, 2, batchOf(7, seq, value)) }
+	send := func(seq uint64, value string) replica.AppendResult {
+		return c.must(0, 2, batchtest.Native(7, seq, value))
+	}
 	for i := range 20 {
 		send(uint64(i+1), fmt.Sprint("v", i))
-		c.must(0, 1, batchOf(8, uint64(i+1), "x"))
+		c.must(0, 1, batchtest.Native(8, uint64(i+1), "x"))
 	}
 	if _, err := n.host.TrimTo(t.Context(), 0, 2, 5); err != nil {
 		t.Fatal(err)
 	}
-	c.mustRecords(0, 3, kafkaBody(1, 0, 0, transactional, "a")) // ends before the tick
-	c.mustRecords(0, 3, kafkaBody(2, 0, 0, transactional, "b")) // and after it
+	c.mustRecords(0, 3, batchtest.Kafka(1, 0, 0, batchtest.Transactional, "a")) // ends before the tick
+	c.mustRecords(0, 3, batchtest.Kafka(2, 0, 0, batchtest.Transactional, "b")) // and after it
 	archive := takeArchive(t, n)
 	defer archive.Close()
 	send(21, "v20")
@@ -43,7 +48,7 @@ func TestArchive(t *testing.T) {
 		send(uint64(23+i), "late")
 	}
 	c.mustRecords(0, 3, recordbatch.Marker(2, 0, true, 1, 5000))
-	c.must(0, 1, batchOf(9, 1, "a producer that came late"))
+	c.must(0, 1, batchtest.Native(9, 1, "a producer that came late"))
 	if err := archive.Cut(tick); err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +67,7 @@ func TestArchive(t *testing.T) {
 	restored.tick = tick + 1
 	restored.startAll()
 	m := restored.nodes["n1"]
-	eventually(t, "open", func() bool { _, err := m.append(1, 1, batchOf(0, 0, "new"), 0); return err == nil })
+	eventually(t, "open", func() bool { _, err := m.append(1, 1, batchtest.Native(0, 0, "new"), 0); return err == nil })
 	got, err := m.readAll(0, 2, 0)
 	if err != nil || len(got) != 17 || got[0].offset != 5 || got[16].value != "v21" || got[16].tick != tick {
 		t.Fatalf("%v, %v", got, err)
@@ -74,13 +79,13 @@ func TestArchive(t *testing.T) {
 		t.Errorf("aborted: %v, %v", a, err)
 	}
 	// What was there is a repeat, and what came later is taken.
-	if res := restored.must(0, 2, batchOf(7, 22, "v21")); !res.Duplicate || res.BaseOffset != last.BaseOffset {
+	if res := restored.must(0, 2, batchtest.Native(7, 22, "v21")); !res.Duplicate || res.BaseOffset != last.BaseOffset {
 		t.Errorf("a batch that is there: %+v", res)
 	}
-	if res := restored.must(0, 2, batchOf(7, 23, "late")); res.Duplicate || res.BaseOffset != last.BaseOffset+1 {
+	if res := restored.must(0, 2, batchtest.Native(7, 23, "late")); res.Duplicate || res.BaseOffset != last.BaseOffset+1 {
 		t.Errorf("a batch that isn't there: %+v", res)
 	}
-	if res := restored.must(0, 1, batchOf(9, 1, "a producer that came late")); res.Duplicate {
+	if res := restored.must(0, 1, batchtest.Native(9, 1, "a producer that came late")); res.Duplicate {
 		t.Errorf("a producer that wasn't there: %+v", res)
 	}
 }
@@ -88,7 +93,7 @@ func TestArchive(t *testing.T) {
 // TestArchiveMoves gives an archive up whose partition has got another primary.
 func TestArchiveMoves(t *testing.T) {
 	c := newCluster(t, 3, 1, nil).startAll()
-	res := c.must(0, 1, batchOf(0, 0, "x"))
+	res := c.must(0, 1, batchtest.Native(0, 0, "x"))
 	archive := takeArchive(t, c.primary(0))
 	defer archive.Close()
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Primary = "n2" })
@@ -127,7 +132,7 @@ func restoreArchive(t *testing.T, a *Archive, n *node) {
 		}
 		seen := first
 		for range 2 { // files may overlap
-			if err := a.Entries(t.Context(), p, 0, func(lsn LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error {
+			if err := a.Entries(t.Context(), p, 0, func(lsn logformat.LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error {
 				seen = max(seen, lsn+1)
 				return r.Entry(e)
 			}); err != nil {

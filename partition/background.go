@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 // closings brings Closings to their listeners, in order.
@@ -53,7 +54,7 @@ func poke(c chan struct{}) {
 	}
 }
 
-// watch calls elapse for the replicas that wait for something, from watchInterval after they began to. While none does, it sleeps; and what waits
+// watch calls Elapse for the replicas that wait for something, from watchInterval after they began to. While none does, it sleeps; and what waits
 // for less, as most commits do, doesn't wake it.
 type watch struct {
 	mu    sync.Mutex
@@ -96,9 +97,9 @@ func (w *watch) run(ctx context.Context, h *Host) {
 		var out outcome
 		kept := active[:0]
 		for _, hd := range active {
-			h.event(hd, &out, func(r *replica) { r.elapse(h.now()) })
+			h.event(hd, &out, func(r *replica.Replica) { r.Elapse(h.now()) })
 			hd.mu.Lock() // settle adds a replica only while it isn't watched: both must see the same
-			if hd.watched = !hd.gone && hd.r.needsTime(); hd.watched {
+			if hd.watched = !hd.r.Removed() && hd.r.NeedsTime(); hd.watched {
 				kept = append(kept, hd)
 			}
 			hd.mu.Unlock()
@@ -124,7 +125,7 @@ type caller struct {
 
 type queuedCall struct {
 	hd *hosted
-	call
+	replica.Call
 }
 
 const (
@@ -132,7 +133,7 @@ const (
 	callTimeout = 3 * time.Second
 )
 
-func (c *caller) push(hd *hosted, x call) {
+func (c *caller) push(hd *hosted, x replica.Call) {
 	c.mu.Lock()
 	c.queue = append(c.queue, queuedCall{hd, x})
 	c.mu.Unlock()
@@ -161,7 +162,7 @@ func (c *caller) run(ctx context.Context, h *Host) {
 			}
 			wg.Go(func() {
 				err := h.call(ctx, q)
-				h.do(q.hd, func(r *replica) { r.called(h.now(), q.call, err) })
+				h.do(q.hd, func(r *replica.Replica) { r.CallReturned(h.now(), q.Call, err) })
 				<-places
 			})
 		}
@@ -171,23 +172,23 @@ func (c *caller) run(ctx context.Context, h *Host) {
 func (h *Host) call(ctx context.Context, q queuedCall) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	p, what := q.hd.r.id, ""
+	p, what := q.hd.r.ID(), ""
 	var err error
-	switch c := h.cfg.Coordinator; q.kind {
-	case callRemove:
-		what, err = "remove a replica from the in-sync set", c.RemoveFromInSync(ctx, p, q.epoch, q.node)
-	case callAdd:
-		what, err = "add a replica to the in-sync set", c.AddToInSync(ctx, p, q.epoch, q.node)
-	case callHandover:
-		what, err = "transfer the partition to another primary", c.CompleteHandover(ctx, p, q.epoch, q.node)
+	switch c := h.cfg.Coordinator; q.Kind {
+	case replica.CallRemove:
+		what, err = "remove a replica from the in-sync set", c.RemoveFromInSync(ctx, p, q.Epoch, q.Node)
+	case replica.CallAdd:
+		what, err = "add a replica to the in-sync set", c.AddToInSync(ctx, p, q.Epoch, q.Node)
+	case replica.CallHandover:
+		what, err = "transfer the partition to another primary", c.CompleteHandover(ctx, p, q.Epoch, q.Node)
 	}
 	if err != nil && ctx.Err() == nil && fault.KindOf(err) != fault.Stale {
-		if h.caller.denied.news(denialKey{p, q.kind, q.node}, err.Error(), h.now()) {
-			h.log.Warn("the coordinator failed to "+what, "partition", p, "epoch", q.epoch, "member", h.memberName(q.node), "error", err)
+		if h.caller.denied.news(denialKey{p, q.Kind, q.Node}, err.Error(), h.now()) {
+			h.log.Warn("the coordinator failed to "+what, "partition", p, "epoch", q.Epoch, "member", h.memberName(q.Node), "error", err)
 		}
 	} else if err == nil {
-		h.caller.denied.forget(denialKey{p, q.kind, q.node})
-		h.log.Info("asked the coordinator to "+what, "partition", p, "epoch", q.epoch, "member", h.memberName(q.node))
+		h.caller.denied.forget(denialKey{p, q.Kind, q.Node})
+		h.log.Info("asked the coordinator to "+what, "partition", p, "epoch", q.Epoch, "member", h.memberName(q.Node))
 	}
 	return err
 }
@@ -213,7 +214,7 @@ type denials struct {
 
 type denialKey struct {
 	p    ids.PartitionID
-	kind callKind
+	kind replica.CallKind
 	node ids.NodeID // that it was about
 }
 
@@ -258,6 +259,6 @@ type queuedTrim struct {
 	stream ids.StreamID
 	start  ids.Offset
 	since  ids.StreamID
-	clean  cleaning
-	all    toldStarts
+	clean  replica.Cleaning
+	all    replica.StartOffsets
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
@@ -79,7 +81,7 @@ func benchAppend(b *testing.B, nodes, size int) {
 		slots <- struct{}{}
 		wg.Add(1)
 		p := i % partitions
-		hosts[p].Append(AppendRequest{Partition: ids.PartitionID(p), Stream: 1, Batch: batches[i%len(batches)]}, func(_ AppendResult, err error) {
+		hosts[p].Append(AppendRequest{Partition: ids.PartitionID(p), Stream: 1, Batch: batches[i%len(batches)]}, func(_ replica.AppendResult, err error) {
 			if err != nil {
 				b.Error(err)
 			}
@@ -107,7 +109,7 @@ func BenchmarkRead(b *testing.B) {
 	b.ResetTimer()
 	for range b.N {
 		records := 0
-		if err := n.host.Read(0, 1, 0, 0, func(x *Batch) (bool, error) { records += int(x.Count); return true, nil }); err != nil {
+		if err := n.host.Read(0, 1, 0, 0, func(x *logformat.Batch) (bool, error) { records += int(x.Count); return true, nil }); err != nil {
 			b.Fatal(err)
 		}
 		if records != 512*int(batch.Count) {

@@ -73,7 +73,7 @@ func (b *budget) acquire(ctx context.Context, hd *hosted, n int64, wait patience
 		if o == w {
 			b.waiting = append(b.waiting[:i], b.waiting[i+1:]...)
 			return fault.New(fault.Exhausted, "partition %d: %d MiB are waiting to be committed on this node, %d MiB of them in this partition; reduce the send rate, or retry",
-				hd.r.id, b.used>>20, hd.used>>20).WithRetryAfter(50 * time.Millisecond)
+				hd.r.ID(), b.used>>20, hd.used>>20).WithRetryAfter(50 * time.Millisecond)
 		}
 	}
 	return nil // let in at the last moment

@@ -13,6 +13,9 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -26,16 +29,16 @@ type chaosProducer struct {
 	id        uint64
 	partition ids.PartitionID
 	stream    ids.StreamID
-	acked     []AppendResult // by sequence
+	acked     []replica.AppendResult // by sequence
 }
 
 func (p *chaosProducer) value(i int) string { return fmt.Sprintf("%d/%d", p.id, i) }
 
 func (p *chaosProducer) run(c *cluster, stop <-chan struct{}) error {
 	for i := 0; ; i++ {
-		b := batchOf(p.id, uint64(i+1), p.value(i), p.value(i)+"+")
+		b := batchtest.Native(p.id, uint64(i+1), p.value(i), p.value(i)+"+")
 		for {
-			res, err := AppendResult{}, error(fault.New(fault.Unavailable, "down"))
+			res, err := replica.AppendResult{}, error(fault.New(fault.Unavailable, "down"))
 			n := c.primary(p.partition)
 			c.mu.Lock()
 			up := n.up
@@ -101,7 +104,7 @@ func (k *closedTicks) look(c *cluster, id ids.NodeID) {
 			if l := k.last[closedKey{cl.Partition, s, 0}]; l.tick <= cl.Tick {
 				end = l.end
 			}
-			err := n.host.ReadTicks(cl.Partition, s, max(end, 1)-1, cl.Tick, func(b *Batch) (bool, error) {
+			err := n.host.ReadTicks(cl.Partition, s, max(end, 1)-1, cl.Tick, func(b *logformat.Batch) (bool, error) {
 				end = b.BaseOffset + ids.Offset(b.Count)
 				return true, nil
 			})
@@ -152,7 +155,7 @@ func TestChaos(t *testing.T) {
 	}
 	c.recoverAll()
 	for p := range ids.PartitionID(2) {
-		c.must(p, 3, batchOf(0, 0, "end"))
+		c.must(p, 3, batchtest.Native(0, 0, "end"))
 		eventually(t, "all in sync", func() bool { return len(c.config(p).InSync) == 3 })
 	}
 	close(stop)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -20,7 +22,7 @@ func keyed(producer int64, sequence int32, records ...string) []byte {
 	h := recordbatch.Plain(recordbatch.Zstd)
 	if producer >= 0 {
 		h.ProducerID, h.ProducerEpoch, h.BaseSequence = producer, 0, sequence
-		h.Attributes |= transactional
+		h.Attributes |= batchtest.Transactional
 	}
 	b.Reset(h)
 	for i, r := range records {
@@ -43,7 +45,7 @@ func (n *node) keyedRecords(t *testing.T, s ids.StreamID) string {
 	t.Helper()
 	var out strings.Builder
 	next := ids.Offset(0)
-	err := n.host.Read(0, s, 0, 0, func(b *Batch) (bool, error) {
+	err := n.host.Read(0, s, 0, 0, func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset != next {
 			t.Errorf("a batch at %d after %d", b.BaseOffset, next)
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -46,12 +48,11 @@ func TestClockSteps(t *testing.T) {
 	add := func() {
 		t.Helper()
 		seq++
-		c.must(0, 1, batchOf(9, seq, fmt.Sprint("record ", seq)))
+		c.must(0, 1, batchtest.Native(9, seq, fmt.Sprint("record ", seq)))
 		got := int64(0)
-		last := h.slot(0)
-		last.mu.Lock()
-		got = last.r.lastTime
-		last.mu.Unlock()
+		if err := h.Read(0, 1, ids.Offset(seq-1), 0, func(b *logformat.Batch) (bool, error) { got = b.TimeMicros; return true, nil }); err != nil {
+			t.Fatal(err)
+		}
 		if d := time.Since(time.UnixMicro(got)); d > time.Minute || d < -time.Minute {
 			t.Fatalf("with a clock that is %v off a record is dated %v off", time.Duration(step.Load()), -d)
 		}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -29,7 +30,7 @@ func TestCodec(t *testing.T) {
 		for range rnd.IntN(4) {
 			a := &internalv1.LogAppend{Partition: rnd.Uint32(), Term: &internalv1.LogTerm{Epoch: rnd.Uint64(), Boot: 1}, Commit: rnd.Uint64()}
 			for range rnd.IntN(4) {
-				a.Entries = append(a.Entries, &internalv1.LogEntry{Header: bytesOf(headerLen), Payload: bytesOf(3 * largePayload), Gone: rnd.IntN(3) == 0, Skipped: uint64(rnd.IntN(2) * 300)})
+				a.Entries = append(a.Entries, &internalv1.LogEntry{Header: bytesOf(logformat.HeaderLen), Payload: bytesOf(3 * largePayload), Gone: rnd.IntN(3) == 0, Skipped: uint64(rnd.IntN(2) * 300)})
 			}
 			for range rnd.IntN(2) {
 				a.Starts = append(a.Starts, &internalv1.StreamStart{Stream: 3, Start: rnd.Uint64()})

@@ -1,56 +1,49 @@
 package partition
 
 import (
-	"context"
-	"sort"
-	"time"
-
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 )
 
-const (
-	// maxReadAhead is how many blocks a sequential reader has in flight. That allows 300 MB/s at a latency of 50 ms.
-	maxReadAhead = 16
-	// maxColdWait bounds the wait for one block, including the wait for other readers' requests.
-	maxColdWait = 30 * time.Second
-)
+// maxReadAhead is how many blocks a sequential reader has in flight. That allows 300 MB/s at a latency of 50 ms.
+const maxReadAhead = 16
 
 // ReadReady is Read for a caller that must not wait for the archive. It stops after maxTick, unless that is 0. When it reaches a block that is not in
 // memory, it requests the block and returns an error with ReasonArchivePending. wake is called when the request has ended, and must not block.
-func (h *Host) ReadReady(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, maxTick ids.Tick, wake func(), fn func(*Batch) (more bool, err error)) error {
-	return (&scan{h: h, p: p, stream: stream, next: from, left: maxBytes, maxTick: maxTick, fn: fn, wake: wake}).run(false)
+func (h *Host) ReadReady(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, maxTick ids.Tick, wake func(), fn func(*logformat.Batch) (more bool, err error)) error {
+	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, left: maxBytes, maxTick: maxTick, fn: fn, wake: wake}).run(false)
 }
 
 // cold delivers the batches of the segment that holds s.next, which is below the local start.
-func (s *scan) cold(x extent) error {
-	g, err := s.h.segmentAt(s.p, s.stream, s.next)
+func (s *scan) cold(x replica.Extent) error {
+	g, err := s.h.tier.SegmentAt(s.Partition, s.Stream, s.Next)
 	if err != nil {
 		return err
 	}
 	if g == nil || g.Name == "" {
-		return s.h.notArchived(s.p, s.stream, s.next, x, g)
+		return s.h.notArchived(s.Partition, s.Stream, s.Next, x, g)
 	}
 	s.kept = false
-	for i := g.blockOf(s.next); i < len(g.Blocks) && s.next < x.local && !s.finished; i++ {
-		if s.to != 0 && s.next >= s.to {
+	for i := g.BlockOf(s.Next); i < len(g.Blocks) && s.Next < x.Local && !s.finished; i++ {
+		if s.to != 0 && s.Next >= s.to {
 			s.finished = true
 			break
 		}
-		b, window, err := s.h.block(s.ctx, g, i, s.wake)
+		b, window, err := s.h.tier.Block(s.ctx, g, i, s.wake)
 		if err != nil {
-			return s.h.unlessExpired(s.p, s.stream, s.next, err)
+			return s.h.unlessExpired(s.Partition, s.Stream, s.Next, err)
 		}
-		for j := b.search(func(h *header) bool { return h.end() > s.next }); j < len(b.starts) && !s.finished; j++ {
-			head, payload := b.batch(j)
+		for j := b.Search(func(h *logformat.Header) bool { return h.End() > s.Next }); j < b.Len() && !s.finished; j++ {
+			head, payload := b.Batch(j)
 			if err := s.give(&head, payload); err != nil {
 				return err
 			}
 		}
-		if s.next >= g.last[i].end() {
-			s.h.blocks.consumed(blockID{g.Name, i})
-			s.readAhead(g, i+1, x.local, min(2*window+1, maxReadAhead))
+		if s.Next >= g.Last[i].End() {
+			s.h.tier.Consumed(g, i)
+			s.readAhead(g, i+1, x.Local, min(2*window+1, maxReadAhead))
 		}
 	}
 	return nil
@@ -58,57 +51,24 @@ func (s *scan) cold(x extent) error {
 
 // readAhead requests the blocks from the i-th of g on. The window doubles with each block that is read to its end, and is stored with the requested
 // blocks. It thus grows across calls, while a seek costs one request.
-func (s *scan) readAhead(g *segment, i int, local ids.Offset, window int) {
+func (s *scan) readAhead(g *logformat.Segment, i int, local ids.Offset, window int) {
 	for range window {
-		before := &g.last[i-1]
-		if before.end() >= local || s.to != 0 && before.end() >= s.to || s.maxTick != 0 && before.tick > s.maxTick {
+		before := &g.Last[i-1]
+		if before.End() >= local || s.to != 0 && before.End() >= s.to || s.maxTick != 0 && before.Tick > s.maxTick {
 			return
 		}
 		if i == len(g.Blocks) {
-			next, _ := s.h.segmentAt(s.p, s.stream, g.end) // the read itself reports an error
+			next, _ := s.h.tier.SegmentAt(s.Partition, s.Stream, g.End) // the read itself reports an error
 			if next == nil || next.Name == "" {
 				return
 			}
-			g, i = next, next.blockOf(g.end)
+			g, i = next, next.BlockOf(g.End)
 		}
-		if !s.h.blocks.prefetch(g, i, window) {
+		if !s.h.tier.Prefetch(g, i, window) {
 			return
 		}
 		i++
 	}
-}
-
-// block returns the i-th block of a segment and its read-ahead window. With wake it does not wait; see ReadReady. ctx may be nil.
-func (h *Host) block(ctx context.Context, g *segment, i int, wake func()) (b *block, window int, err error) {
-	c, ready, err := h.blocks.request(g, i, wake)
-	if err != nil {
-		return nil, 0, err
-	}
-	if !ready && wake != nil {
-		return nil, 0, fault.New(fault.Unavailable, "offset %d is being fetched from the archive", g.Blocks[i].Base).WithReason(ReasonArchivePending)
-	}
-	if !ready {
-		if ctx == nil {
-			ctx = h.stopCtx
-		}
-		timeout := time.NewTimer(maxColdWait)
-		defer timeout.Stop()
-		select {
-		case <-c.done:
-		case <-ctx.Done():
-			return nil, 0, fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "reading from the archive")
-		case <-timeout.C:
-			return nil, 0, archiveUnavailable(context.DeadlineExceeded)
-		}
-	}
-	return c.block, int(c.window.Load()), c.err
-}
-
-func archiveUnavailable(err error) error {
-	if isCold(err) {
-		return fault.Wrap(fault.Unavailable, err, "archived records cannot be read").WithReason(ReasonArchiveUnavailable)
-	}
-	return fault.Wrap(fault.Unavailable, err, "archived records cannot be read now; retry, and see millrace cluster archive").WithReason(ReasonArchiveUnavailable)
 }
 
 // unlessExpired returns err, or nil if retention has removed the offset since the read began. The caller then looks at the log again.
@@ -117,155 +77,89 @@ func (h *Host) unlessExpired(p ids.PartitionID, stream ids.StreamID, o ids.Offse
 	switch {
 	case xerr != nil:
 		return xerr
-	case o < now.start || o >= now.end:
+	case o < now.Start || o >= now.End:
 		return nil
 	}
 	return err
 }
 
 // notArchived reports an offset below the local start that no segment holds, which only a forced recovery can leave. g is its entry, if any.
-func (h *Host) notArchived(p ids.PartitionID, stream ids.StreamID, o ids.Offset, x extent, g *segment) error {
-	lost := damage{p: p, stream: stream, first: o, end: x.local, err: fault.New(fault.Corrupted, "no segment holds them")}
+func (h *Host) notArchived(p ids.PartitionID, stream ids.StreamID, o ids.Offset, x replica.Extent, g *logformat.Segment) error {
+	first, end, lost := o, x.Local, error(fault.New(fault.Corrupted, "no segment holds them"))
 	if g != nil {
-		lost.first, lost.end = g.base, g.end
+		first, end = g.Base, g.End
 	}
-	if err := h.unlessExpired(p, stream, o, lost.err); err != lost.err {
+	if err := h.unlessExpired(p, stream, o, lost); err != lost {
 		return err
 	}
-	return h.damage.report(lost)
-}
-
-// segmentAt returns the entry of a stream's segment log that covers an offset, or nil.
-func (h *Host) segmentAt(p ids.PartitionID, stream ids.StreamID, o ids.Offset) (found *segment, err error) {
-	err = h.segmentsFrom(p, stream, o, func(g *segment) bool {
-		if g.base <= o {
-			found = g
-		}
-		return false
-	})
-	return found, err
-}
-
-// segmentsFrom calls fn for the entries of a stream's segment log that end above an offset, in order, until it returns false.
-func (h *Host) segmentsFrom(p ids.PartitionID, stream ids.StreamID, o ids.Offset, fn func(*segment) bool) error {
-	return h.damaged(h.slot(p), h.segmentsIn(h.store, p, stream, o, fn))
-}
-
-func (h *Host) segmentsIn(r storage.Reader, p ids.PartitionID, stream ids.StreamID, o ids.Offset, fn func(*segment) bool) (err error) {
-	s := &scan{h: h, p: p, stream: segmentLogOf(stream), next: o}
-	it, err := r.Iter(logRange(p, s.stream))
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if cerr := it.Close(); err == nil {
-			err = cerr
-		}
-	}()
-	for ok := s.seek(it); ok; ok = it.Next() {
-		head, payload, err := s.decode(it)
-		if err != nil {
-			return err
-		}
-		if head.end() <= o {
-			continue
-		}
-		g, err := decodeSegment(&head, payload)
-		if err != nil || !fn(g) {
-			return err
-		}
-	}
-	return it.Error()
+	return h.tier.ReportLost(p, stream, first, end, lost)
 }
 
 // search returns the first batch in [start, end), which are committed, for which keep is true. keep is false for all batches before it and true for all
 // after it. If the batch is archived, search fetches its block.
-func (h *Host) search(p ids.PartitionID, stream ids.StreamID, start, end ids.Offset, keep func(*header) bool) (place, error) {
+func (h *Host) search(p ids.PartitionID, stream ids.StreamID, start, end ids.Offset, keep func(*logformat.Header) bool) (logformat.Position, error) {
 	for {
 		x, err := h.extent(p, stream, 0)
 		if err != nil {
-			return place{}, err
+			return logformat.Position{}, err
 		}
-		if start = max(start, x.start); start < min(x.local, end) {
+		if start = max(start, x.Start); start < min(x.Local, end) {
 			if at, found, err := h.searchCold(p, stream, start, x, keep); err != nil || found {
-				if at.base >= end {
-					at = place{base: end}
+				if at.Base >= end {
+					at = logformat.Position{Base: end}
 				}
 				return at, err
 			}
 		}
-		at, err := h.searchLocal(p, stream, min(max(start, x.local), end), end, keep)
+		at, err := logformat.Search(h.store, p, stream, min(max(start, x.Local), end), end, keep)
 		if err != nil {
 			return at, err
 		}
 		// An eviction would have hidden batches that are still in the log.
-		if now, err := h.extent(p, stream, 0); err != nil || now.local == x.local && now.start == x.start {
+		if now, err := h.extent(p, stream, 0); err != nil || now.Local == x.Local && now.Start == x.Start {
 			return at, err
 		}
 	}
 }
 
 // searchCold is search for the batches from start up to the local start.
-func (h *Host) searchCold(p ids.PartitionID, stream ids.StreamID, start ids.Offset, x extent, keep func(*header) bool) (at place, found bool, err error) {
-	wanted := func(b *header) bool { return b.end() > start && keep(b) }
-	g, i, err := h.searchBlocks(p, stream, start, x.local, wanted)
+func (h *Host) searchCold(p ids.PartitionID, stream ids.StreamID, start ids.Offset, x replica.Extent, keep func(*logformat.Header) bool) (at logformat.Position, found bool, err error) {
+	wanted := func(b *logformat.Header) bool { return b.End() > start && keep(b) }
+	g, i, err := h.tier.SearchBlocks(p, stream, start, x.Local, wanted)
 	if err != nil || g == nil {
 		return at, false, err
 	}
 	if g.Name == "" {
-		return at, false, h.notArchived(p, stream, max(start, g.base), x, g)
+		return at, false, h.notArchived(p, stream, max(start, g.Base), x, g)
 	}
-	b, _, err := h.block(h.stopCtx, g, i, nil)
+	b, _, err := h.tier.Block(h.stopCtx, g, i, nil)
 	if err != nil {
-		return at, false, h.unlessExpired(p, stream, g.end-1, err)
+		return at, false, h.unlessExpired(p, stream, g.End-1, err)
 	}
-	head, _ := b.batch(b.search(wanted))
-	return place{head.base, head.streamBytes, head.lsn}, true, nil
-}
-
-// searchBlocks returns the first block of the segments in [lo, hi) whose last batch satisfies keep, or a nil segment. It does not contact the archive.
-func (h *Host) searchBlocks(p ids.PartitionID, stream ids.StreamID, lo, hi ids.Offset, keep func(*header) bool) (found *segment, i int, err error) {
-	for lo < hi {
-		mid := lo + (hi-lo)/2
-		var g *segment
-		if err := h.segmentsFrom(p, stream, mid, func(next *segment) bool { g = next; return false }); err != nil {
-			return nil, 0, err
-		}
-		switch {
-		case g == nil:
-			hi = mid
-		case keep(g.newest()):
-			found, hi = g, min(g.base, mid)
-		default:
-			lo = g.end
-		}
-	}
-	if found == nil {
-		return nil, 0, nil
-	}
-	return found, sort.Search(len(found.last), func(i int) bool { return keep(&found.last[i]) }), nil
+	head, _ := b.Batch(b.Search(wanted))
+	return logformat.Position{Base: head.Base, Bytes: head.StreamBytes, LSN: head.LSN}, true, nil
 }
 
 // endedFrom calls fn for the transactions whose markers are at an offset or later, by marker, until it returns false. It does not contact the archive.
 //
 // After each evicted segment, fn also gets a committed transaction without records, which has the last stable offset at that point. Callers stop on
 // that offset, and would otherwise visit all segments of a log that has no transactions.
-func (h *Host) endedFrom(p ids.PartitionID, s ids.StreamID, from ids.Offset, fn func(marker ids.Offset, t *endedTransaction) bool) error {
+func (h *Host) endedFrom(p ids.PartitionID, s ids.StreamID, from ids.Offset, fn func(marker ids.Offset, t *logformat.EndedTransaction) bool) error {
 	for more := true; more; {
 		local, err := h.endedLocal(p, s, from, fn)
 		if err != nil || local <= from {
 			return err
 		}
-		err = h.segmentsFrom(p, s, from, func(g *segment) bool {
+		err = h.tier.SegmentsFrom(p, s, from, func(g *logformat.Segment) bool {
 			for _, t := range g.Transactions {
 				if marker := ids.Offset(t.Marker); more && marker >= from && marker < local {
-					more = fn(marker, &endedTransaction{t.Producer, ids.Offset(t.First), ids.Offset(t.Stable), t.Commits})
+					more = fn(marker, &logformat.EndedTransaction{Producer: t.Producer, First: ids.Offset(t.First), Stable: ids.Offset(t.Stable), Commits: t.Commits})
 				}
 			}
-			if more && g.end <= local {
-				more = fn(g.end, &endedTransaction{first: g.end, stable: ids.Offset(g.Stable), commits: true})
+			if more && g.End <= local {
+				more = fn(g.End, &logformat.EndedTransaction{First: g.End, Stable: ids.Offset(g.Stable), Commits: true})
 			}
-			return more && g.end < local
+			return more && g.End < local
 		})
 		if err != nil {
 			return err

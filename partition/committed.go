@@ -2,32 +2,33 @@ package partition
 
 import (
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 )
 
 // ReadRecords is ReadTicks from the start, for who wants the records as SQL has them: those of a transaction come at the marker that commits it, with
 // their own offsets and the marker's tick, and markers and what was aborted don't come at all.
-func (h *Host) ReadRecords(p ids.PartitionID, stream ids.StreamID, maxTick ids.Tick, fn func(*Batch) (more bool, err error)) error {
+func (h *Host) ReadRecords(p ids.PartitionID, stream ids.StreamID, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) error {
 	_, err := h.readRecords(p, stream, 0, maxTick, false, fn)
 	return err
 }
 
 // ReadRecordsFrom is ReadRecords from the batch at an offset on, and returns where to go on. A transaction comes whole: where fn doesn't want more, it ends
 // behind it. If retention has removed what is at the offset the error has ReasonRemoved.
-func (h *Host) ReadRecordsFrom(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*Batch) (more bool, err error)) (next ids.Offset, err error) {
+func (h *Host) ReadRecordsFrom(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) (next ids.Offset, err error) {
 	return h.readRecords(p, stream, from, maxTick, true, fn)
 }
 
-func (h *Host) readRecords(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, all bool, fn func(*Batch) (more bool, err error)) (next ids.Offset, err error) {
+func (h *Host) readRecords(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, all bool, fn func(*logformat.Batch) (more bool, err error)) (next ids.Offset, err error) {
 	next = from
 	if maxTick == 0 {
 		return next, nil
 	}
-	err = h.read(p, stream, from, 0, maxTick, all, func(b *Batch) (more bool, err error) {
+	err = h.read(p, stream, from, 0, maxTick, all, func(b *logformat.Batch) (more bool, err error) {
 		end := b.BaseOffset + ids.Offset(b.Count) // a transaction's batches come in b's memory
 		switch {
 		case b.Committed:
 			enough := false
-			more, err = h.readTransaction(p, stream, b, func(b *Batch) (bool, error) {
+			more, err = h.readTransaction(p, stream, b, func(b *logformat.Batch) (bool, error) {
 				more, err := fn(b)
 				enough = enough || !more
 				return true, err
@@ -49,18 +50,18 @@ func (h *Host) readRecords(p ids.PartitionID, stream ids.StreamID, from ids.Offs
 // OffsetAfter returns the offset of the first batch that is stamped above a tick; the committed end when there is none. Errors as Read.
 func (h *Host) OffsetAfter(p ids.PartitionID, stream ids.StreamID, tick ids.Tick) (ids.Offset, error) {
 	x, err := h.extent(p, stream, 0)
-	if err != nil || x.start == x.end {
-		return x.end, err
+	if err != nil || x.Start == x.End {
+		return x.End, err
 	}
-	at, err := h.search(p, stream, x.start, x.end, func(b *header) bool { return b.tick > tick })
-	return at.base, err
+	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.Tick > tick })
+	return at.Base, err
 }
 
 // readTransaction hands out the batches of the transaction that a marker commits.
-func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *Batch, fn func(*Batch) (more bool, err error)) (more bool, err error) {
+func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, fn func(*logformat.Batch) (more bool, err error)) (more bool, err error) {
 	more = true
-	s := &scan{h: h, p: p, stream: stream, next: marker.First, to: marker.BaseOffset}
-	s.fn = func(b *Batch) (bool, error) {
+	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: marker.First}, to: marker.BaseOffset}
+	s.fn = func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
@@ -78,14 +79,14 @@ func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *B
 
 // ReadStable is Read for who wants committed records in the order of their offsets. It ends where the oldest open transaction begins: then waits is true, and
 // more can be read once LogEnd.Stable has risen. A batch whose records don't count, as it is a marker or was aborted, comes with counts false.
-func (h *Host) ReadStable(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(b *Batch, counts bool) (more bool, err error)) (waits bool, err error) {
+func (h *Host) ReadStable(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(b *logformat.Batch, counts bool) (more bool, err error)) (waits bool, err error) {
 	return h.ReadStableReady(p, stream, from, maxBytes, nil, fn)
 }
 
 // ReadStableReady is ReadStable that, like ReadReady, does not wait for the archive, unless wake is nil.
-func (h *Host) ReadStableReady(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, wake func(), fn func(b *Batch, counts bool) (more bool, err error)) (waits bool, err error) {
+func (h *Host) ReadStableReady(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, wake func(), fn func(b *logformat.Batch, counts bool) (more bool, err error)) (waits bool, err error) {
 	var known *outcomes
-	err = h.ReadReady(p, stream, from, maxBytes, 0, wake, func(b *Batch) (bool, error) {
+	err = h.ReadReady(p, stream, from, maxBytes, 0, wake, func(b *logformat.Batch) (bool, error) {
 		if !b.Transactional && !b.Control {
 			return fn(b, true)
 		}
@@ -123,7 +124,7 @@ func (h *Host) outcomes(p ids.PartitionID, stream ids.StreamID, from ids.Offset)
 }
 
 // counts tells whether a transactional batch's records count. Batches must come in order.
-func (o *outcomes) counts(b *Batch) bool {
+func (o *outcomes) counts(b *logformat.Batch) bool {
 	for len(o.aborted) > 0 && o.aborted[0].First <= b.BaseOffset {
 		o.now[uint64(o.aborted[0].ProducerID)] = true
 		o.aborted = o.aborted[1:]

@@ -9,6 +9,8 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -16,16 +18,16 @@ import (
 func TestCommittedReads(t *testing.T) {
 	c := newCluster(t, 1, 1, patient).startAll()
 	send := func(producer int64, sequence int32, values ...string) {
-		attributes := int16(transactional)
+		attributes := int16(batchtest.Transactional)
 		if producer < 0 {
 			attributes = 0
 		}
-		c.mustRecords(0, 1, kafkaBody(producer, 0, sequence, attributes, values...))
+		c.mustRecords(0, 1, batchtest.Kafka(producer, 0, sequence, attributes, values...))
 	}
 	send(-1, -1, "a", "b") // 0, 1
 	send(7, 0, "c")        // 2
 	send(8, 0, "no")       // 3
-	c.must(0, 1, batchOf(1, 1, "d"))
+	c.must(0, 1, batchtest.Native(1, 1, "d"))
 	send(7, 1, "e", "f")                                       // 5, 6
 	c.mustRecords(0, 1, recordbatch.Marker(8, 0, false, 1, 5)) // 7
 	marker := c.mustRecords(0, 1, recordbatch.Marker(7, 0, true, 1, 5))
@@ -33,7 +35,7 @@ func TestCommittedReads(t *testing.T) {
 	send(-1, -1, "h")
 
 	h := c.nodes["n1"].host
-	values := func(b *Batch) string {
+	values := func(b *logformat.Batch) string {
 		out, err := valuesOf(b)
 		if err != nil {
 			t.Fatal(err)
@@ -43,7 +45,7 @@ func TestCommittedReads(t *testing.T) {
 	var got []string
 	read := func(maxTick ids.Tick) string {
 		got = nil
-		if err := h.ReadRecords(0, 1, maxTick, func(b *Batch) (bool, error) {
+		if err := h.ReadRecords(0, 1, maxTick, func(b *logformat.Batch) (bool, error) {
 			got = append(got, fmt.Sprintf("%d%s", b.BaseOffset, values(b)))
 			if b.Transactional && b.Tick != marker.Tick {
 				t.Errorf("the transaction's batch at %d has tick %d, its marker %d", b.BaseOffset, b.Tick, marker.Tick)
@@ -63,7 +65,7 @@ func TestCommittedReads(t *testing.T) {
 		waits bool
 	}{{0, "0ab 2c 3- 4d 5ef 7- 8-", true}, {3, "3- 4d 5ef 7- 8-", true}, {7, "7- 8-", true}, {9, "", true}, {10, "10h", false}} {
 		got = nil
-		waits, err := h.ReadStable(0, 1, r.from, 0, func(b *Batch, counts bool) (bool, error) {
+		waits, err := h.ReadStable(0, 1, r.from, 0, func(b *logformat.Batch, counts bool) (bool, error) {
 			v := "-"
 			if counts {
 				v = values(b)
@@ -88,14 +90,14 @@ func TestCompactionOfTransactions(t *testing.T) {
 	want := map[string]string{}
 	sequence := map[int64]int32{}
 	send := func(producer int64, k string, v int) {
-		c.mustRecords(0, 1, kafkaBody(producer, 0, sequence[producer], transactional, row(k, v)))
+		c.mustRecords(0, 1, batchtest.Kafka(producer, 0, sequence[producer], batchtest.Transactional, row(k, v)))
 		sequence[producer]++
 	}
-	c.must(0, 1, batchOf(0, 0, row("plain", 1)))
+	c.must(0, 1, batchtest.Native(0, 0, row("plain", 1)))
 	send(7, "first", 0)
 	for i := range 20 { // the record of the transaction wins, though the other one is behind it
 		send(8, fmt.Sprint("both", i), 1)
-		c.must(0, 1, batchOf(0, 0, row(fmt.Sprint("both", i), 2)))
+		c.must(0, 1, batchtest.Native(0, 0, row(fmt.Sprint("both", i), 2)))
 		c.mustRecords(0, 1, recordbatch.Marker(8, 0, true, 1, 5))
 		want[fmt.Sprint("both", i)] = "1" + filler
 	}
@@ -105,7 +107,7 @@ func TestCompactionOfTransactions(t *testing.T) {
 	want["plain"], want["first"] = "1"+filler, "0"+filler
 	n := c.nodes["n1"]
 	eventually(t, "the front is removed", func() bool {
-		c.must(0, 1, batchOf(0, 0, row("hot", 3)))
+		c.must(0, 1, batchtest.Native(0, 0, row("hot", 3)))
 		end, err := n.host.End(0, 1)
 		return err == nil && end.Start > 0
 	})
@@ -115,7 +117,7 @@ func TestCompactionOfTransactions(t *testing.T) {
 	c.mustRecords(0, 1, recordbatch.Marker(9, 0, true, 1, 5))
 	want["hot"], want["open"] = "3"+filler, "1"+filler
 	var rs []readRecord
-	if err := n.host.ReadRecords(0, 1, ^ids.Tick(0), func(b *Batch) (bool, error) {
+	if err := n.host.ReadRecords(0, 1, ^ids.Tick(0), func(b *logformat.Batch) (bool, error) {
 		values, err := valuesOf(b)
 		for _, v := range values {
 			rs = append(rs, readRecord{value: v})
@@ -141,12 +143,12 @@ func TestCompactionSkipsUncommittedRows(t *testing.T) {
 	}).startAll()
 	c.setStreams(tableLog)
 	n := c.nodes["n1"]
-	c.must(0, 1, batchOf(0, 0, `{"k":"cold","v":"old"}`, `{"k":"committed","v":"old"}`, `{"k":"aborted","v":"old"}`))
-	c.mustRecords(0, 1, kafkaBody(7, 0, 0, transactional, `{"k":"committed","v":"new"}`))
-	c.mustRecords(0, 1, kafkaBody(8, 0, 0, transactional, `{"k":"aborted","v":"new"}`))
+	c.must(0, 1, batchtest.Native(0, 0, `{"k":"cold","v":"old"}`, `{"k":"committed","v":"old"}`, `{"k":"aborted","v":"old"}`))
+	c.mustRecords(0, 1, batchtest.Kafka(7, 0, 0, batchtest.Transactional, `{"k":"committed","v":"new"}`))
+	c.mustRecords(0, 1, batchtest.Kafka(8, 0, 0, batchtest.Transactional, `{"k":"aborted","v":"new"}`))
 	writeUntil := func(what string, cond func() bool) {
 		eventually(t, what, func() bool {
-			c.must(0, 1, batchOf(0, 0, `{"k":"hot","v":"`+strings.Repeat("x", 200)+`"}`))
+			c.must(0, 1, batchtest.Native(0, 0, `{"k":"hot","v":"`+strings.Repeat("x", 200)+`"}`))
 			return cond()
 		})
 	}
@@ -158,7 +160,7 @@ func TestCompactionSkipsUncommittedRows(t *testing.T) {
 		eventually(t, "the log is read before its start moves", func() bool {
 			end, _ := n.host.End(0, 1)
 			consumed = nil
-			waits, err := n.host.ReadStable(0, 1, end.Start, 0, func(b *Batch, counts bool) (bool, error) {
+			waits, err := n.host.ReadStable(0, 1, end.Start, 0, func(b *logformat.Batch, counts bool) (bool, error) {
 				if !counts {
 					return true, nil
 				}
@@ -183,7 +185,7 @@ func TestCompactionSkipsUncommittedRows(t *testing.T) {
 }
 
 // valuesOf returns the values of a batch of either kind.
-func valuesOf(b *Batch) (out []string, err error) {
+func valuesOf(b *logformat.Batch) (out []string, err error) {
 	if b.Kafka {
 		it, err := recordbatch.Open(b.Payload, nil)
 		for err == nil && it.Next() {

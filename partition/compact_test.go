@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/internal/batchtest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -91,7 +92,7 @@ func testCompaction(t *testing.T, keep bool) {
 					}
 				}
 				for {
-					_, err := c.primary(0).append(0, 1, batchOf(uint64(w+1), seq, values...), 0)
+					_, err := c.primary(0).append(0, 1, batchtest.Native(uint64(w+1), seq, values...), 0)
 					if err == nil {
 						break
 					}
@@ -157,7 +158,7 @@ func TestCompactionLeavesRows(t *testing.T) {
 	seq := uint64(0)
 	put := func(value string) {
 		seq++
-		c.must(0, 1, batchOf(1, seq, value))
+		c.must(0, 1, batchtest.Native(1, seq, value))
 	}
 	for i := range 200 {
 		put(fmt.Sprintf(`{"k":"%d","v":"some text"}`, i))
@@ -199,7 +200,7 @@ func TestCompactionOpensEnvelopes(t *testing.T) {
 	n, seq := c.primary(0), uint64(0)
 	eventually(t, "the first record is removed", func() bool {
 		seq++
-		c.must(0, 1, batchOf(1, seq, `{"k":"hot","v":"`+strings.Repeat("x", 200)+`"}`))
+		c.must(0, 1, batchtest.Native(1, seq, `{"k":"hot","v":"`+strings.Repeat("x", 200)+`"}`))
 		end, err := n.host.End(0, 1)
 		return err == nil && end.Start > 0
 	})

@@ -8,28 +8,31 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
 
 func changed(err error) bool {
 	var f *fault.Error
-	return errors.As(err, &f) && f.Kind == fault.Conflict && f.GetReason() == ReasonChanged
+	return errors.As(err, &f) && f.Kind == fault.Conflict && f.GetReason() == replica.ReasonChanged
 }
 
 func TestConditionalAppend(t *testing.T) {
 	c := newCluster(t, 3, 1, patient).startAll()
-	first := c.must(0, 2, batchOf(0, 0, "a"))
+	first := c.must(0, 2, batchtest.Native(0, 0, "a"))
 	n := c.primary(0)
-	if _, err := n.request(AppendRequest{Stream: 2, Batch: batchOf(0, 0, "b"), UnchangedSince: first.Tick - 1}); !changed(err) {
+	if _, err := n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(0, 0, "b"), UnchangedSince: first.Tick - 1}); !changed(err) {
 		t.Fatalf("a record above the tick: %v", err)
 	}
 	// Records of another stream don't matter, and a stream without records hasn't changed.
-	if _, err := n.request(AppendRequest{Stream: 1, Batch: batchOf(0, 0, "c"), UnchangedSince: 1}); err != nil {
+	if _, err := n.request(AppendRequest{Stream: 1, Batch: batchtest.Native(0, 0, "c"), UnchangedSince: 1}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the tick closes", func() bool { closed, ok := n.host.Closed(0); return ok && closed >= first.Tick })
-	if _, err := n.request(AppendRequest{Stream: 2, Batch: batchOf(0, 0, "d"), UnchangedSince: first.Tick}); err != nil {
+	if _, err := n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(0, 0, "d"), UnchangedSince: first.Tick}); err != nil {
 		t.Fatal(err)
 	}
 	// A repeat of a conditional batch gets the first answer although the log has changed since.
@@ -40,11 +43,11 @@ func TestConditionalAppend(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "all is closed", func() bool { closed, _ = n.host.Closed(0); return closed >= end.LastTick })
-	res, err := n.request(AppendRequest{Stream: 2, Batch: batchOf(9, 1, "e"), UnchangedSince: closed})
+	res, err := n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(9, 1, "e"), UnchangedSince: closed})
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := n.request(AppendRequest{Stream: 2, Batch: batchOf(9, 1, "e"), UnchangedSince: closed})
+	again, err := n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(9, 1, "e"), UnchangedSince: closed})
 	if err != nil || !again.Duplicate || again.BaseOffset != res.BaseOffset {
 		t.Fatalf("a repeat: %+v, %v; first %+v", again, err, res)
 	}
@@ -53,7 +56,7 @@ func TestConditionalAppend(t *testing.T) {
 // TestConditionalAppendsExclude lets many raise one number, each on the condition that nobody else did meanwhile.
 func TestConditionalAppendsExclude(t *testing.T) {
 	c := newCluster(t, 3, 1, patient).startAll()
-	c.must(0, 2, batchOf(0, 0, "0"))
+	c.must(0, 2, batchtest.Native(0, 0, "0"))
 	n := c.primary(0)
 	const writers, each = 4, 10
 	var wg sync.WaitGroup
@@ -66,7 +69,7 @@ func TestConditionalAppendsExclude(t *testing.T) {
 				if !ok {
 					continue
 				}
-				_, err := n.request(AppendRequest{Stream: 2, Batch: batchOf(0, 0, "x"), UnchangedSince: since})
+				_, err := n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(0, 0, "x"), UnchangedSince: since})
 				switch {
 				case err == nil:
 					mu.Lock()
@@ -91,9 +94,9 @@ func TestConditionalAppendsExclude(t *testing.T) {
 // TestGeneratedAppend appends batches that hold no records but their number, each where the log ends.
 func TestGeneratedAppend(t *testing.T) {
 	c := newCluster(t, 3, 1, patient).startAll()
-	c.must(0, 1, batchOf(0, 0, "a")) // the partition is open
+	c.must(0, 1, batchtest.Native(0, 0, "a")) // the partition is open
 	n := c.primary(0)
-	give := func(base ids.Offset, count uint32) (AppendResult, error) {
+	give := func(base ids.Offset, count uint32) (replica.AppendResult, error) {
 		payload := formats.GeneratedPayload(count)
 		return n.request(AppendRequest{Stream: 2, Generated: true, Base: base, Batch: &millracev1.Batch{
 			Count: count, UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
@@ -114,7 +117,7 @@ func TestGeneratedAppend(t *testing.T) {
 		t.Fatalf("the second batch: %+v, %v", res, err)
 	}
 	var counts []int
-	err := n.host.Read(0, 2, 0, 0, func(b *Batch) (bool, error) {
+	err := n.host.Read(0, 2, 0, 0, func(b *logformat.Batch) (bool, error) {
 		raw, err := b.Raw(nil)
 		if err != nil {
 			return false, err

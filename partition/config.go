@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/tiering"
 )
 
 // Config is the settings of a Host.
@@ -91,7 +92,7 @@ type Config struct {
 	// CacheBytes bounds the recent batches that are kept in memory for readers, in bytes. 0: none.
 	CacheBytes int64
 
-	Tiering TieringConfig
+	Tiering tiering.Config
 }
 
 // DefaultConfig returns the defaults; Node and Coordinator must be set.
@@ -116,7 +117,7 @@ func DefaultConfig() Config {
 		ProducerRetention: 7 * 24 * time.Hour,
 		ProducerCache:     4096,
 		CacheBytes:        64 << 20,
-		Tiering:           defaultTiering(),
+		Tiering:           tiering.DefaultConfig(),
 	}
 }
 
@@ -169,7 +170,7 @@ func (c *Config) Validate() error {
 	case c.CacheBytes < 0:
 		return bad("CacheBytes", "0 or more")
 	}
-	return c.Tiering.validate()
+	return c.Tiering.Validate()
 }
 
 // Peers gives connections to other members. Calls may run at once; the connections are shared and not closed here.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -23,7 +24,7 @@ func TestCopiesThroughBrokenStreams(t *testing.T) {
 	value := strings.Repeat("x", 4000)
 	for p := range ids.PartitionID(partitions) {
 		for i := range 20 {
-			c.must(p, 1, batchOf(4, uint64(i+1), fmt.Sprint(i, value)))
+			c.must(p, 1, batchtest.Native(4, uint64(i+1), fmt.Sprint(i, value)))
 		}
 	}
 	c.stop("n1") // afterwards its log is no longer in memory, and has to be read
@@ -46,21 +47,4 @@ func TestCopiesThroughBrokenStreams(t *testing.T) {
 		}
 		return true
 	})
-}
-
-// TestCopyOfRemovedBatches: a copy gets an entry for each batch that retention has removed from one stream while another still has older ones. Their log
-// is deleted once, not once for each.
-func TestCopyOfRemovedBatches(t *testing.T) {
-	r := &replica{cat: &catalog{}, streams: map[ids.StreamID]*streamLog{}}
-	ranges := 0
-	for i := range 100 {
-		for _, m := range r.noteEntry(&entry{header: header{stream: 1, base: ids.Offset(i), count: 1, lsn: LSN(i + 1)}, gone: i >= 3}) {
-			if m.hi != nil {
-				ranges++
-			}
-		}
-	}
-	if st := r.streams[1]; ranges != 2 || st.start != 100 {
-		t.Errorf("%d ranges are deleted, and the log starts at %d; want those of batches and of transactions, and 100", ranges, st.start)
-	}
 }

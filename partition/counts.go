@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 // Taken is what came into a stream in the partitions whose primary is here, since the process began: each acknowledged batch once,
@@ -22,8 +23,8 @@ type Log struct {
 type taken struct{ records, bytes atomic.Uint64 }
 
 // counted is done with the batch counted, if it was taken.
-func (c *counts) counted(log Log, bytes int, done func(AppendResult, error)) func(AppendResult, error) {
-	return func(res AppendResult, err error) {
+func (c *counts) counted(log Log, bytes int, done func(replica.AppendResult, error)) func(replica.AppendResult, error) {
+	return func(res replica.AppendResult, err error) {
 		if err == nil && !res.Duplicate {
 			t, ok := c.taken.Load(log)
 			if !ok {
@@ -37,9 +38,9 @@ func (c *counts) counted(log Log, bytes int, done func(AppendResult, error)) fun
 }
 
 // forget drops the counts of streams that are gone.
-func (c *counts) forget(cat *catalog) {
+func (c *counts) forget(cat *replica.Catalog) {
 	c.taken.Range(func(id, _ any) bool {
-		if cat.dropped(id.(Log).Stream) {
+		if cat.Dropped(id.(Log).Stream) {
 			c.taken.Delete(id)
 		}
 		return true

@@ -1,15 +1,12 @@
-// Package partition keeps the replicas of one node: for each partition a log of batches, replicated from its primary to
-// the others before anything is acknowledged, and cut into ticks.
+// Package partition runs the replicas of one node. Each partition has a log of batches, which its primary replicates before it acknowledges them,
+// and divides into ticks.
 //
-// The promise: a batch for which Append reported success is on the disk of every in-sync replica of its epoch, has
-// its offset for good, is returned by every later read, and is there exactly once however often its producer sent it.
-// What a closed tick holds never changes.
+// A batch for which Append has reported success is on the disk of every in-sync replica of its epoch. It keeps its offset, is returned by every
+// later read, and is stored exactly once however often its producer sent it. The contents of a closed tick never change.
 //
-// The decisions are made by a state machine per replica (replica) that does no I/O, has no clock and no goroutine:
-// events go in, effects come out. Host drives all of them with one log writer (a group commit for all partitions),
-// one gRPC stream to each peer, and a clock; an idle partition costs nothing but its share of a loop over the ticks.
-// DESIGN.md has the protocol, its invariants and the layout on disk.
+// Package replica makes the decisions. Host drives its state machines with one log writer (a group commit for all partitions), one gRPC stream
+// to each peer, and a clock. It also serves reads and backups, applies retention, and runs packages tiering and compaction. An idle partition
+// costs only its share of a loop over the ticks. DESIGN.md has the protocol, its invariants and the layout on disk.
 //
-// It must never acknowledge before every in-sync replica has the batch on disk, cut off what is committed, show what
-// isn't, or look into a payload.
+// The package must never acknowledge a batch before every in-sync replica has it on disk, truncate committed batches, or return uncommitted ones.
 package partition

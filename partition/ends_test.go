@@ -7,6 +7,9 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -19,10 +22,10 @@ func TestEndsOfProducers(t *testing.T) {
 	c.state.Streams[ends-1].Internal, c.state.Streams[ends-1].Stream.Name = true, internaltable.Ends
 	c.startAll()
 	for _, log := range []ids.StreamID{stream, table} {
-		c.mustRecords(0, log, kafkaBody(7, 0, 0, transactional, "a"))
+		c.mustRecords(0, log, batchtest.Kafka(7, 0, 0, batchtest.Transactional, "a"))
 	}
 	change := func(id uint64) error {
-		_, err := c.primary(0).request(AppendRequest{Stream: table, Batch: batchOf(0, 0, "b"), Transaction: id, Prepares: true, Keys: []uint64{1}})
+		_, err := c.primary(0).request(AppendRequest{Stream: table, Batch: batchtest.Native(0, 0, "b"), Transaction: id, Prepares: true, Keys: []uint64{1}})
 		return err
 	}
 	end := func(e TransactionEnd) error {
@@ -35,7 +38,7 @@ func TestEndsOfProducers(t *testing.T) {
 	}
 	prepared := make(chan outcomeOf, 1)
 	go func() {
-		res, err := c.primary(0).request(AppendRequest{Stream: ends, Batch: batchOf(0, 0, "-"), Transaction: 20, Prepares: true, Ends: []ids.StreamID{stream, table}})
+		res, err := c.primary(0).request(AppendRequest{Stream: ends, Batch: batchtest.Native(0, 0, "-"), Transaction: 20, Prepares: true, Ends: []ids.StreamID{stream, table}})
 		prepared <- outcomeOf{res, err}
 	}()
 	eventually(t, "another transaction gives way", func() bool {
@@ -67,7 +70,7 @@ func TestEndsOfProducers(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the new primary takes appends", func() bool {
-		_, err := c.primary(0).request(AppendRequest{Stream: stream, Batch: batchOf(0, 0, "c")})
+		_, err := c.primary(0).request(AppendRequest{Stream: stream, Batch: batchtest.Native(0, 0, "c")})
 		return err == nil
 	})
 	if err := change(17); fault.KindOf(err) != fault.Exhausted {
@@ -78,7 +81,7 @@ func TestEndsOfProducers(t *testing.T) {
 		marker, told := recordbatch.Marker(7, 0, true, 1, 1000), make(chan error, 2)
 		e := TransactionEnd{ID: 20, Tick: tick}
 		for _, log := range []ids.StreamID{stream, table} {
-			e.Markers = append(e.Markers, Marker{Stream: log, Body: marker, CRC: recordbatch.Checksum(marker), Done: func(_ AppendResult, err error) { told <- err }})
+			e.Markers = append(e.Markers, Marker{Stream: log, Body: marker, CRC: recordbatch.Checksum(marker), Done: func(_ replica.AppendResult, err error) { told <- err }})
 		}
 		if err := end(e); err != nil {
 			t.Fatal(err)
@@ -91,7 +94,7 @@ func TestEndsOfProducers(t *testing.T) {
 	}
 	for _, log := range []ids.StreamID{stream, table} {
 		var at ids.Tick
-		err := c.primary(0).host.Read(0, log, 0, 0, func(b *Batch) (bool, error) {
+		err := c.primary(0).host.Read(0, log, 0, 0, func(b *logformat.Batch) (bool, error) {
 			if b.Kafka && b.Committed && b.First < b.BaseOffset {
 				at = b.Tick
 			}

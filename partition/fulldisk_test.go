@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -56,7 +57,7 @@ func TestFullDisks(t *testing.T) {
 			for range 8 {
 				wg.Go(func() {
 					for end := time.Now().Add(60 * time.Second); time.Now().Before(end); {
-						_, err := n.append(0, 1, batchOf(0, 0, value), 0)
+						_, err := n.append(0, 1, batchtest.Native(0, 0, value), 0)
 						if err == nil {
 							acked.Add(1)
 						} else if fault.ReasonOf(err) == storage.ReasonDiskFull {
@@ -76,18 +77,18 @@ func TestFullDisks(t *testing.T) {
 			}
 			now := ids.Tick(time.Now().UnixMicro())
 			eventually(t, "a tick that closes", func() bool { k, ok := n.host.Closed(0); return ok && k >= now })
-			eventually(t, "that people can hear of it", func() bool { _, err := n.append(0, 2, batchOf(0, 0, "a disk is full"), 0); return err == nil })
+			eventually(t, "that people can hear of it", func() bool { _, err := n.append(0, 2, batchtest.Native(0, 0, "a disk is full"), 0); return err == nil })
 			eventually(t, "that transactions end", func() bool {
-				_, err := n.request(AppendRequest{Partition: 0, Stream: 3, Batch: batchOf(0, 0, "committed"), Urgent: true})
+				_, err := n.request(AppendRequest{Partition: 0, Stream: 3, Batch: batchtest.Native(0, 0, "committed"), Urgent: true})
 				return err == nil
 			})
-			if _, err := n.append(0, 1, batchOf(0, 0, "small"), 0); fault.ReasonOf(err) != storage.ReasonDiskFull {
+			if _, err := n.append(0, 1, batchtest.Native(0, 0, "small"), 0); fault.ReasonOf(err) != storage.ReasonDiskFull {
 				t.Errorf("another small append: %v", err)
 			}
 			for id := range tc.left {
 				free[id].Store(plenty)
 			}
-			c.must(0, 1, batchOf(0, 0, "again"))
+			c.must(0, 1, batchtest.Native(0, 0, "again"))
 			records, err := n.readAll(0, 1, 0)
 			if err != nil || int64(len(records)) < acked.Load()+1 {
 				t.Errorf("%d records are there, %d were acknowledged: %v", len(records), acked.Load()+1, err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +11,10 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
+	"github.com/millrace/millrace/partition/compaction"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -22,7 +25,7 @@ import (
 // (Configure, Tick) must be called one after the other.
 type Host struct {
 	cfg   Config
-	opt   options
+	opt   replica.Options
 	store *storage.Store
 	peers Peers
 	log   *slog.Logger
@@ -52,29 +55,22 @@ type Host struct {
 
 	confMu    sync.Mutex
 	state     *internalv1.ClusterState // the last given to Configure
-	cat       *catalog
+	cat       *replica.Catalog
 	primaries []*hosted
 	early     []earlyTick
 
-	archiver  archiver
-	blocks    *blockCache
-	damage    damageList
-	uploading sync.Map // the names of the segments that are being uploaded
+	tier      *tiering.Tier
+	compactor *compaction.Compactor
 	cuts      openCuts
-
-	adoptions chan struct{} // wakes adoptRows
 
 	counts counts
 }
 
 type counts struct {
-	appends, appendBytes, groups, pending      atomic.Int64
-	compacted, copiedRecords, compactedBytes   atomic.Int64
-	segmentsUploaded, bytesUploaded            atomic.Int64
-	blocksFetched, bytesFetched, archiveErrors atomic.Int64
-	commitNanos                                atomic.Int64 // moving average
-	taken                                      sync.Map     // ids.StreamID to *taken
-	refusals                                   fault.Counts
+	appends, appendBytes, groups, pending atomic.Int64
+	commitNanos                           atomic.Int64 // moving average
+	taken                                 sync.Map     // ids.StreamID to *taken
+	refusals                              fault.Counts
 }
 
 // earlyTick is a tick that waits for the Raft index that it was issued at.
@@ -88,9 +84,10 @@ const maxEarlyTicks = 1024
 
 // hosted is a replica with its lock, and what the host keeps with it. Lock order: confMu, hosted.mu, everything else.
 type hosted struct {
+	host *Host
+
 	mu        sync.Mutex
-	r         *replica
-	gone      bool     // removed: events do nothing
+	r         *replica.Replica
 	inbound   *inbound // where the primary's messages come from
 	ackQueued bool
 	watched   bool
@@ -98,9 +95,7 @@ type hosted struct {
 	queued    [2]int // writes in the log writer's queues; guarded by it
 	used      int64  // guarded by the budget
 
-	retention  map[ids.StreamID]retained    // only for the retention loop
-	compaction map[ids.StreamID]*compaction // only for the compaction loop
-	cleaned    map[ids.StreamID]*cleaned    // as well
+	retention map[ids.StreamID]retained // only for the retention loop
 }
 
 // NewHost returns a host with the replicas that the log store holds. They do nothing before Configure.
@@ -113,11 +108,11 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	h := &Host{cfg: cfg, store: store, peers: peers, log: log, start: time.Now(), cat: &catalog{}}
+	h := &Host{cfg: cfg, store: store, peers: peers, log: log, start: time.Now(), cat: &replica.Catalog{}}
 	h.clock.began = h.start
-	h.opt = options{
-		holdWait: cfg.HoldWait, ackTimeout: cfg.AckTimeout, startGrace: cfg.StartGrace, commitTimeout: cfg.CommitTimeout,
-		minInSync: cfg.MinInSync, copyWindow: cfg.CopyWindow,
+	h.opt = replica.Options{
+		HoldWait: cfg.HoldWait, AckTimeout: cfg.AckTimeout, StartGrace: cfg.StartGrace, CommitTimeout: cfg.CommitTimeout,
+		MinInSync: cfg.MinInSync, CopyWindow: cfg.CopyWindow,
 	}
 	h.stopCtx, h.stop = context.WithCancel(context.Background())
 	h.flight = budget{limit: cfg.InFlightBytes, partitionLimit: cfg.PartitionBytes}
@@ -127,10 +122,9 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	h.closed.notify = make(chan struct{}, 1)
 	h.caller.notify = make(chan struct{}, 1)
 	h.watch.init()
-	h.archiver.h, h.archiver.notify = h, make(chan struct{}, 1)
-	h.blocks = newBlockCache(h, cfg.Tiering.CacheBytes)
+	h.tier = tiering.New(h.stopCtx, cfg.Tiering, driver{h}, tieringHost{h}, store, log)
+	h.compactor = h.newCompactor()
 	h.trims.notify = make(chan struct{}, 1)
-	h.adoptions = make(chan struct{}, 1)
 	h.links.byNode, h.links.closed = map[ids.NodeID]*link{}, map[ids.NodeID]*link{}
 	slots := []*hosted{}
 	h.slots.Store(&slots)
@@ -139,6 +133,9 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	}
 	return h, h.recover()
 }
+
+// metaKeyBoot names the stored count of process starts.
+const metaKeyBoot = "partition boot"
 
 // countBoot numbers this process: entries that an earlier one appended in the same epoch and lost are told from ours by
 // it.
@@ -188,17 +185,17 @@ func (h *Host) all(fn func(*hosted)) {
 
 // outcome is what is left to do after an event, without the replica's lock.
 type outcome struct {
-	done    []completion
+	done    []replica.Completion
 	watched []func()
 	tick    bool
 	closed  bool // a tick has closed
 }
 
 // event runs fn on a replica and carries out its effects; what has to wait for the lock to be free goes to out.
-func (h *Host) event(hd *hosted, out *outcome, fn func(*replica)) {
+func (h *Host) event(hd *hosted, out *outcome, fn func(*replica.Replica)) {
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	if hd.gone {
+	if hd.r.Removed() {
 		return
 	}
 	fn(hd.r)
@@ -206,7 +203,7 @@ func (h *Host) event(hd *hosted, out *outcome, fn func(*replica)) {
 }
 
 // do is event with the rest done at once.
-func (h *Host) do(hd *hosted, fn func(*replica)) {
+func (h *Host) do(hd *hosted, fn func(*replica.Replica)) {
 	var out outcome
 	h.event(hd, &out, fn)
 	h.finish(&out)
@@ -214,76 +211,72 @@ func (h *Host) do(hd *hosted, fn func(*replica)) {
 
 // settle carries out the effects of an event. hd.mu is held.
 func (h *Host) settle(hd *hosted, out *outcome) {
-	r, fx := hd.r, &hd.r.fx
-	if len(fx.writes) > 0 {
-		h.writer.enqueue(hd, fx.writes, r.role == RoleLearner && hd.inbound != nil && hd.inbound.bulk)
-		clear(fx.writes)
-		fx.writes = fx.writes[:0]
+	r, fx := hd.r, hd.r.Effects()
+	if len(fx.Writes) > 0 {
+		h.writer.enqueue(hd, fx.Writes, r.Role() == replica.RoleLearner && hd.inbound != nil && hd.inbound.bulk)
+		clear(fx.Writes)
+		fx.Writes = fx.Writes[:0]
 	}
-	for _, p := range fx.wake {
+	for _, p := range fx.Send {
 		h.links.wake(hd, p)
 	}
-	for _, p := range fx.copies {
+	for _, p := range fx.Copy {
 		h.links.wakeCopy(hd, p)
 	}
-	fx.wake, fx.copies = fx.wake[:0], fx.copies[:0]
-	if len(fx.replies) > 0 || fx.ack {
-		hd.answer(fx.replies, fx.ack)
-		clear(fx.replies)
-		fx.replies, fx.ack = fx.replies[:0], false
+	fx.Send, fx.Copy = fx.Send[:0], fx.Copy[:0]
+	if len(fx.Replies) > 0 || fx.Ack {
+		hd.answer(fx.Replies, fx.Ack)
+		clear(fx.Replies)
+		fx.Replies, fx.Ack = fx.Replies[:0], false
 	}
-	if len(fx.starts) > 0 {
-		h.trims.push(hd, fx.starts)
-		fx.starts = fx.starts[:0]
+	if len(fx.Starts) > 0 {
+		h.trims.push(hd, fx.Starts)
+		fx.Starts = fx.Starts[:0]
 	}
-	if len(fx.closings) > 0 {
-		h.closed.push(fx.closings)
+	if len(fx.Closings) > 0 {
+		h.closed.push(fx.Closings)
 		out.closed = true
-		clear(fx.closings)
-		fx.closings = fx.closings[:0]
+		clear(fx.Closings)
+		fx.Closings = fx.Closings[:0]
 	}
-	for _, c := range fx.calls {
+	for _, c := range fx.Calls {
 		h.caller.push(hd, c)
 	}
-	for _, id := range fx.asks {
+	for _, id := range fx.Unresolved {
 		if h.cfg.Unresolved != nil {
-			h.cfg.Unresolved(r.id, id)
+			h.cfg.Unresolved(r.ID(), id)
 		}
 	}
-	fx.asks = fx.asks[:0]
-	fx.calls = fx.calls[:0]
+	fx.Unresolved = fx.Unresolved[:0]
+	fx.Calls = fx.Calls[:0]
 	// Answers run their callers' code: finish calls them without mu.
-	out.done = append(out.done, fx.done...)
-	clear(fx.done)
-	fx.done = fx.done[:0]
-	for _, w := range fx.watched {
-		w.due = false
-		out.watched = append(out.watched, w.fn)
+	out.done = append(out.done, fx.Done...)
+	clear(fx.Done)
+	fx.Done = fx.Done[:0]
+	out.watched = fx.TakeCallbacks(out.watched)
+	if fx.Freed != 0 {
+		h.flight.release(hd, fx.Freed)
+		fx.Freed = 0
 	}
-	fx.watched = fx.watched[:0]
-	if fx.freed != 0 {
-		h.flight.release(hd, fx.freed)
-		fx.freed = 0
-	}
-	out.tick, fx.tick = out.tick || fx.tick, false
-	if r.hard.held != hd.held {
-		hd.held = r.hard.held
+	out.tick, fx.WantTick = out.tick || fx.WantTick, false
+	if r.Held() != hd.held {
+		hd.held = r.Held()
 		h.noteHeld(r)
 	}
-	if !hd.watched && r.needsTime() {
+	if !hd.watched && r.NeedsTime() {
 		hd.watched = true
 		h.watch.add(hd)
 	}
 }
 
 // noteHeld tells of a replica that stops, or goes on, for an operator's sake.
-func (h *Host) noteHeld(r *replica) {
-	if r.hard.held {
+func (h *Host) noteHeld(r *replica.Replica) {
+	if r.Held() {
 		h.log.Error("a replica has acknowledged batches that are missing from its primary's log; it keeps them and stops "+
-			"replicating until an operator runs millrace cluster recover", "partition", r.id, "committed", r.commit, "error", r.cause)
+			"replicating until an operator runs millrace cluster recover", "partition", r.ID(), "committed", r.Commit(), "error", r.Status().Err)
 		return
 	}
-	h.log.Warn("a held replica resumed after an operator ran recovery", "partition", r.id, "epoch", r.epoch())
+	h.log.Warn("a held replica resumed after an operator ran recovery", "partition", r.ID(), "epoch", r.Epoch())
 }
 
 // finish does what an event left: it answers producers and asks for a tick.
@@ -296,12 +289,12 @@ func (h *Host) finish(out *outcome) {
 		now := h.now()
 		for _, c := range out.done {
 			h.counts.pending.Add(-1)
-			if c.err != nil {
-				h.counts.refusals.Add(c.err)
-			} else if c.at != 0 {
-				h.noteCommit(now - c.at)
+			if c.Err != nil {
+				h.counts.refusals.Add(c.Err)
+			} else if c.At != 0 {
+				h.noteCommit(now - c.At)
 			}
-			c.done(c.result, c.err)
+			c.Done(c.Result, c.Err)
 		}
 		clear(out.done)
 		out.done = out.done[:0]
@@ -335,8 +328,8 @@ func (h *Host) noteCommit(d time.Duration) {
 // nearly full (DISK_FULL), or for good when it is full; NotFound UNKNOWN_STREAM; Conflict OUT_OF_SEQUENCE, UNKNOWN_PRODUCER or DUPLICATE_SEQUENCE; Invalid,
 // TooLarge, Corrupted for the batch itself; the store's, when the disk fails. With reason OUTCOME_UNKNOWN, and with an
 // error of the store, the batch may be appended or not; sent again with its sequence number it is there once.
-func (h *Host) Append(req AppendRequest, done func(AppendResult, error)) {
-	h.take(req.Partition, patience{most: h.cfg.AppendWait}, done, func() (*appendReq, error) {
+func (h *Host) Append(req AppendRequest, done func(replica.AppendResult, error)) {
+	h.take(req.Partition, patience{most: h.cfg.AppendWait}, done, func() (*replica.Request, error) {
 		b := req.Batch
 		if err := checkBatch(&req, h.cfg.MaxBatchBytes); err != nil {
 			return nil, err
@@ -344,37 +337,37 @@ func (h *Host) Append(req AppendRequest, done func(AppendResult, error)) {
 		if req.Claims != nil && req.Transaction == 0 {
 			return nil, fault.New(fault.Invalid, "conflict checks require a transaction")
 		}
-		q := &appendReq{
-			header: header{
-				stream: req.Stream, base: req.Base, count: b.Count, producer: b.ProducerId, sequence: b.Sequence, compression: b.Compression,
-				uncompressed: b.UncompressedBytes, payloadLen: uint32(len(b.Payload)), payloadCRC: b.Crc32C,
+		q := &replica.Request{
+			Header: logformat.Header{
+				Stream: req.Stream, Base: req.Base, Count: b.Count, Producer: b.ProducerId, Sequence: b.Sequence, Compression: b.Compression,
+				Uncompressed: b.UncompressedBytes, PayloadLen: uint32(len(b.Payload)), PayloadCRC: b.Crc32C,
 			},
-			payload: b.Payload, unpacked: int64(b.UncompressedBytes), schema: b.Schema, seen: req.SeenTick, since: req.UnchangedSince, made: req.Generated,
-			keys: req.Keys, claims: req.Claims, ends: req.Ends, prepares: req.Prepares, urgent: req.Urgent, width: b.Width,
-			done: h.counts.counted(Log{req.Partition, req.Stream}, len(b.Payload), done),
+			Payload: b.Payload, RecordBytes: int64(b.UncompressedBytes), WriterSchema: b.Schema, SeenTick: req.SeenTick, UnchangedSince: req.UnchangedSince, FixedBase: req.Generated,
+			Keys: req.Keys, Claims: req.Claims, Ends: req.Ends, Prepares: req.Prepares, Urgent: req.Urgent, Width: b.Width,
+			Done: h.counts.counted(Log{req.Partition, req.Stream}, len(b.Payload), done),
 		}
 		if req.Kafka {
-			if err := q.useRecordBatch(req.Transaction); err != nil {
+			if err := q.UseRecordBatch(req.Transaction); err != nil {
 				return nil, err
 			}
 		}
 		if req.Transaction != 0 {
-			q.producer, q.sequence, q.flags = req.Transaction&^kafkaProducer, 0, flagTransactional
+			q.Producer, q.Sequence, q.Flags = req.Transaction&^logformat.KafkaProducerBit, 0, logformat.FlagTransactional
 		}
-		if IsBulk(req.Transaction) {
-			q.locks, q.ends = req.Ends, nil
+		if logformat.IsBulk(req.Transaction) {
+			q.Locks, q.Ends = req.Ends, nil
 		}
 		return q, nil
 	})
 }
 
 // take gives an append to its replica. check says what it is, once it is worth looking at; wait is how long it may wait for room.
-func (h *Host) take(p ids.PartitionID, wait patience, done func(AppendResult, error), check func() (*appendReq, error)) {
+func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendResult, error), check func() (*replica.Request, error)) {
 	h.counts.pending.Add(1)
 	refuse := func(err error) {
 		h.counts.pending.Add(-1)
 		h.counts.refusals.Add(err)
-		done(AppendResult{}, err)
+		done(replica.AppendResult{}, err)
 	}
 	hd := h.slot(p)
 	if hd == nil {
@@ -390,65 +383,65 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(AppendResult, er
 		refuse(err)
 		return
 	}
-	size := int64(len(q.payload))
+	size := int64(len(q.Payload))
 	if err = h.store.Room(); err == nil {
 		err = h.roomOfOthers(hd)
 	}
-	if err != nil && (q.urgent || size <= vitalBytes && h.cfg.Vital != nil && h.cfg.Vital(q.stream)) {
+	if err != nil && (q.Urgent || size <= vitalBytes && h.cfg.Vital != nil && h.cfg.Vital(q.Stream)) {
 		err = nil // the store refuses what really has no room
 	}
 	switch {
 	case err != nil:
-	case q.urgent:
+	case q.Urgent:
 		h.flight.force(hd, size)
 	default:
 		err = h.awaitRoom(hd, q, wait)
 	}
-	q.wall = h.clock.stamp(h.cfg.Now().UnixMicro())
+	q.ArrivalMicros = h.clock.stamp(h.cfg.Now().UnixMicro())
 	if err != nil {
 		hd.mu.Lock()
-		hd.r.miss(q.stream, &q.header, q.wall)
+		hd.r.NoteRejected(q.Stream, &q.Header, q.ArrivalMicros)
 		hd.mu.Unlock()
 		refuse(err)
 		return
 	}
 	var out outcome
 	hd.mu.Lock()
-	if hd.gone || h.stopped.Load() { // while it waited for room
+	if hd.r.Removed() || h.stopped.Load() { // while it waited for room
 		hd.mu.Unlock()
 		h.flight.release(hd, size)
 		refuse(fault.New(fault.NotPrimary, "partition %d is not on this node any more; retry", p))
 		return
 	}
 	h.counts.appends.Add(1)
-	if total := h.counts.appendBytes.Add(q.unpacked); total/muchBytes != (total-q.unpacked)/muchBytes && h.cfg.MuchAppended != nil {
+	if total := h.counts.appendBytes.Add(q.RecordBytes); total/muchBytes != (total-q.RecordBytes)/muchBytes && h.cfg.MuchAppended != nil {
 		h.cfg.MuchAppended()
 	}
-	hd.r.append(h.now(), q)
+	hd.r.Append(h.now(), q)
 	h.settle(hd, &out)
 	hd.mu.Unlock()
 	h.finish(&out)
 }
 
 // awaitRoom waits until an append has room in a tick, and among the bytes in flight.
-func (h *Host) awaitRoom(hd *hosted, q *appendReq, wait patience) error {
+func (h *Host) awaitRoom(hd *hosted, q *replica.Request, wait patience) error {
 	if h.fillsTick(hd, q) {
-		if err := h.inTick.acquire(h.stopCtx, q.unpacked, wait); err != nil {
+		if err := h.inTick.acquire(h.stopCtx, q.RecordBytes, wait); err != nil {
 			return err
 		}
 	}
-	return h.flight.acquire(h.stopCtx, hd, int64(len(q.payload)), wait)
+	return h.flight.acquire(h.stopCtx, hd, int64(len(q.Payload)), wait)
 }
 
 // fillsTick tells whether an append counts against Config.TickBytes. Not those of transactions, which views get with the marker whenever they came; nor those that will
 // be refused: during a failover clients send them again and again.
-func (h *Host) fillsTick(hd *hosted, q *appendReq) bool {
-	if q.flags != 0 || h.cfg.Viewed == nil || !h.cfg.Viewed(q.stream) {
+func (h *Host) fillsTick(hd *hosted, q *replica.Request) bool {
+	if q.Flags != 0 || h.cfg.Viewed == nil || !h.cfg.Viewed(q.Stream) {
 		return false
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return hd.r.refusal() == nil
+	return hd.r.Refusal() == nil
 }
 
 // vitalBytes bounds the batches of Config.Vital.
@@ -462,16 +455,16 @@ func (h *Host) roomOfOthers(hd *hosted) error {
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
 	var short []string
-	for _, p := range hd.r.primary.peers {
-		if k := h.links.get(p.node); p.inSync && k != nil && k.short.Load() {
-			short = append(short, string(p.node))
+	for _, p := range hd.r.Peers() {
+		if k := h.links.get(p.Node()); p.InSync() && k != nil && k.short.Load() {
+			short = append(short, string(p.Node()))
 		}
 	}
-	if len(short) == 0 || len(hd.r.cfg.InSync)-len(short) >= hd.r.minInSync() {
+	if len(short) == 0 || len(hd.r.Config().InSync)-len(short) >= hd.r.MinInSync() {
 		return nil
 	}
 	return fault.New(fault.Exhausted, "partition %d: the disks of required replicas are nearly full (millrace cluster status lists the nodes); free "+
-		"disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); appends resume automatically", hd.r.id).WithReason(storage.ReasonDiskFull).WithRetryAfter(time.Second)
+		"disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); appends resume automatically", hd.r.ID()).WithReason(storage.ReasonDiskFull).WithRetryAfter(time.Second)
 }
 
 // checkBatch refuses what can't be stored.
@@ -530,7 +523,7 @@ func (h *Host) written(group []groupEnd) {
 	h.counts.groups.Add(1)
 	now := h.now()
 	for _, g := range group {
-		h.event(g.hd, &out, func(r *replica) { r.written(now, g.op) })
+		h.event(g.hd, &out, func(r *replica.Replica) { r.Written(now, g.op) })
 		h.finish(&out)
 	}
 }
@@ -556,7 +549,7 @@ func (h *Host) writesBroken(err error) {
 // abort refuses all appends that wait.
 func (h *Host) abort(err error) {
 	h.all(func(hd *hosted) {
-		h.do(hd, func(r *replica) { r.abort(err) })
+		h.do(hd, func(r *replica.Replica) { r.Abort(err) })
 	})
 }
 
@@ -570,12 +563,8 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.caller.run(ctx, h) })
 	wg.Go(func() { h.watch.run(ctx, h) })
 	wg.Go(func() { h.retain(ctx) })
-	wg.Go(func() { h.compact(ctx) })
-	wg.Go(func() { h.adoptRows(ctx) })
-	if h.cfg.Tiering.Store != nil {
-		wg.Go(func() { h.archiver.run(ctx) })
-		wg.Go(func() { h.watchDamage(ctx) })
-	}
+	wg.Go(func() { h.compactor.Run(ctx) })
+	wg.Go(func() { h.tier.Run(ctx) })
 	h.links.run(ctx, h)
 	<-ctx.Done()
 	h.servingMu.Lock()
@@ -585,7 +574,7 @@ func (h *Host) Run(ctx context.Context) error {
 	h.links.wait()
 	wg.Wait()
 	h.serving.Wait()
-	h.blocks.close()
+	h.tier.Close()
 	h.abort(fault.New(fault.Unavailable, "this node is stopping, and it is unknown whether the batch was appended; retry on another node").
 		WithReason("OUTCOME_UNKNOWN"))
 	return nil
@@ -619,8 +608,8 @@ func (h *Host) tick(e earlyTick, out *outcome) {
 	now := h.now()
 	for _, hd := range h.primaries {
 		hd.mu.Lock()
-		if !hd.gone {
-			hd.r.tick(now, e.tick, e.index)
+		if !hd.r.Removed() {
+			hd.r.Tick(now, e.tick, e.index)
 			h.settle(hd, out)
 		}
 		hd.mu.Unlock()
@@ -641,8 +630,7 @@ func (h *Host) Closed(p ids.PartitionID) (ids.Tick, bool) {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	ps := &hd.r.primary
-	return ps.closed, ps.hasClosed && hd.r.role == RolePrimary
+	return hd.r.ClosedTick()
 }
 
 // Unclosed returns the tick that has to close for readers to see all that was acknowledged here at least so long ago; 0: they do.
@@ -653,27 +641,22 @@ func (h *Host) Unclosed(p ids.PartitionID, ago time.Duration) ids.Tick {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	for _, d := range slices.Backward(hd.r.primary.data) {
-		if hd.r.role == RolePrimary && h.now()-d.since >= ago {
-			return d.Tick
-		}
-	}
-	return 0
+	return hd.r.UnclosedTick(h.now(), ago)
 }
 
 // Committed returns how far this node's log of a partition is known to be committed. It may be read up to there.
 // Errors as Read.
-func (h *Host) Committed(p ids.PartitionID) (LSN, error) {
+func (h *Host) Committed(p ids.PartitionID) (logformat.LSN, error) {
 	hd := h.slot(p)
 	if hd == nil {
 		return 0, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	if err := hd.readable(); err != nil {
+	if err := hd.r.Readable(); err != nil {
 		return 0, err
 	}
-	return hd.r.commit, nil
+	return hd.r.Commit(), nil
 }
 
 // PendingBytes is how much was appended here and isn't on all in-sync replicas' disks yet.
@@ -681,15 +664,14 @@ func (h *Host) PendingBytes() int64 { return h.flight.inUse() }
 
 // Load returns how busy the log is.
 func (h *Host) Load() Load {
+	compacted, tiered := h.compactor.Counters(), h.tier.Counters()
 	return Load{
 		Appends: uint64(h.counts.appends.Load()), AppendBytes: uint64(h.counts.appendBytes.Load()),
 		Refused: h.counts.refusals.Total(), Groups: uint64(h.counts.groups.Load()),
 		PendingAppends: h.counts.pending.Load(), PendingBytes: h.flight.inUse(),
 		CommitTime:  time.Duration(h.counts.commitNanos.Load()),
-		Compactions: uint64(h.counts.compacted.Load()), CopiedRecords: uint64(h.counts.copiedRecords.Load()),
-		CompactedBytes:   uint64(h.counts.compactedBytes.Load()),
-		SegmentsUploaded: uint64(h.counts.segmentsUploaded.Load()), BytesUploaded: uint64(h.counts.bytesUploaded.Load()),
-		BlocksFetched: uint64(h.counts.blocksFetched.Load()), BytesFetched: uint64(h.counts.bytesFetched.Load()),
-		ArchiveErrors: uint64(h.counts.archiveErrors.Load()),
+		Compactions: compacted.Passes, CopiedRecords: compacted.CopiedRecords, CompactedBytes: compacted.RemovedBytes,
+		SegmentsUploaded: tiered.SegmentsUploaded, BytesUploaded: tiered.BytesUploaded,
+		BlocksFetched: tiered.BlocksFetched, BytesFetched: tiered.BytesFetched, ArchiveErrors: tiered.Errors,
 	}
 }

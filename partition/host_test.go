@@ -6,11 +6,12 @@ import (
 	"slices"
 	"testing"
 	"time"
-	"unsafe"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -25,7 +26,7 @@ func TestAppendAndRead(t *testing.T) {
 	var want []string
 	for i := range 50 {
 		a, b := fmt.Sprint("a", i), fmt.Sprint("b", i)
-		res := c.must(1, 2, batchOf(7, uint64(i+1), a, b))
+		res := c.must(1, 2, batchtest.Native(7, uint64(i+1), a, b))
 		if res.BaseOffset != ids.Offset(2*i) || res.Count != 2 || res.Tick == 0 || res.Duplicate {
 			t.Fatalf("append %d: %+v", i, res)
 		}
@@ -57,8 +58,8 @@ func TestAppendAndRead(t *testing.T) {
 			c.start("n1")
 			n = c.nodes["n1"]
 		}
-		eventually(t, "open", func() bool { _, err := n.append(1, 1, batchOf(0, 0, "x"), 0); return err == nil })
-		res, err := n.append(1, 2, batchOf(7, 48, "a47", "b47"), 0)
+		eventually(t, "open", func() bool { _, err := n.append(1, 1, batchtest.Native(0, 0, "x"), 0); return err == nil })
+		res, err := n.append(1, 2, batchtest.Native(7, 48, "a47", "b47"), 0)
 		if err != nil || !res.Duplicate || res.BaseOffset != 94 {
 			t.Fatalf("repeat: %+v, %v", res, err)
 		}
@@ -66,7 +67,7 @@ func TestAppendAndRead(t *testing.T) {
 			producer, seq uint64
 			reason        string
 		}{{7, 52, "OUT_OF_SEQUENCE"}, {8, 2, "UNKNOWN_PRODUCER"}, {7, 3, "DUPLICATE_SEQUENCE"}} {
-			_, err := n.append(1, 2, batchOf(bad.producer, bad.seq, "z"), 0)
+			_, err := n.append(1, 2, batchtest.Native(bad.producer, bad.seq, "z"), 0)
 			if f, ok := err.(*fault.Error); !ok || f.GetReason() != bad.reason || f.Kind != fault.Conflict {
 				t.Fatalf("producer %d sequence %d: %v", bad.producer, bad.seq, err)
 			}
@@ -81,7 +82,7 @@ func TestAppendAndRead(t *testing.T) {
 func TestReplication(t *testing.T) {
 	c := newCluster(t, 3, 3, nil).startAll()
 	for i := range 30 {
-		c.must(ids.PartitionID(i%3), 1, batchOf(uint64(i%3+1), uint64(i/3+1), fmt.Sprint(i)))
+		c.must(ids.PartitionID(i%3), 1, batchtest.Native(uint64(i%3+1), uint64(i/3+1), fmt.Sprint(i)))
 	}
 	for p := range ids.PartitionID(3) {
 		want, err := c.primary(p).readAll(p, 1, 0)
@@ -100,16 +101,16 @@ func TestReplication(t *testing.T) {
 func TestFailover(t *testing.T) {
 	c := newCluster(t, 3, 1, nil).startAll()
 	for i := range 10 {
-		c.must(0, 1, batchOf(5, uint64(i+1), fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(5, uint64(i+1), fmt.Sprint(i)))
 	}
 	c.crash("n1", 0, randSource{2})
 	if err := c.failover(0); err != nil {
 		t.Fatal(err)
 	}
 	for i := 10; i < 20; i++ {
-		c.must(0, 1, batchOf(5, uint64(i+1), fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(5, uint64(i+1), fmt.Sprint(i)))
 	}
-	res := c.must(0, 1, batchOf(5, 18, "17"))
+	res := c.must(0, 1, batchtest.Native(5, 18, "17"))
 	if !res.Duplicate || res.BaseOffset != 17 {
 		t.Fatalf("repeat %+v", res)
 	}
@@ -127,20 +128,20 @@ func TestFailover(t *testing.T) {
 
 func TestUnresponsiveIsRemoved(t *testing.T) {
 	c := newCluster(t, 3, 1, nil).startAll()
-	c.must(0, 1, batchOf(0, 0, "a"))
+	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	c.isolate("n2", true)
-	c.must(0, 1, batchOf(0, 0, "b"))
+	c.must(0, 1, batchtest.Native(0, 0, "b"))
 	if slices.Contains(c.config(0).InSync, "n2") {
 		t.Fatal("n2 is still in sync")
 	}
 	c.isolate("n3", true)
-	_, err := c.primary(0).append(0, 1, batchOf(0, 0, "c"), 0)
+	_, err := c.primary(0).append(0, 1, batchtest.Native(0, 0, "c"), 0)
 	for err == nil || fault.KindOf(err) != fault.Unavailable {
 		t.Fatalf("append with one of three: %v", err)
 	}
 	c.isolate("n3", false)
 	c.isolate("n2", false)
-	c.must(0, 1, batchOf(0, 0, "d"))
+	c.must(0, 1, batchtest.Native(0, 0, "d"))
 	eventually(t, "n2 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n2") })
 }
 
@@ -148,7 +149,7 @@ func TestUnresponsiveIsRemoved(t *testing.T) {
 // replica elsewhere ends that, once it has everything.
 func TestTwoOfThreeLost(t *testing.T) {
 	c := newCluster(t, 4, 1, nil).startAll()
-	c.must(0, 1, batchOf(0, 0, "a"))
+	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	c.isolate("n1", true)
 	c.isolate("n2", true)
 	if err := c.change(0, ids.Epoch(c.config(0).Epoch), func(cfg *internalv1.PartitionConfig) error {
@@ -157,7 +158,7 @@ func TestTwoOfThreeLost(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	c.must(0, 1, batchOf(0, 0, "b"))
+	c.must(0, 1, batchtest.Native(0, 0, "b"))
 	if in := c.config(0).InSync; !sameMembers(in, "n3", "n4") {
 		t.Errorf("in sync are %v", in)
 	}
@@ -184,14 +185,14 @@ func TestHandover(t *testing.T) {
 				return
 			default:
 			}
-			c.must(0, 1, batchOf(9, i, fmt.Sprint(i)))
+			c.must(0, 1, batchtest.Native(9, i, fmt.Sprint(i)))
 		}
 	}()
 	for _, to := range []string{"n2", "n3", "n1"} {
 		begin := time.Now()
 		c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.HandoverTo = to })
 		eventually(t, "handed over", func() bool { return c.config(0).Primary == to })
-		c.must(0, 2, batchOf(0, 0, "after"))
+		c.must(0, 2, batchtest.Native(0, 0, "after"))
 		t.Logf("handover to %s: %v", to, time.Since(begin))
 	}
 	close(stop)
@@ -209,8 +210,8 @@ func TestHandover(t *testing.T) {
 
 func TestClosedTicks(t *testing.T) {
 	c := newCluster(t, 1, 1, nil).startAll()
-	last := c.must(0, 1, batchOf(0, 0, "a"))
-	last = c.must(0, 2, batchOf(0, 0, "b"))
+	last := c.must(0, 1, batchtest.Native(0, 0, "a"))
+	last = c.must(0, 2, batchtest.Native(0, 0, "b"))
 	n := c.nodes["n1"]
 	eventually(t, "closed", func() bool { k, ok := n.host.Closed(0); return ok && k >= last.Tick })
 	seen := map[ids.StreamID]ids.Tick{}
@@ -229,62 +230,13 @@ func TestClosedTicks(t *testing.T) {
 	})
 	// An append is stamped no lower than what its client has seen.
 	future := last.Tick + 300_000
-	res, err := n.append(0, 1, batchOf(0, 0, "c"), future)
+	res, err := n.append(0, 1, batchtest.Native(0, 0, "c"), future)
 	if err != nil || res.Tick < future {
 		t.Fatalf("%+v %v", res, err)
 	}
 	var ticks []ids.Tick
-	err = n.host.ReadTicks(0, 1, 0, res.Tick-1, func(b *Batch) (bool, error) { ticks = append(ticks, b.Tick); return true, nil })
+	err = n.host.ReadTicks(0, 1, 0, res.Tick-1, func(b *logformat.Batch) (bool, error) { ticks = append(ticks, b.Tick); return true, nil })
 	if err != nil || len(ticks) != 1 {
 		t.Fatalf("%v %v", ticks, err)
-	}
-}
-
-// TestReadOutlivesPayloads lets a replica drop the payloads of its tail, as one does that has become a follower, while
-// somebody reads them.
-// TestRecentSmall: batches of one small record take far more memory than their bytes, and what is kept for readers is bounded by that.
-func TestRecentSmall(t *testing.T) {
-	const most = 64 << 10
-	c := newCluster(t, 1, 1, func(cfg *Config) { cfg.CacheBytes = most }).startAll()
-	for i := range 300 {
-		c.must(0, 2, batchOf(7, uint64(i+1), "r"))
-	}
-	hd := c.nodes["n1"].host.slot(0)
-	hd.mu.Lock()
-	defer hd.mu.Unlock()
-	if n := len(hd.r.streams[2].recent); n == 0 || n > most/int(unsafe.Sizeof(entry{})) {
-		t.Errorf("%d batches are kept in %d bytes", n, most)
-	}
-}
-
-func TestReadOutlivesPayloads(t *testing.T) {
-	c := newCluster(t, 1, 1, nil).startAll()
-	for i := range 20 {
-		c.must(0, 2, batchOf(7, uint64(i+1), fmt.Sprint("r", i)))
-	}
-	h := c.nodes["n1"].host
-	hd := h.slot(0)
-	drop := func() {
-		hd.mu.Lock()
-		defer hd.mu.Unlock()
-		for _, e := range hd.r.streams[2].recent {
-			e.payload = nil
-		}
-	}
-	for _, when := range []string{"while it is read", "before it is read"} {
-		next := ids.Offset(0)
-		err := h.Read(0, 2, 0, 0, func(b *Batch) (bool, error) {
-			if next == 0 {
-				drop()
-			}
-			if b.BaseOffset != next || len(b.Payload) == 0 {
-				return false, fmt.Errorf("batch %d has %d bytes, want %d", b.BaseOffset, len(b.Payload), next)
-			}
-			next += ids.Offset(b.Count)
-			return true, nil
-		})
-		if err != nil || next != 20 {
-			t.Fatalf("%s: %d records, %v", when, next, err)
-		}
 	}
 }

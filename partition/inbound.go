@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -32,7 +33,7 @@ type inbound struct {
 	from   ids.NodeID
 	bulk   bool // copies come on it
 	mu     sync.Mutex
-	acks   []*hosted              // takeAck has something
+	acks   []*hosted              // TakeAck has something
 	direct []*internalv1.LogReply // as they are, at most maxReplies
 	closed bool
 	full   bool // a reply found no room: the stream ends, and the primary asks again on the next
@@ -163,7 +164,7 @@ func (in *inbound) send(ctx context.Context, stream grpc.BidiStreamingServer[int
 			hd.mu.Lock()
 			if hd.inbound == in { // else the answers go to a newer stream
 				hd.ackQueued = false
-				if m := hd.r.takeAck(); m != nil {
+				if m := hd.r.TakeAck(); m != nil {
 					replies = append(replies, m)
 				}
 			}
@@ -204,7 +205,7 @@ func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.Replicate
 			if err := checkTerm(r.Term, r.TermStart); err != nil {
 				return err
 			}
-			h.receiveOn(in, r.Partition, r.Term, func(rep *replica) { rep.receiveReset(h.now(), in.from, r) })
+			h.receiveOn(in, r.Partition, r.Term, func(rep *replica.Replica) { rep.ReceiveReset(h.now(), in.from, r) })
 		}
 		var err error
 		if m, err = stream.Recv(); err != nil {
@@ -263,11 +264,11 @@ func (h *Host) inSyncFor(a *internalv1.LogAppend) bool {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return slices.Contains(hd.r.cfg.InSync, string(h.cfg.Node))
+	return slices.Contains(hd.r.Config().InSync, string(h.cfg.Node))
 }
 
 func (h *Host) receiveAppend(in *inbound, a *internalv1.LogAppend) error {
-	m, err := decodeAppend(a)
+	m, err := replica.DecodeAppend(a)
 	if err == nil {
 		err = checkTerm(a.Term, a.TermStart)
 	}
@@ -275,7 +276,7 @@ func (h *Host) receiveAppend(in *inbound, a *internalv1.LogAppend) error {
 		// Damaged on the way: the primary begins anew on another stream.
 		return fault.Wrap(fault.Corrupted, err, "unexpected message from node %s for partition %d", in.from, a.Partition)
 	}
-	h.receiveOn(in, a.Partition, a.Term, func(r *replica) { r.receive(h.now(), in.from, m) })
+	h.receiveOn(in, a.Partition, a.Term, func(r *replica.Replica) { r.Receive(h.now(), in.from, m) })
 	return nil
 }
 
@@ -291,7 +292,7 @@ func checkTerm(t *internalv1.LogTerm, start uint64) error {
 const maxEpoch = 1 << 56
 
 // receiveOn gives a message to its replica.
-func (h *Host) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, fn func(*replica)) {
+func (h *Host) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, fn func(*replica.Replica)) {
 	missing := func() {
 		in.mu.Lock()
 		in.reply(&internalv1.LogReply{Partition: partition, Kind: internalv1.LogReplyKind_LOG_REPLY_KIND_MISSING, Term: t})
@@ -312,7 +313,7 @@ func (h *Host) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, f
 	case closed:
 		hd.mu.Unlock()
 		return
-	case hd.gone, !slices.Contains(hd.r.cfg.GetReplicas(), string(in.from)):
+	case hd.r.Removed(), !slices.Contains(hd.r.Config().GetReplicas(), string(in.from)):
 		// Gone; or the sender holds none that this node knows of: then the configuration which says so is on its way.
 		hd.mu.Unlock()
 		missing()

@@ -6,15 +6,18 @@ import (
 	"testing"
 	"time"
 
-	rules "github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // indexEntries counts the index entries of partition 0 on a node.
 func (n *node) indexEntries(t *testing.T) (count int) {
 	t.Helper()
-	it, err := n.store.Iter(indexKey(0, 0), indexKey(0, ^LSN(0)))
+	it, err := n.store.Iter(logformat.IndexKey(0, 0), logformat.IndexKey(0, ^logformat.LSN(0)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,22 +33,22 @@ func (n *node) indexEntries(t *testing.T) (count int) {
 func TestIndexBesideSmallTable(t *testing.T) {
 	const batches, few = 300, 20
 	c := newCluster(t, 3, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()
-	c.must(0, 1, batchOf(0, 0, "the table's row"))
-	c.must(0, 2, batchOf(7, 1, "first"))
+	c.must(0, 1, batchtest.Native(0, 0, "the table's row"))
+	c.must(0, 2, batchtest.Native(7, 1, "first"))
 	c.stop("n3")
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.InSync = []string{"n1", "n2"} })
 	for i := 2; i <= batches; i++ {
-		c.must(0, 2, batchOf(7, uint64(i), fmt.Sprint("v", i)))
-		c.must(0, 3, batchOf(0, 0, "dropped"))
+		c.must(0, 2, batchtest.Native(7, uint64(i), fmt.Sprint("v", i)))
+		c.must(0, 3, batchtest.Native(0, 0, "dropped"))
 	}
-	c.must(0, 1, batchOf(0, 0, "another row"))
+	c.must(0, 1, batchtest.Native(0, 0, "another row"))
 	primary := c.primary(0)
 	if _, err := primary.host.TrimTo(t.Context(), 0, 2, batches); err != nil {
 		t.Fatal(err)
 	}
 	primary.mu(func() { c.update(func(st *internalv1.ClusterState) { st.Streams = st.Streams[:2] }) })
-	primary.host.do(primary.host.slot(0), func(r *replica) {
-		if r.nextSweep() != nil {
+	primary.host.do(primary.host.slot(0), func(r *replica.Replica) {
+		if r.NextSweep() != nil {
 			t.Error("a sweep begins, although an older node could not copy an index with gaps")
 		}
 	})
@@ -65,7 +68,7 @@ func TestIndexBesideSmallTable(t *testing.T) {
 	check := func(n *node) {
 		t.Helper()
 		eventually(t, "a duplicate is recognized", func() bool {
-			res, err := n.append(0, 2, batchOf(7, batches-1, "again"), 0)
+			res, err := n.append(0, 2, batchtest.Native(7, batches-1, "again"), 0)
 			return err == nil && res.Duplicate && res.BaseOffset == batches-2
 		})
 		if rows, err := n.readAll(0, 1, 0); err != nil || !slices.Equal(values(rows), []string{"the table's row", "another row"}) {
@@ -101,24 +104,5 @@ func TestIndexBesideSmallTable(t *testing.T) {
 func (c *cluster) upgrade() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.update(func(st *internalv1.ClusterState) { st.Version = rules.CurrentVersion })
-}
-
-func TestLSNRangesStayBounded(t *testing.T) {
-	var l lsnRanges
-	for i := range LSN(10 * maxLSNRanges) {
-		l = l.with(lsnRange{i * i, i*i + 1})
-	}
-	if len(l) > maxLSNRanges {
-		t.Fatalf("%d ranges", len(l))
-	}
-	var g indexGarbage
-	if err := g.decode((&indexGarbage{pending: l[:5], active: l[5:]}).append(nil)); err != nil {
-		t.Fatal(err)
-	}
-	for i := range LSN(10 * maxLSNRanges) {
-		if len(g.pending.within(i*i, i*i+1)) != 1 {
-			t.Fatalf("LSN %d is not covered", i*i)
-		}
-	}
+	c.update(func(st *internalv1.ClusterState) { st.Version = catalog.CurrentVersion })
 }

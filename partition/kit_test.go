@@ -1,7 +1,9 @@
 package partition
 
 import (
+	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -22,6 +24,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -449,32 +453,19 @@ func (f *fakeCoordinator) CompleteHandover(_ context.Context, p ids.PartitionID,
 
 func (f *fakeCoordinator) RequestTick() { poke(f.tickWanted) }
 
-// batchOf makes a batch of records with the given values.
-func batchOf(producer, sequence uint64, values ...string) *millracev1.Batch {
-	var b formats.BatchBuilder
-	for _, v := range values {
-		b.Add(nil, false, []byte(v))
-	}
-	payload := slices.Clone(b.Payload())
-	return &millracev1.Batch{
-		ProducerId: producer, Sequence: sequence, Count: uint32(len(values)), UncompressedBytes: uint32(len(payload)),
-		Crc32C: formats.Checksum(payload), Payload: payload,
-	}
-}
-
 type outcomeOf struct {
-	res AppendResult
+	res replica.AppendResult
 	err error
 }
 
 // append appends on one node and waits for the outcome.
-func (n *node) append(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch, seen ids.Tick) (AppendResult, error) {
+func (n *node) append(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch, seen ids.Tick) (replica.AppendResult, error) {
 	return n.request(AppendRequest{Partition: p, Stream: s, Batch: b, SeenTick: seen})
 }
 
-func (n *node) request(req AppendRequest) (AppendResult, error) {
+func (n *node) request(req AppendRequest) (replica.AppendResult, error) {
 	ch := make(chan outcomeOf, 1)
-	n.host.Append(req, func(r AppendResult, err error) { ch <- outcomeOf{r, n.heard(err)} })
+	n.host.Append(req, func(r replica.AppendResult, err error) { ch <- outcomeOf{r, n.heard(err)} })
 	o := <-ch
 	return o.res, o.err
 }
@@ -488,7 +479,7 @@ func (n *node) heard(err error) error {
 }
 
 // must appends at the primary until it is acknowledged.
-func (c *cluster) must(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch) AppendResult {
+func (c *cluster) must(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch) replica.AppendResult {
 	c.t.Helper()
 	deadline := time.Now().Add(60 * time.Second)
 	for {
@@ -523,7 +514,7 @@ type readRecord struct {
 
 // readAll returns the committed records of a stream as a node has them.
 func (n *node) readAll(p ids.PartitionID, s ids.StreamID, from ids.Offset) (out []readRecord, err error) {
-	err = n.host.Read(p, s, from, 0, func(b *Batch) (bool, error) {
+	err = n.host.Read(p, s, from, 0, func(b *logformat.Batch) (bool, error) {
 		raw, err := b.Raw(nil)
 		if err != nil {
 			return false, err
@@ -543,3 +534,7 @@ func values(rs []readRecord) (out []string) {
 	}
 	return out
 }
+
+var simBase = flag.Uint64("sim.base", 1, "seed of the random tests; 0: a new one")
+
+func firstSeed() uint64 { return cmp.Or(*simBase, uint64(time.Now().UnixNano())) }

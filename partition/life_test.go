@@ -16,6 +16,9 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/storage"
@@ -52,12 +55,12 @@ func TestGrowFromOne(t *testing.T) {
 	c.startAll()
 	value := strings.Repeat("x", 1000)
 	for i := range 200 {
-		c.must(0, 1, batchOf(4, uint64(i+1), fmt.Sprint(i, value)))
+		c.must(0, 1, batchtest.Native(4, uint64(i+1), fmt.Sprint(i, value)))
 	}
 	for _, id := range []string{"n2", "n3"} {
 		c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = append(cfg.Replicas, id) })
 		for i := 0; !slices.Contains(c.config(0).InSync, id); i++ {
-			c.must(0, 2, batchOf(0, 0, fmt.Sprint(i)))
+			c.must(0, 2, batchtest.Native(0, 0, fmt.Sprint(i)))
 			if i > 20_000 {
 				t.Fatal("not in sync")
 			}
@@ -78,7 +81,7 @@ func TestGrowFromOne(t *testing.T) {
 	if err := c.failover(0); err != nil {
 		t.Fatal(err)
 	}
-	if res := c.must(0, 1, batchOf(4, 199, fmt.Sprint(198, value))); !res.Duplicate || res.BaseOffset != 198 {
+	if res := c.must(0, 1, batchtest.Native(4, 199, fmt.Sprint(198, value))); !res.Duplicate || res.BaseOffset != 198 {
 		t.Fatalf("%+v", res)
 	}
 }
@@ -101,8 +104,8 @@ func TestRetention(t *testing.T) {
 	c.setStreams(&millracev1.Stream{Id: 1, RetentionBytes: 5000}, &millracev1.Stream{Id: 2, RetentionUs: 1})
 	value := strings.Repeat("y", 90)
 	for i := range 200 {
-		c.must(0, 1, batchOf(6, uint64(i+1), fmt.Sprintf("%03d%s", i, value)))
-		c.must(0, 2, batchOf(7, uint64(i+1), "short lived"))
+		c.must(0, 1, batchtest.Native(6, uint64(i+1), fmt.Sprintf("%03d%s", i, value)))
+		c.must(0, 2, batchtest.Native(7, uint64(i+1), "short lived"))
 	}
 	starts := func(id ids.NodeID, s1, s2 ids.Offset) func() bool {
 		return func() bool {
@@ -129,10 +132,7 @@ func TestRetention(t *testing.T) {
 	eventually(t, "n2 is back", starts("n2", 120, 200))
 	// Another version, which doesn't know since when logs start there, leaves no note of it.
 	h := c.nodes["n2"].host
-	hd := h.slot(0)
-	hd.mu.Lock()
-	hd.r.streams[1].since = 0
-	hd.mu.Unlock()
+	h.slot(0).Update(func(r *replica.Replica) { r.NoteSince(1, 0) })
 	if _, _, err := h.Start(0, 1); fault.KindOf(err) != fault.Unavailable {
 		t.Errorf("a start of unknown age: %v", err)
 	}
@@ -147,10 +147,10 @@ func TestRetention(t *testing.T) {
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) {
 		cfg.Primary, cfg.InSync, cfg.Replicas = "n3", []string{"n3"}, []string{"n3"}
 	})
-	if res := c.must(0, 2, batchOf(7, 200, "short lived")); !res.Duplicate || res.BaseOffset != 199 {
+	if res := c.must(0, 2, batchtest.Native(7, 200, "short lived")); !res.Duplicate || res.BaseOffset != 199 {
 		t.Fatalf("%+v", res)
 	}
-	if res := c.must(0, 2, batchOf(7, 201, "more")); res.BaseOffset != 200 {
+	if res := c.must(0, 2, batchtest.Native(7, 201, "more")); res.BaseOffset != 200 {
 		t.Fatalf("%+v", res)
 	}
 	// The others have deleted theirs.
@@ -179,19 +179,19 @@ func (n *node) keys(p ids.PartitionID) int {
 func TestDroppedStream(t *testing.T) {
 	c := newCluster(t, 1, 1, nil).startAll()
 	n := c.nodes["n1"]
-	c.must(0, 1, batchOf(1, 1, "a"))
-	c.must(0, 2, batchOf(1, 1, "b"))
+	c.must(0, 1, batchtest.Native(1, 1, "a"))
+	c.must(0, 2, batchtest.Native(1, 1, "b"))
 	c.setStreams(&millracev1.Stream{Id: 2})
 	if end, err := n.host.End(0, 1); err != nil || end.End != 0 {
 		t.Fatal(end, err)
 	}
-	if _, err := n.append(0, 1, batchOf(1, 2, "c"), 0); fault.KindOf(err) != fault.NotFound {
+	if _, err := n.append(0, 1, batchtest.Native(1, 2, "c"), 0); fault.KindOf(err) != fault.NotFound {
 		t.Fatal(err)
 	}
-	if _, err := n.append(0, 77, batchOf(0, 0, "c"), 0); fault.KindOf(err) != fault.Unavailable {
+	if _, err := n.append(0, 77, batchtest.Native(0, 0, "c"), 0); fault.KindOf(err) != fault.Unavailable {
 		t.Fatal("a stream that isn't known yet:", err)
 	}
-	c.must(0, 2, batchOf(1, 2, "d"))
+	c.must(0, 2, batchtest.Native(1, 2, "d"))
 	it, err := n.store.Iter(storage.LogRange(0, 1))
 	if err != nil {
 		t.Fatal(err)
@@ -257,8 +257,8 @@ func damageFile(t *testing.T, n *node, key []byte) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if at := bytes.Index(all, v[headerLen:]); at >= 0 {
-			if _, err := f.WriteAt([]byte{v[len(v)-1] ^ 1}, int64(at+len(v)-headerLen-1)); err != nil {
+		if at := bytes.Index(all, v[logformat.HeaderLen:]); at >= 0 {
+			if _, err := f.WriteAt([]byte{v[len(v)-1] ^ 1}, int64(at+len(v)-logformat.HeaderLen-1)); err != nil {
 				t.Fatal(err)
 			}
 			return
@@ -270,7 +270,7 @@ func damageFile(t *testing.T, n *node, key []byte) {
 func corruption(t *testing.T, damage func(*testing.T, *node, []byte)) {
 	c := newCluster(t, 3, 1, nil).startAll()
 	for i := range 20 {
-		c.must(0, 1, batchOf(0, 0, fmt.Sprint("value ", i)))
+		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint("value ", i)))
 	}
 	n := c.nodes["n2"]
 	eventually(t, "n2 has it", func() bool { got, err := n.readAll(0, 1, 0); return err == nil && len(got) == 20 })
@@ -286,7 +286,7 @@ func corruption(t *testing.T, damage func(*testing.T, *node, []byte)) {
 		got, err := n.readAll(0, 1, 0)
 		return err == nil && len(got) == 20 && slices.Contains(c.config(0).InSync, "n2")
 	})
-	if s := n.host.Status()[0]; s.Role != RoleFollower || s.Err != nil {
+	if s := n.host.Status()[0]; s.Role != replica.RoleFollower || s.Err != nil {
 		t.Fatalf("%+v", s)
 	}
 }
@@ -295,25 +295,25 @@ func TestBounds(t *testing.T) {
 	c := newCluster(t, 1, 1, func(cfg *Config) { cfg.AppendWait = 20 * time.Millisecond; cfg.HoldWait = 2 * time.Second })
 	c.startAll()
 	n := c.nodes["n1"]
-	c.must(0, 1, batchOf(0, 0, "a"))
-	if _, err := n.append(0, 1, batchOf(0, 0, strings.Repeat("x", 1<<20)), 0); fault.KindOf(err) != fault.TooLarge {
+	c.must(0, 1, batchtest.Native(0, 0, "a"))
+	if _, err := n.append(0, 1, batchtest.Native(0, 0, strings.Repeat("x", 1<<20)), 0); fault.KindOf(err) != fault.TooLarge {
 		t.Fatal(err)
 	}
-	damaged := batchOf(0, 0, "a")
+	damaged := batchtest.Native(0, 0, "a")
 	damaged.Crc32C++
 	if _, err := n.append(0, 1, damaged, 0); fault.KindOf(err) != fault.Corrupted {
 		t.Fatal(err)
 	}
-	if _, err := n.append(5, 1, batchOf(0, 0, "a"), 0); fault.KindOf(err) != fault.NotPrimary {
+	if _, err := n.append(5, 1, batchtest.Native(0, 0, "a"), 0); fault.KindOf(err) != fault.NotPrimary {
 		t.Fatal(err)
 	}
 	// Appends that wait for a tick that doesn't come hold their bytes, until they are refused.
 	big := strings.Repeat("z", 1000_000)
 	done := make(chan outcomeOf, 10)
 	for range 4 {
-		n.host.Append(AppendRequest{Partition: 0, Stream: 1, Batch: batchOf(0, 0, big), SeenTick: 1 << 62}, func(r AppendResult, err error) { done <- outcomeOf{r, err} })
+		n.host.Append(AppendRequest{Partition: 0, Stream: 1, Batch: batchtest.Native(0, 0, big), SeenTick: 1 << 62}, func(r replica.AppendResult, err error) { done <- outcomeOf{r, err} })
 	}
-	if _, err := n.append(0, 1, batchOf(0, 0, big), 0); fault.KindOf(err) != fault.Exhausted {
+	if _, err := n.append(0, 1, batchtest.Native(0, 0, big), 0); fault.KindOf(err) != fault.Exhausted {
 		t.Fatal(err)
 	}
 	for range 4 {
@@ -321,7 +321,7 @@ func TestBounds(t *testing.T) {
 			t.Fatal(o.err)
 		}
 	}
-	c.must(0, 1, batchOf(0, 0, big))
+	c.must(0, 1, batchtest.Native(0, 0, big))
 	if l := n.host.Load(); l.PendingAppends != 0 || l.PendingBytes != 0 || l.Appends == 0 {
 		t.Fatalf("%+v", l)
 	}
@@ -330,11 +330,11 @@ func TestBounds(t *testing.T) {
 // TestStop: every append is answered when a host ends.
 func TestStop(t *testing.T) {
 	c := newCluster(t, 3, 1, patient).startAll()
-	c.must(0, 1, batchOf(0, 0, "a"))
+	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	c.isolate("n2", true)
 	done := make(chan error, 1)
 	n := c.nodes["n1"]
-	n.host.Append(AppendRequest{Partition: 0, Stream: 1, Batch: batchOf(0, 0, "b")}, func(_ AppendResult, err error) { done <- err })
+	n.host.Append(AppendRequest{Partition: 0, Stream: 1, Batch: batchtest.Native(0, 0, "b")}, func(_ replica.AppendResult, err error) { done <- err })
 	c.stop("n1")
 	if err := <-done; fault.KindOf(err) != fault.Unavailable {
 		t.Fatal(err)
@@ -360,11 +360,11 @@ func TestDiskError(t *testing.T) {
 	c.startAll()
 	n := c.nodes["n1"]
 	for i := range 10 {
-		c.must(0, 1, batchOf(3, uint64(i+1), fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(3, uint64(i+1), fmt.Sprint(i)))
 	}
 	broken.Store(true)
 	for i, what := range []string{"the first append after", "a later one"} {
-		if _, err := n.append(0, 1, batchOf(3, uint64(11+i), "x"), 0); fault.KindOf(err) != fault.Unavailable || n.store.Healthy() == nil {
+		if _, err := n.append(0, 1, batchtest.Native(3, uint64(11+i), "x"), 0); fault.KindOf(err) != fault.Unavailable || n.store.Healthy() == nil {
 			t.Fatalf("%s: %v", what, err)
 		}
 	}
@@ -382,7 +382,7 @@ func TestDiskError(t *testing.T) {
 		t.Fatal("closing a broken store says nothing")
 	}
 	c.start("n1")
-	if res := c.must(0, 1, batchOf(3, 11, "x")); res.BaseOffset != 10 {
+	if res := c.must(0, 1, batchtest.Native(3, 11, "x")); res.BaseOffset != 10 {
 		t.Fatalf("%+v", res)
 	}
 	if got, err := c.nodes["n1"].readAll(0, 1, 0); err != nil || len(got) != 11 {
@@ -394,9 +394,9 @@ func TestDiskError(t *testing.T) {
 func TestSettled(t *testing.T) {
 	c := newCluster(t, 3, 1, nil).startAll()
 	for i := range 20 {
-		c.must(0, 1, batchOf(1, uint64(i+1), fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(1, uint64(i+1), fmt.Sprint(i)))
 	}
-	if e, err := c.primary(0).host.End(0, 1); err != nil || !e.Settled || e.End != 20 {
+	if e, err := c.primary(0).host.End(0, 1); err != nil || !e.Established || e.End != 20 {
 		t.Fatalf("%+v, %v", e, err)
 	}
 	c.frozen.Store(true) // nobody is taken out of the in-sync set
@@ -407,7 +407,7 @@ func TestSettled(t *testing.T) {
 	c.start(n.id)
 	eventually(t, "it leads", func() bool {
 		e, err := n.host.End(0, 1)
-		if err == nil && e.Settled {
+		if err == nil && e.Established {
 			t.Fatalf("settled without the others: %+v", e)
 		}
 		return err == nil
@@ -419,10 +419,10 @@ func TestSettled(t *testing.T) {
 	}
 	eventually(t, "it is settled", func() bool {
 		e, err := n.host.End(0, 1)
-		if err == nil && e.Settled && e.End != 20 {
+		if err == nil && e.Established && e.End != 20 {
 			t.Fatalf("settled at %+v", e)
 		}
-		return err == nil && e.Settled
+		return err == nil && e.Established
 	})
 }
 
@@ -431,12 +431,12 @@ func TestSettled(t *testing.T) {
 func TestDiskThatForgets(t *testing.T) {
 	c := newCluster(t, 2, 1, nil).startAll()
 	for i := range 20 {
-		c.must(0, 1, batchOf(7, uint64(i+1), fmt.Sprint("early", i)))
+		c.must(0, 1, batchtest.Native(7, uint64(i+1), fmt.Sprint("early", i)))
 	}
 	first := c.primary(0)
 	earlier := first.fs.CrashClone(vfs.CrashCloneCfg{})
 	for i := range 20 {
-		c.must(0, 1, batchOf(7, uint64(i+21), fmt.Sprint("late", i)))
+		c.must(0, 1, batchtest.Native(7, uint64(i+21), fmt.Sprint("late", i)))
 	}
 	other := c.nodes["n1"]
 	if other == first {
@@ -491,7 +491,7 @@ func TestHeldReplica(t *testing.T) {
 					return err == nil && len(got) == records && slices.Contains(c.config(0).InSync, string(n.id))
 				})
 			}
-			c.must(0, 1, batchOf(8, 1, "goes on"))
+			c.must(0, 1, batchtest.Native(8, 1, "goes on"))
 		})
 	}
 }
@@ -500,12 +500,12 @@ func TestHeldReplica(t *testing.T) {
 func forgetAlone(t *testing.T) (c *cluster, first, other *node) {
 	c = newCluster(t, 2, 1, nil).startAll()
 	for i := range 20 {
-		c.must(0, 1, batchOf(7, uint64(i+1), fmt.Sprint("early", i)))
+		c.must(0, 1, batchtest.Native(7, uint64(i+1), fmt.Sprint("early", i)))
 	}
 	first = c.primary(0)
 	earlier := first.fs.CrashClone(vfs.CrashCloneCfg{})
 	for i := range 20 {
-		c.must(0, 1, batchOf(7, uint64(i+21), fmt.Sprint("late", i)))
+		c.must(0, 1, batchtest.Native(7, uint64(i+21), fmt.Sprint("late", i)))
 	}
 	if other = c.nodes["n1"]; other == first {
 		other = c.nodes["n2"]
@@ -533,7 +533,7 @@ func TestMovedOffAndBack(t *testing.T) {
 		other = c.nodes["n2"]
 	}
 	for i := range 30 {
-		c.must(0, 1, batchOf(7, uint64(i+1), fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(7, uint64(i+1), fmt.Sprint(i)))
 		c.reassign(0, func(cfg *internalv1.PartitionConfig) {
 			cfg.Replicas, cfg.InSync = []string{string(first.id)}, []string{string(first.id)}
 		})
@@ -541,20 +541,5 @@ func TestMovedOffAndBack(t *testing.T) {
 			cfg.Replicas = []string{string(first.id), string(other.id)}
 		})
 		eventually(t, "it is in sync again", func() bool { return slices.Contains(c.config(0).InSync, string(other.id)) })
-	}
-}
-
-// TestStalled: a primary that refuses appends, as a member was silent, looks at it again though nothing else is to be done: the member may have
-// answered what it was asked when the primary began, which brings no new entry.
-func TestStalled(t *testing.T) {
-	r := newReplica(0, "a", 1, &options{minInSync: 1}, nil, 16)
-	r.role, r.cfg = RolePrimary, &internalv1.PartitionConfig{InSync: []string{"a"}}
-	r.primary.established, r.primary.stalled = true, true
-	if r.refusal() == nil || !r.needsTime() {
-		t.Fatalf("refusal: %v, looked at again: %v", r.refusal(), r.needsTime())
-	}
-	r.elapse(0)
-	if r.refusal() != nil || r.needsTime() {
-		t.Errorf("refusal: %v, looked at again: %v", r.refusal(), r.needsTime())
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -37,8 +39,8 @@ type link struct {
 	cancel context.CancelFunc
 
 	mu    sync.Mutex
-	dirty []linkItem  // messageFor may have something; these and no others are marked as queued
-	copy  []linkItem  // copyNext may; marked as copyWait
+	dirty []linkItem  // MessageFor may have something; these and no others are marked as queued
+	copy  []linkItem  // NextCopy may; marked as CopyQueued
 	short atomic.Bool // the node's disk is nearly full
 	up    bool
 	since time.Time // it is up, or isn't
@@ -51,7 +53,7 @@ type link struct {
 
 type linkItem struct {
 	hd *hosted
-	p  *progress
+	p  *replica.Peer
 }
 
 // run lets links be opened until ctx ends.
@@ -127,27 +129,27 @@ func (h *Host) Unreached() (out []ids.NodeID) {
 
 // connect tells a new primary which peers can be reached already. The replica's lock is held: a link that goes up or
 // down now tells it right after.
-func (l *links) connect(r *replica) {
-	for _, p := range r.primary.peers {
-		if k := l.get(p.node); k != nil && p.mode == modeDown {
+func (l *links) connect(r *replica.Replica) {
+	for _, p := range r.Peers() {
+		if k := l.get(p.Node()); k != nil && p.Down() {
 			k.mu.Lock()
 			up := k.up
 			k.mu.Unlock()
 			if up {
-				r.connected(p.node)
+				r.Connected(p.Node())
 			}
 		}
 	}
 }
 
 // wake queues a replica for sending. Its lock is held.
-func (l *links) wake(hd *hosted, p *progress) {
-	if p.queued {
+func (l *links) wake(hd *hosted, p *replica.Peer) {
+	if p.SendQueued {
 		return
 	}
-	if k := l.get(p.node); k != nil {
+	if k := l.get(p.Node()); k != nil {
 		k.mu.Lock()
-		if p.queued = !k.ended; p.queued {
+		if p.SendQueued = !k.ended; p.SendQueued {
 			k.dirty = append(k.dirty, linkItem{hd, p})
 		}
 		k.mu.Unlock()
@@ -156,13 +158,13 @@ func (l *links) wake(hd *hosted, p *progress) {
 }
 
 // wakeCopy queues a replica for copying. Its lock is held.
-func (l *links) wakeCopy(hd *hosted, p *progress) {
-	if p.copyWait {
+func (l *links) wakeCopy(hd *hosted, p *replica.Peer) {
+	if p.CopyQueued {
 		return
 	}
-	if k := l.get(p.node); k != nil {
+	if k := l.get(p.Node()); k != nil {
 		k.mu.Lock()
-		if p.copyWait = !k.ended; p.copyWait {
+		if p.CopyQueued = !k.ended; p.CopyQueued {
 			k.copy = append(k.copy, linkItem{hd, p})
 		}
 		k.mu.Unlock()
@@ -213,7 +215,7 @@ func unqueue(items []linkItem) {
 			continue // it was sent to
 		}
 		it.hd.mu.Lock()
-		it.p.queued = false
+		it.p.SendQueued = false
 		it.hd.mu.Unlock()
 	}
 }
@@ -222,7 +224,7 @@ func unqueue(items []linkItem) {
 func unqueueCopies(items []linkItem) {
 	for _, it := range items {
 		it.hd.mu.Lock()
-		it.p.copyWait = false
+		it.p.CopyQueued = false
 		it.hd.mu.Unlock()
 	}
 }
@@ -248,11 +250,11 @@ func (k *link) setUp(up bool) {
 	k.mu.Unlock()
 	k.setShort(false) // until it says so
 	k.h.all(func(hd *hosted) {
-		k.h.do(hd, func(r *replica) {
+		k.h.do(hd, func(r *replica.Replica) {
 			if up {
-				r.connected(k.node)
+				r.Connected(k.node)
 			} else {
-				r.disconnected(k.node)
+				r.Disconnected(k.node)
 			}
 		})
 	})
@@ -294,7 +296,7 @@ func (k *link) take(answer *internalv1.ReplicateResponse) {
 	var out outcome
 	for _, m := range answer.Replies {
 		if hd := k.h.slot(ids.PartitionID(m.Partition)); hd != nil {
-			k.h.event(hd, &out, func(r *replica) { r.receiveReply(k.h.now(), k.node, m) })
+			k.h.event(hd, &out, func(r *replica.Replica) { r.ReceiveReply(k.h.now(), k.node, m) })
 			k.h.finish(&out)
 		}
 	}
@@ -349,8 +351,8 @@ func (k *link) send(s grpc.BidiStreamingClient[internalv1.ReplicateRequest, inte
 		for more := true; more; {
 			var m *internalv1.LogAppend
 			it.hd.mu.Lock()
-			it.p.queued = false
-			m = it.hd.r.messageFor(it.p, k.h.now(), k.h.cfg.FrameBytes-size)
+			it.p.SendQueued = false
+			m = it.hd.r.MessageFor(it.p, k.h.now(), k.h.cfg.FrameBytes-size)
 			var out outcome
 			k.h.settle(it.hd, &out)
 			it.hd.mu.Unlock()
@@ -415,9 +417,9 @@ func (k *link) runCopies(ctx context.Context) {
 		k.mu.Unlock()
 		unqueueCopies(items)
 		k.h.all(func(hd *hosted) {
-			k.h.do(hd, func(r *replica) {
-				if p := r.peer(k.node); p != nil && p.mode == modeCopying {
-					r.connected(k.node)
+			k.h.do(hd, func(r *replica.Replica) {
+				if r.CopyingTo(k.node) {
+					r.Connected(k.node)
 				}
 			})
 		})
@@ -482,7 +484,7 @@ func (k *link) copiesUnderWay() (yes bool) {
 	k.h.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
-		if p := hd.r.peer(k.node); p != nil && p.mode == modeCopying {
+		if hd.r.CopyingTo(k.node) {
 			yes = true
 		}
 	})
@@ -491,29 +493,27 @@ func (k *link) copiesUnderWay() (yes bool) {
 
 // copyOne sends one message's worth of a replica's log from disk, and queues the replica again while there is more.
 func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], it linkItem) error {
-	var job copyJob
+	var job replica.CopyJob
 	var ok bool
 	// Before it is looked at what there is to copy: whatever comes after that queues it again.
 	it.hd.mu.Lock()
-	it.p.copyWait = false
+	it.p.CopyQueued = false
 	it.hd.mu.Unlock()
-	k.h.do(it.hd, func(r *replica) { job, ok = r.copyNext(it.p) })
+	k.h.do(it.hd, func(r *replica.Replica) { job, ok = r.NextCopy(it.p) })
 	if !ok {
 		return nil
 	}
-	if job.reset {
+	if job.Reset {
 		return k.sendReset(s, it, job)
 	}
-	entries, last, pos, err := k.h.readIndex(it.hd.r.id, job.from, job.through, k.h.cfg.FrameBytes)
+	entries, last, pos, err := k.h.readIndex(it.hd.r.ID(), job.From, job.Through, k.h.cfg.FrameBytes)
 	if err != nil {
 		return k.h.damaged(it.hd, err)
 	}
 	var m *internalv1.LogAppend
-	k.h.do(it.hd, func(r *replica) {
-		m = r.copied(it.p, job, entries, last, pos)
-		if p := it.p; p.mode == modeCopying {
-			r.fx.copies = append(r.fx.copies, p)
-		}
+	k.h.do(it.hd, func(r *replica.Replica) {
+		m = r.Copied(it.p, job, entries, last, pos)
+		r.ContinueCopy(it.p)
 	})
 	if m == nil {
 		return nil
@@ -535,9 +535,9 @@ func (h *Host) awaitCopy(ctx context.Context, bytes int) error {
 
 // sendReset sends a learner what it needs to begin behind the log's start: where the streams were, and what the
 // producers got.
-func (k *link) sendReset(s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], it linkItem, job copyJob) error {
+func (k *link) sendReset(s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], it linkItem, job replica.CopyJob) error {
 	var base *internalv1.LogReset
-	k.h.do(it.hd, func(r *replica) { base = r.resetBase(it.p, job) })
+	k.h.do(it.hd, func(r *replica.Replica) { base = r.BeginReset(it.p, job) })
 	if base == nil {
 		return nil
 	}
@@ -553,9 +553,9 @@ func (k *link) sendReset(s grpc.BidiStreamingClient[internalv1.ReplicateRequest,
 		return err
 	}
 	size := 0
-	err := k.h.producers(ids.PartitionID(base.Partition), func(key producerKey, rec []byte) error {
+	err := k.h.producers(ids.PartitionID(base.Partition), func(key logformat.ProducerKey, rec []byte) error {
 		part.Producers = append(part.Producers, &internalv1.LogResetProducer{
-			Stream: uint64(key.stream), ProducerId: key.id, Record: append([]byte(nil), rec...),
+			Stream: uint64(key.Stream), ProducerId: key.ID, Record: append([]byte(nil), rec...),
 		})
 		if size += len(rec) + 32; size < k.h.cfg.FrameBytes {
 			return nil

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 )
 
 // Bounds limits the offsets, ticks and append times of the records that a reader needs. All limits are inclusive. The tick of a
@@ -38,27 +39,27 @@ func (h *Host) Locate(p ids.PartitionID, stream ids.StreamID, b Bounds) (Locatio
 	}
 	x, err := h.extent(p, stream, 0)
 	// find returns the first batch from an offset on that satisfies a condition. An empty range or an earlier error saves the search.
-	find := func(from, to ids.Offset, holds func(*header) bool) ids.Offset {
+	find := func(from, to ids.Offset, holds func(*logformat.Header) bool) ids.Offset {
 		if from = max(from, log.Start); err != nil || from >= to {
 			return to
 		}
-		var at place
+		var at logformat.Position
 		at, err = h.search(p, stream, from, to, holds)
-		return at.base
+		return at.Base
 	}
-	loc.First, loc.From, loc.Local = log.Start, log.Start, x.local
-	if b.MinOffset > 0 || b.MinTick > 0 || b.MinTime > 0 || !h.beginsBatch(p, stream, log.Start, x.local) {
-		loc.From = find(log.Start, log.End, func(h *header) bool {
-			return int64(h.end()) > b.MinOffset && int64(h.tick) >= b.MinTick && h.timeMicros >= b.MinTime
+	loc.First, loc.From, loc.Local = log.Start, log.Start, x.Local
+	if b.MinOffset > 0 || b.MinTick > 0 || b.MinTime > 0 || !h.beginsBatch(p, stream, log.Start, x.Local) {
+		loc.From = find(log.Start, log.End, func(h *logformat.Header) bool {
+			return int64(h.End()) > b.MinOffset && int64(h.Tick) >= b.MinTick && h.TimeMicros >= b.MinTime
 		})
 		loc.First = min(loc.First, loc.From)
 	}
 	visible := log.End
 	if b.MaxTick < int64(log.LastTick) {
-		visible = find(loc.From, log.End, func(h *header) bool { return int64(h.tick) > b.MaxTick })
+		visible = find(loc.From, log.End, func(h *logformat.Header) bool { return int64(h.Tick) > b.MaxTick })
 	}
 	if loc.To = visible; b.MaxOffset < int64(visible) || b.MaxTime < math.MaxInt64 {
-		loc.To = find(loc.From, visible, func(h *header) bool { return int64(h.base) > b.MaxOffset || h.timeMicros > b.MaxTime })
+		loc.To = find(loc.From, visible, func(h *logformat.Header) bool { return int64(h.Base) > b.MaxOffset || h.TimeMicros > b.MaxTime })
 	}
 	if err == nil && loc.To < visible {
 		err = h.findMarkers(p, stream, &loc, visible)
@@ -71,44 +72,44 @@ func (h *Host) beginsBatch(p ids.PartitionID, stream ids.StreamID, start, local 
 	if start == 0 || start >= local {
 		return start == 0
 	}
-	g, _ := h.segmentAt(p, stream, start) // the search reports an error
-	return g != nil && g.Name != "" && ids.Offset(g.Blocks[g.blockOf(start)].Base) == start
+	g, _ := h.tier.SegmentAt(p, stream, start) // the search reports an error
+	return g != nil && g.Name != "" && ids.Offset(g.Blocks[g.BlockOf(start)].Base) == start
 }
 
 // findMarkers sets loc.Markers to those below `visible`.
 func (h *Host) findMarkers(p ids.PartitionID, stream ids.StreamID, loc *Location, visible ids.Offset) error {
 	to := loc.To
-	return h.endedFrom(p, stream, to, func(marker ids.Offset, t *endedTransaction) bool {
-		if marker < visible && t.commits && t.first < to {
+	return h.endedFrom(p, stream, to, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
+		if marker < visible && t.Commits && t.First < to {
 			if loc.Markers = append(loc.Markers, marker); len(loc.Markers) > maxMarkers {
 				loc.To, loc.Markers = marker+1, nil
 			}
 		}
-		return marker < visible && t.stable < to
+		return marker < visible && t.Stable < to
 	})
 }
 
 // BatchStart returns the first offset of the batch that contains an offset of the log. Errors as Read.
 func (h *Host) BatchStart(p ids.PartitionID, stream ids.StreamID, offset ids.Offset) (ids.Offset, error) {
-	at, err := h.search(p, stream, offset, offset+1, func(*header) bool { return true })
-	return min(at.base, offset), err
+	at, err := h.search(p, stream, offset, offset+1, func(*logformat.Header) bool { return true })
+	return min(at.Base, offset), err
 }
 
 // ReadRecordsIn is ReadRecords for the batches that begin at or after `from` and before `to`. It also passes the offset at which
 // a batch becomes visible: its own, or that of its transaction's commit marker.
-func (h *Host) ReadRecordsIn(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset, fn func(at ids.Offset, b *Batch) error) error {
+func (h *Host) ReadRecordsIn(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset, fn func(at ids.Offset, b *logformat.Batch) error) error {
 	if from >= to {
 		return nil
 	}
-	s := &scan{h: h, p: p, stream: stream, next: from, to: to, ctx: ctx}
-	s.fn = func(b *Batch) (bool, error) {
+	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, to: to, ctx: ctx}
+	s.fn = func(b *logformat.Batch) (bool, error) {
 		at := b.BaseOffset
 		switch {
 		case ctx.Err() != nil:
 			return false, ctx.Err()
 		case at < from:
 		case b.Committed:
-			return h.readTransaction(p, stream, b, func(b *Batch) (bool, error) { return true, fn(at, b) })
+			return h.readTransaction(p, stream, b, func(b *logformat.Batch) (bool, error) { return true, fn(at, b) })
 		case !b.Control && !b.Transactional:
 			return true, fn(at, b)
 		}

@@ -5,6 +5,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -16,11 +18,11 @@ type Rebuild struct {
 	node       ids.NodeID
 	store      *storage.Store
 	batch      *storage.Batch
-	cat        *catalog
+	cat        *replica.Catalog
 	cfg        *internalv1.PartitionConfig
-	first, end LSN
-	next       LSN // of the entry that is to come
-	old        hardState
+	first, end logformat.LSN
+	next       logformat.LSN // of the entry that is to come
+	old        logformat.HardState
 	known      bool // old was among the facts
 	starts     map[ids.StreamID]ids.Offset
 	ends       map[ids.StreamID]ids.Offset // of the entries so far
@@ -33,20 +35,20 @@ const rebuildBatchBytes = 8 << 20
 
 // NewRebuild begins with partition p of a cluster's state, whose epoch is above all that the log has. The log has the entries from first to end.
 // Facts come first, then entries, then Finish. The store must have nothing of the partition, unless Resume is used.
-func NewRebuild(store *storage.Store, st *internalv1.ClusterState, p ids.PartitionID, node ids.NodeID, first, end LSN) (*Rebuild, error) {
+func NewRebuild(store *storage.Store, st *internalv1.ClusterState, p ids.PartitionID, node ids.NodeID, first, end logformat.LSN) (*Rebuild, error) {
 	if int(p) >= len(st.Partitions) {
 		return nil, fault.New(fault.Invalid, "partition %d does not exist", p)
 	}
 	return &Rebuild{
-		p: p, node: node, store: store, batch: store.NewBatchOf(rebuildBatchBytes + rebuildBatchBytes/4), cat: makeCatalog(st), cfg: st.Partitions[p],
+		p: p, node: node, store: store, batch: store.NewBatchOf(rebuildBatchBytes + rebuildBatchBytes/4), cat: replica.NewCatalog(st), cfg: st.Partitions[p],
 		first: first, end: end, next: first, starts: map[ids.StreamID]ids.Offset{}, ends: map[ids.StreamID]ids.Offset{},
-		seen: inspected{streams: map[ids.StreamID]streamFact{}},
+		seen: inspected{streams: map[ids.StreamID]logformat.StreamState{}},
 	}, nil
 }
 
 // Facts takes a chunk of what another log store had of the partition beside its entries.
 func (b *Rebuild) Facts(chunk []byte) error {
-	lo, hi := partitionRange(b.p)
+	lo, hi := storage.PartitionRange(b.p)
 	err := storage.DecodeChunk(chunk, func(key, value []byte) error {
 		if bytes.Compare(key, lo) < 0 || bytes.Compare(key, hi) >= 0 {
 			return fault.New(fault.Corrupted, "partition %d: key %x belongs to another partition", b.p, key)
@@ -60,24 +62,24 @@ func (b *Rebuild) Facts(chunk []byte) error {
 }
 
 func (b *Rebuild) fact(key, value []byte) error {
-	if bytes.Equal(key, stateKey(b.p)) {
+	if bytes.Equal(key, logformat.StateKey(b.p)) {
 		b.known = true
-		return b.old.decode(value)
+		return b.old.Decode(value)
 	}
 	stream := ids.StreamID(0) // of no stream
-	if s, ok := parseStreamKey(key); ok {
-		var f streamFact
-		if err := f.decode(value); err != nil {
+	if s, ok := logformat.ParseStreamKey(key); ok {
+		var f logformat.StreamState
+		if err := f.Decode(value); err != nil {
 			return err
 		}
-		stream, b.starts[s] = s, f.start
-	} else if k, ok := producerOf(key); ok {
-		stream = k.stream
-	} else if s, ok := parseTrimmedKey(key); ok {
+		stream, b.starts[s] = s, f.Start
+	} else if k, ok := logformat.ParseProducerStoreKey(key); ok {
+		stream = k.Stream
+	} else if s, ok := logformat.ParseTrimmedKey(key); ok {
 		stream = s
-	} else if s, _, ok := parsePairKey(key, keyOpen); ok {
+	} else if s, _, ok := logformat.ParsePairKey(key, logformat.KeyOpen); ok {
 		stream = s
-	} else if s, marker, ok := parsePairKey(key, keyEnded); ok {
+	} else if s, marker, ok := logformat.ParsePairKey(key, logformat.KeyEnded); ok {
 		if ids.Offset(marker) < b.starts[s] { // a continuous backup keeps these after retention has removed their markers
 			return nil
 		}
@@ -85,7 +87,7 @@ func (b *Rebuild) fact(key, value []byte) error {
 	} else if _, _, ok := storage.ParseEpochKey(key); !ok {
 		return fault.New(fault.Corrupted, "partition %d: unexpected key %x in its metadata", b.p, key)
 	}
-	if stream == 0 || !b.cat.dropped(stream) {
+	if stream == 0 || !b.cat.Dropped(stream) {
 		b.batch.Set(key, value)
 	}
 	return nil
@@ -94,37 +96,37 @@ func (b *Rebuild) fact(key, value []byte) error {
 // Entry takes the next entry; one that came before, or that isn't in the log, is passed over. Corrupted: it isn't what its checksums say, or
 // something is missing before it.
 func (b *Rebuild) Entry(in *internalv1.LogEntry) error {
-	e := &entry{payload: in.Payload, gone: in.Gone}
-	if err := e.decode(in.Header); err != nil {
+	e := &logformat.Entry{Payload: in.Payload, Gone: in.Gone}
+	if err := e.Decode(in.Header); err != nil {
 		return err
 	}
 	switch {
-	case e.lsn < b.next || e.lsn > b.end:
+	case e.LSN < b.next || e.LSN > b.end:
 		return nil
-	case e.partition != b.p || uint64(e.lsn-b.next) > in.Skipped:
-		return fault.New(fault.Corrupted, "partition %d: found entry %d of partition %d, expected entry %d", b.p, e.lsn, e.partition, b.next)
+	case e.Partition != b.p || uint64(e.LSN-b.next) > in.Skipped:
+		return fault.New(fault.Corrupted, "partition %d: found entry %d of partition %d, expected entry %d", b.p, e.LSN, e.Partition, b.next)
 	}
-	b.next, b.entries = e.lsn+1, b.entries+1
-	copy(e.head[:], in.Header)
-	if b.cat.dropped(e.stream) || e.end() <= b.starts[e.stream] {
-		e.gone = true
+	b.next, b.entries = e.LSN+1, b.entries+1
+	copy(e.Encoded[:], in.Header)
+	if b.cat.Dropped(e.Stream) || e.End() <= b.starts[e.Stream] {
+		e.Gone = true
 	} else if err := b.follows(e); err != nil {
 		return err
 	}
-	put(b.batch, &write{entry: e, payload: e.payload, commit: e.lsn})
+	logformat.Put(b.batch, &logformat.Write{Entry: e, Payload: e.Payload, Commit: e.LSN})
 	return b.flush(rebuildBatchBytes)
 }
 
 // follows checks an entry whose records can be read.
-func (b *Rebuild) follows(e *entry) error {
-	if e.gone {
-		return fault.New(fault.Corrupted, "partition %d: the records of entry %d are missing, starting at offset %d of stream %d", b.p, e.lsn, e.base, e.stream)
+func (b *Rebuild) follows(e *logformat.Entry) error {
+	if e.Gone {
+		return fault.New(fault.Corrupted, "partition %d: the records of entry %d are missing, starting at offset %d of stream %d", b.p, e.LSN, e.Base, e.Stream)
 	}
-	if end, ok := b.ends[e.stream]; ok && end != e.base || !ok && e.base > b.starts[e.stream] {
-		return fault.New(fault.Corrupted, "partition %d: stream %d continues at offset %d, expected %d", b.p, e.stream, e.base, max(end, b.starts[e.stream]))
+	if end, ok := b.ends[e.Stream]; ok && end != e.Base || !ok && e.Base > b.starts[e.Stream] {
+		return fault.New(fault.Corrupted, "partition %d: stream %d continues at offset %d, expected %d", b.p, e.Stream, e.Base, max(end, b.starts[e.Stream]))
 	}
-	b.ends[e.stream] = e.end()
-	return e.checkPayload(e.payload)
+	b.ends[e.Stream] = e.End()
+	return e.CheckPayload(e.Payload)
 }
 
 // flush hands the batch to the store once it has so many bytes.
@@ -142,14 +144,14 @@ func (b *Rebuild) Finish() error {
 	if err := b.complete(); err != nil {
 		return err
 	}
-	state := hardState{
+	state := logformat.HardState{
 		// The epoch before the one that the cluster begins with: the first primary's messages are of a newer one.
-		term: term{ids.Epoch(b.cfg.Epoch) - 1, 1}, base: b.old.base, baseTerm: b.old.baseTerm, baseBytes: b.old.baseBytes, first: b.first, commit: b.end,
+		Term: logformat.Term{Epoch: ids.Epoch(b.cfg.Epoch) - 1, Boot: 1}, Base: b.old.Base, BaseTerm: b.old.BaseTerm, BaseBytes: b.old.BaseBytes, First: b.first, Commit: b.end,
 	}
 	for _, m := range b.cfg.InSync {
-		state.members = append(state.members, ids.NodeID(m))
+		state.Members = append(state.Members, ids.NodeID(m))
 	}
-	b.batch.Set(stateKey(b.p), state.append(nil))
+	b.batch.Set(logformat.StateKey(b.p), state.Append(nil))
 	if err := b.store.Commit(b.batch, true); err != nil {
 		return err
 	}
@@ -164,7 +166,7 @@ func (b *Rebuild) complete() error {
 }
 
 func (b *Rebuild) check() (err error) {
-	it, err := b.store.Iter(partitionRange(b.p))
+	it, err := b.store.Iter(storage.PartitionRange(b.p))
 	if err != nil {
 		return err
 	}
@@ -173,12 +175,13 @@ func (b *Rebuild) check() (err error) {
 			err = cerr
 		}
 	}()
-	r := newReplica(b.p, b.node, 0, &options{}, nil, 0)
-	if err := r.load(it); err != nil {
+	r := replica.New(b.p, b.node, 0, &replica.Options{}, nil, 0)
+	if err := r.Load(it); err != nil {
 		return err
 	}
-	if last := r.hist.at(r.end); r.end != b.end || r.commit != b.end || !last.less(r.hard.term) {
-		return fault.New(fault.Corrupted, "partition %d: the log ends at %d of term %v, committed to %d; it should end at %d", b.p, r.end, last, r.commit, b.end)
+	index := r.Index()
+	if last := index.Terms.At(index.Last); index.Last != b.end || r.Commit() != b.end || !last.Less(r.Term()) {
+		return fault.New(fault.Corrupted, "partition %d: the log ends at %d of term %v, committed to %d; it should end at %d", b.p, index.Last, last, r.Commit(), b.end)
 	}
 	return nil
 }

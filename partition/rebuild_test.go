@@ -11,6 +11,9 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -42,28 +45,28 @@ func (c *cluster) rebuildAll(to *cluster) {
 // copyLog rebuilds a partition from what another store has of it.
 func copyLog(from, to *storage.Store, st *internalv1.ClusterState, p ids.PartitionID, node ids.NodeID) error {
 	h := &Host{store: from}
-	old := newReplica(p, node, 0, &h.opt, nil, 0)
-	it, err := from.Iter(partitionRange(p))
+	old := replica.New(p, node, 0, &h.opt, nil, 0)
+	it, err := from.Iter(storage.PartitionRange(p))
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(old.load(it), it.Close()); err != nil {
+	if err := errors.Join(old.Load(it), it.Close()); err != nil {
 		return err
 	}
-	b, err := NewRebuild(to, st, p, node, old.hard.first, old.end)
+	b, err := NewRebuild(to, st, p, node, old.Index().First, old.Index().Last)
 	if err != nil {
 		return err
 	}
 	defer b.Close()
 	_, logs := storage.LogPartitionRange(p)
-	_, all := partitionRange(p)
-	for _, r := range [][2][]byte{{logs, indexKey(p, 0)}, {indexKey(p, ^LSN(0)), all}} {
+	_, all := storage.PartitionRange(p)
+	for _, r := range [][2][]byte{{logs, logformat.IndexKey(p, 0)}, {logformat.IndexKey(p, ^logformat.LSN(0)), all}} {
 		if err := storage.Export(from, r[0], r[1], 1000, b.Facts); err != nil {
 			return err
 		}
 	}
-	for lsn := old.hard.first; lsn <= old.end; {
-		entries, last, _, err := h.readIndex(p, lsn, old.end, 1000)
+	for lsn := old.Index().First; lsn <= old.Index().Last; {
+		entries, last, _, err := h.readIndex(p, lsn, old.Index().Last, 1000)
 		if err != nil {
 			return err
 		}
@@ -82,13 +85,13 @@ func TestRebuild(t *testing.T) {
 	c := newCluster(t, 3, 2, patient).startAll()
 	for p := range ids.PartitionID(2) {
 		for i := range 40 {
-			c.must(p, 1, batchOf(7, uint64(i+1), fmt.Sprint("a", i), fmt.Sprint("b", i)))
-			c.must(p, 2, batchOf(0, 0, fmt.Sprint("c", i)))
+			c.must(p, 1, batchtest.Native(7, uint64(i+1), fmt.Sprint("a", i), fmt.Sprint("b", i)))
+			c.must(p, 2, batchtest.Native(0, 0, fmt.Sprint("c", i)))
 		}
 	}
 	send := func(c *cluster, producer int64, sequence int32, value string) {
 		t.Helper()
-		c.mustRecords(0, 3, kafkaBody(producer, 0, sequence, transactional, value))
+		c.mustRecords(0, 3, batchtest.Kafka(producer, 0, sequence, batchtest.Transactional, value))
 	}
 	send(c, 1, 0, "done")
 	c.mustRecords(0, 3, recordbatch.Marker(1, 0, true, 1, 5000))
@@ -133,10 +136,10 @@ func TestRebuild(t *testing.T) {
 	}
 	eventually(t, "both lead and follow", func() bool { _, err := to.primary(0).host.End(0, 1); return err == nil })
 	// A batch that was acknowledged by the old cluster is known, the next one follows, in the same logs.
-	if res := to.must(0, 1, batchOf(7, 40, "a39", "b39")); !res.Duplicate || res.BaseOffset != 78 {
+	if res := to.must(0, 1, batchtest.Native(7, 40, "a39", "b39")); !res.Duplicate || res.BaseOffset != 78 {
 		t.Fatalf("%+v", res)
 	}
-	if res := to.must(1, 1, batchOf(7, 41, "a40", "b40")); res.Duplicate || res.BaseOffset != 80 {
+	if res := to.must(1, 1, batchtest.Native(7, 41, "a40", "b40")); res.Duplicate || res.BaseOffset != 80 {
 		t.Fatalf("%+v", res)
 	}
 	want[1] = append(want[1], func() []readRecord {
@@ -146,7 +149,7 @@ func TestRebuild(t *testing.T) {
 		}
 		return got
 	}()...)
-	if res := to.must(0, 2, batchOf(0, 0, "next")); res.BaseOffset != 40 {
+	if res := to.must(0, 2, batchtest.Native(0, 0, "next")); res.BaseOffset != 40 {
 		t.Fatalf("an emptied log goes on at %d", res.BaseOffset)
 	}
 	if e, err := to.primary(0).host.End(0, 3); err != nil || e.End != 3 || e.Stable != 2 {
@@ -172,7 +175,7 @@ func TestRebuild(t *testing.T) {
 func TestRebuildRefuses(t *testing.T) {
 	c := newCluster(t, 1, 1, patient).startAll()
 	for i := range 3 {
-		c.must(0, 1, batchOf(7, uint64(i+1), fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(7, uint64(i+1), fmt.Sprint(i)))
 	}
 	c.stopAll()
 	store, err := c.store("n1", c.nodes["n1"].fs)
@@ -186,7 +189,7 @@ func TestRebuildRefuses(t *testing.T) {
 		t.Fatal(len(entries), err)
 	}
 	var facts []byte
-	if err := storage.Export(store, stateKey(0), append(stateKey(0), 0), 1000, func(chunk []byte) error { facts = slices.Clone(chunk); return nil }); err != nil {
+	if err := storage.Export(store, logformat.StateKey(0), append(logformat.StateKey(0), 0), 1000, func(chunk []byte) error { facts = slices.Clone(chunk); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	st := proto.CloneOf(c.state)

@@ -7,6 +7,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -15,14 +17,14 @@ func archiveAfterAppends(t *testing.T, c *cluster, batches int, start ids.Offset
 	t.Helper()
 	n := c.nodes["n1"]
 	for range batches - 1 {
-		c.must(0, 1, batchOf(0, 0, "x"))
+		c.must(0, 1, batchtest.Native(0, 0, "x"))
 	}
 	if _, err := n.host.TrimTo(t.Context(), 0, 1, start); err != nil {
 		t.Fatal(err)
 	}
 	a := takeArchive(t, n)
 	t.Cleanup(func() { a.Close() })
-	tick := c.must(0, 1, batchOf(0, 0, "x")).Tick
+	tick := c.must(0, 1, batchtest.Native(0, 0, "x")).Tick
 	eventually(t, "the tick is closed", func() bool { closed, _ := a.Closed(tick); return closed })
 	if err := a.Cut(tick); err != nil {
 		t.Fatal(err)
@@ -33,7 +35,7 @@ func archiveAfterAppends(t *testing.T, c *cluster, batches int, start ids.Offset
 func TestResume(t *testing.T) {
 	source, other, standby := newCluster(t, 1, 1, patient).startAll(), newCluster(t, 1, 1, patient), newCluster(t, 1, 1, patient)
 	other.state.Partitions[0].Epoch = 5
-	source.must(0, 2, batchOf(0, 0, "keeps the index from being trimmed"))
+	source.must(0, 2, batchtest.Native(0, 0, "keeps the index from being trimmed"))
 	early, trimmed, late := archiveAfterAppends(t, source, 10, 0), archiveAfterAppends(t, source, 10, 15), archiveAfterAppends(t, source, 10, 15)
 	otherTerm := archiveAfterAppends(t, other.startAll(), 40, 0)
 	store, err := standby.store("n1", standby.nodes["n1"].fs)
@@ -45,7 +47,7 @@ func TestResume(t *testing.T) {
 		name       string
 		archive    *Archive
 		maxEntries uint64
-		next       LSN
+		next       logformat.LSN
 	}{
 		{"an empty store", early, 100, 1},
 		{"the same backup", early, 100, 12},
@@ -67,7 +69,7 @@ func TestResume(t *testing.T) {
 		if err != nil || next != step.next {
 			t.Fatalf("%s: resumes at %d, want %d: %v", step.name, next, step.next, err)
 		}
-		err = step.archive.Entries(t.Context(), 0, next, func(_ LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error { return b.Entry(e) })
+		err = step.archive.Entries(t.Context(), 0, next, func(_ logformat.LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error { return b.Entry(e) })
 		if err := errors.Join(err, b.Pause()); err != nil {
 			t.Fatalf("%s: %v", step.name, err)
 		}
@@ -97,10 +99,10 @@ func TestResumeWithNewStream(t *testing.T) {
 			t.Fatal(err)
 		}
 		next, err := b.Resume(100)
-		if want := LSN(3*i + 1); err != nil || next != want {
+		if want := logformat.LSN(3*i + 1); err != nil || next != want {
 			t.Fatalf("backup %d: resumes at %d, want %d: %v", i+1, next, want, err)
 		}
-		err = archives[i].Entries(t.Context(), 0, next, func(_ LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error { return b.Entry(e) })
+		err = archives[i].Entries(t.Context(), 0, next, func(_ logformat.LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error { return b.Entry(e) })
 		if err := errors.Join(err, b.Pause()); err != nil {
 			t.Fatalf("backup %d: %v", i+1, err)
 		}

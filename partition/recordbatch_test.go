@@ -11,40 +11,22 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
-const transactional = 1 << 4
-
-// kafkaBody makes the body of a producer's batch; producer -1: of none. The n-th record has the timestamp 1000+10n.
-func kafkaBody(producer int64, epoch int16, sequence int32, attributes int16, values ...string) []byte {
-	var b recordbatch.Builder
-	h := recordbatch.Plain(recordbatch.None)
-	if h.Attributes |= attributes; producer >= 0 {
-		h.ProducerID, h.ProducerEpoch, h.BaseSequence = producer, epoch, sequence
-	}
-	b.Reset(h)
-	for i, v := range values {
-		b.Add(&recordbatch.Record{OffsetDelta: int32(i), Timestamp: 1000 + 10*int64(i), Value: []byte(v)})
-	}
-	body, err := b.Body()
-	if err != nil {
-		panic(err)
-	}
-	return slices.Clone(body)
-}
-
 // records appends a batch on a node and waits for the outcome.
-func (n *node) records(p ids.PartitionID, s ids.StreamID, body []byte) (AppendResult, error) {
+func (n *node) records(p ids.PartitionID, s ids.StreamID, body []byte) (replica.AppendResult, error) {
 	ch := make(chan outcomeOf, 1)
-	n.host.AppendRecords(RecordBatch{Partition: p, Stream: s, Body: body, CRC: recordbatch.Checksum(body)}, func(r AppendResult, err error) { ch <- outcomeOf{r, err} })
+	n.host.AppendRecords(RecordBatch{Partition: p, Stream: s, Body: body, CRC: recordbatch.Checksum(body)}, func(r replica.AppendResult, err error) { ch <- outcomeOf{r, err} })
 	o := <-ch
 	return o.res, o.err
 }
 
 // mustRecords appends at the primary until it is acknowledged.
-func (c *cluster) mustRecords(p ids.PartitionID, s ids.StreamID, body []byte) (res AppendResult) {
+func (c *cluster) mustRecords(p ids.PartitionID, s ids.StreamID, body []byte) (res replica.AppendResult) {
 	c.t.Helper()
 	eventually(c.t, "a record batch is taken", func() (done bool) {
 		var err error
@@ -77,18 +59,18 @@ func TestKafkaProducers(t *testing.T) {
 		{7, 0, 0, 2, "0"},
 		{7, 0, 2, 1, "2"},
 		{7, 0, 0, 2, "again 0"},
-		{7, 0, 4, 1, ReasonOutOfOrder},
+		{7, 0, 4, 1, replica.ReasonOutOfOrder},
 		{7, 0, 3, 1, "3"},
-		{7, 1, 1, 1, ReasonOutOfOrder}, // an epoch begins at 0
+		{7, 1, 1, 1, replica.ReasonOutOfOrder}, // an epoch begins at 0
 		{7, 1, 0, 1, "4"},
-		{7, 0, 4, 1, ReasonProducerEpoch},
+		{7, 0, 4, 1, replica.ReasonProducerEpoch},
 		{7, 0, 3, 1, "again 3"}, // it was appended in time
 		{8, 3, 100, 5, "5"},     // an unknown producer may begin anywhere
-		{8, 3, 95, 5, ReasonOutOfOrder},
+		{8, 3, 95, 5, replica.ReasonOutOfOrder},
 		{8, 3, 105, 1, "10"},
 		{9, 0, top - 1, 3, "11"}, // sequences go on at 0
 		{9, 0, 1, 1, "14"},
-		{9, 0, 0, 1, ReasonDuplicate},
+		{9, 0, 0, 1, replica.ReasonDuplicate},
 		{9, 0, top - 1, 3, "again 11"},
 		{-1, -1, -1, 2, "15"},
 		{-1, -1, -1, 2, "17"},
@@ -96,17 +78,17 @@ func TestKafkaProducers(t *testing.T) {
 		{0, 0, 0, 1, "again 19"},
 		{0, 0, 1, 1, "20"}, {0, 0, 2, 1, "21"}, {0, 0, 3, 1, "22"}, {0, 0, 4, 1, "23"}, {0, 0, 5, 1, "24"},
 		{0, 0, 1, 1, "again 20"},
-		{0, 0, 0, 1, ReasonDuplicate},
+		{0, 0, 0, 1, replica.ReasonDuplicate},
 	}
 	c := newCluster(t, 1, 1, nil).startAll()
-	c.must(0, 2, batchOf(0, 0, "the partition is open"))
+	c.must(0, 2, batchtest.Native(0, 0, "the partition is open"))
 	for i, s := range steps {
 		if i == len(steps)/2 { // what is remembered is on disk
 			c.stop("n1")
 			c.start("n1")
-			c.must(0, 2, batchOf(0, 0, "and again"))
+			c.must(0, 2, batchtest.Native(0, 0, "and again"))
 		}
-		res, err := c.nodes["n1"].records(0, 1, kafkaBody(s.producer, s.epoch, s.sequence, 0, make([]string, s.records)...))
+		res, err := c.nodes["n1"].records(0, 1, batchtest.Kafka(s.producer, s.epoch, s.sequence, 0, make([]string, s.records)...))
 		got := fmt.Sprint(res.BaseOffset)
 		if res.Duplicate {
 			got = "again " + got
@@ -124,41 +106,20 @@ func TestKafkaProducers(t *testing.T) {
 	}
 }
 
-// TestHeldProducer: when a new producer's first batch has waited too long for the partition to open, those behind it go with it.
-func TestHeldProducer(t *testing.T) {
-	opt := &options{holdWait: time.Second, ackTimeout: time.Second, startGrace: time.Second, commitTimeout: time.Second, minInSync: 1}
-	r := newReplica(0, "a", 1, opt, func(producerKey) (producerRecord, bool, error) { return producerRecord{}, false, nil }, 16)
-	r.cat = &catalog{streams: map[ids.StreamID]*internalv1.StreamDef{1: {Stream: &millracev1.Stream{Id: 1}}}, next: 2}
-	r.configure(0, &internalv1.PartitionConfig{Epoch: 1, Primary: "a", Replicas: []string{"a"}, InSync: []string{"a"}})
-	for i, producer := range []int64{7, 8, 7} {
-		h, err := recordHeader(kafkaBody(producer, 0, int32(i/2), 0, "v"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		h.stream = 1
-		r.append(time.Duration(i)*100*time.Millisecond, &appendReq{header: h})
-	}
-	r.elapse(time.Second) // the first one's time is over
-	r.tick(time.Second, 5, 1)
-	if len(r.fx.done) != 2 || r.end != 1 || r.tail.at(1).producer != 8|kafkaProducer {
-		t.Fatalf("%d refused, %d taken", len(r.fx.done), r.end)
-	}
-}
-
 // TestNoRoom: when a new producer's first batch finds no room, those behind it wait for it to come again. With patience it gets in.
 func TestNoRoom(t *testing.T) {
 	c := newCluster(t, 1, 2, func(cfg *Config) {
 		cfg.AppendWait, cfg.HoldWait, cfg.InFlightBytes = time.Millisecond, time.Minute, 4<<20
 	}).startAll()
 	n := c.nodes["n1"]
-	c.must(0, 1, batchOf(0, 0, "a"))
+	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	big := strings.Repeat("z", 1000_000)
 	done := make(chan outcomeOf, 4)
 	until := ids.Tick(time.Now().UnixMicro())
 	fill := func() { // from another partition, until a tick that free lets come
 		until += ids.Tick(time.Hour.Microseconds())
 		for range cap(done) {
-			n.host.Append(AppendRequest{Partition: 1, Stream: 1, Batch: batchOf(0, 0, big), SeenTick: until}, func(r AppendResult, err error) { done <- outcomeOf{r, err} })
+			n.host.Append(AppendRequest{Partition: 1, Stream: 1, Batch: batchtest.Native(0, 0, big), SeenTick: until}, func(r replica.AppendResult, err error) { done <- outcomeOf{r, err} })
 		}
 	}
 	free := func() {
@@ -167,7 +128,7 @@ func TestNoRoom(t *testing.T) {
 		c.tick = until
 	}
 	fill()
-	first, second := kafkaBody(7, 0, 0, 0, big), kafkaBody(7, 0, 1, 0, "v")
+	first, second := batchtest.Kafka(7, 0, 0, 0, big), batchtest.Kafka(7, 0, 1, 0, "v")
 	for i, body := range [][]byte{first, second} {
 		if _, err := n.records(0, 1, body); fault.KindOf(err) != fault.Exhausted {
 			t.Fatalf("batch %d: %v", i, err)
@@ -179,7 +140,7 @@ func TestNoRoom(t *testing.T) {
 	}
 	fill()
 	time.AfterFunc(20*time.Millisecond, free) // while the batch waits, mostly
-	n.host.AppendRecords(RecordBatch{Partition: 0, Stream: 1, Body: first, CRC: recordbatch.Checksum(first), Wait: time.Minute}, func(r AppendResult, err error) {
+	n.host.AppendRecords(RecordBatch{Partition: 0, Stream: 1, Body: first, CRC: recordbatch.Checksum(first), Wait: time.Minute}, func(r replica.AppendResult, err error) {
 		if err != nil || r.BaseOffset != 1 {
 			t.Errorf("%+v, %v", r, err)
 		}
@@ -194,7 +155,7 @@ func TestTransactions(t *testing.T) {
 	c := newCluster(t, 3, 1, patient).startAll()
 	send := func(producer int64, sequence int32, values ...string) ids.Offset {
 		t.Helper()
-		return c.mustRecords(0, 1, kafkaBody(producer, 0, sequence, transactional, values...)).BaseOffset
+		return c.mustRecords(0, 1, batchtest.Kafka(producer, 0, sequence, batchtest.Transactional, values...)).BaseOffset
 	}
 	end := func(producer int64, commit bool) ids.Offset {
 		t.Helper()
@@ -214,7 +175,7 @@ func TestTransactions(t *testing.T) {
 	send(1, 0, "a", "b") // 0, 1
 	send(2, 0, "c")      // 2
 	expect(0)
-	if _, err := c.primary(0).records(0, 1, kafkaBody(1, 0, 2, 0, "outside")); reasonOf(err) != ReasonNotInTxn {
+	if _, err := c.primary(0).records(0, 1, batchtest.Kafka(1, 0, 2, 0, "outside")); reasonOf(err) != replica.ReasonNotInTxn {
 		t.Fatal(err)
 	}
 	end(1, true) // 3
@@ -239,14 +200,14 @@ func TestTransactions(t *testing.T) {
 	}
 	send(3, 2, "g") // 9
 	expect(4, both...)
-	if _, err := c.primary(0).host.TrimTo(t.Context(), 0, 1, 5); reasonOf(err) != ReasonInUse {
+	if _, err := c.primary(0).host.TrimTo(t.Context(), 0, 1, 5); reasonOf(err) != replica.ReasonInUse {
 		t.Fatalf("what an open transaction has can be removed: %v", err)
 	}
-	if _, err := c.primary(0).records(0, 1, recordbatch.Marker(3, 0, true, 0, 5000)); reasonOf(err) != ReasonOldCoordinator && err != nil {
+	if _, err := c.primary(0).records(0, 1, recordbatch.Marker(3, 0, true, 0, 5000)); reasonOf(err) != replica.ReasonOldCoordinator && err != nil {
 		t.Fatal(err)
 	}
 	var got []string
-	if err := c.primary(0).host.Read(0, 1, 0, 0, func(b *Batch) (bool, error) {
+	if err := c.primary(0).host.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) {
 		if b.Control {
 			got = append(got, fmt.Sprintf("%d ends %d from %d %v", b.BaseOffset, b.ProducerID, b.First, b.Committed))
 		}
@@ -267,7 +228,7 @@ func TestTransactions(t *testing.T) {
 		got, err := c.primary(0).host.Aborted(0, 1, 0, 11)
 		return err == nil && slices.Equal(got, both[1:])
 	})
-	if _, err := c.primary(0).records(0, 1, kafkaBody(1, 0, 1, transactional, "old")); err == nil {
+	if _, err := c.primary(0).records(0, 1, batchtest.Kafka(1, 0, 1, batchtest.Transactional, "old")); err == nil {
 		t.Fatal("a batch was taken twice")
 	}
 }
@@ -303,15 +264,15 @@ func TestTimestampsAndEpochs(t *testing.T) {
 		}
 		c.mustRecords(0, 1, slices.Clone(body))
 	}
-	stamped(2, 4, 6, 8)                               // 0 to 3
-	stamped(3, 20)                                    // 4, 5
-	stamped(15, 16)                                   // 6, 7
-	res := c.must(0, 1, batchOf(0, 0, "ours", "too")) // 8, 9, now
+	stamped(2, 4, 6, 8)                                        // 0 to 3
+	stamped(3, 20)                                             // 4, 5
+	stamped(15, 16)                                            // 6, 7
+	res := c.must(0, 1, batchtest.Native(0, 0, "ours", "too")) // 8, 9, now
 	now := int64(res.Tick) / 1000
 	ahead := now + 1_000_000
-	stamped(ahead)                      // 10
-	c.must(0, 1, batchOf(0, 0, "late")) // 11: now, while a higher timestamp is there already
-	stamped(ahead+5, 17)                // 12, 13
+	stamped(ahead)                               // 10
+	c.must(0, 1, batchtest.Native(0, 0, "late")) // 11: now, while a higher timestamp is there already
+	stamped(ahead+5, 17)                         // 12, 13
 	for _, x := range []struct {
 		millis int64
 		want   string
@@ -341,7 +302,7 @@ func TestTimestampsAndEpochs(t *testing.T) {
 			t.Errorf("%+v, %v", e, err)
 		}
 		var first ids.Offset = 99
-		if err := h.Read(0, 1, 0, 0, func(b *Batch) (bool, error) { first = b.BaseOffset; return false, nil }); err != nil || first != 0 {
+		if err := h.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) { first = b.BaseOffset; return false, nil }); err != nil || first != 0 {
 			t.Errorf("reads begin with the batch at %d, %v", first, err)
 		}
 	}
@@ -349,14 +310,14 @@ func TestTimestampsAndEpochs(t *testing.T) {
 	c.stop("n1")
 	c.start("n1")
 	h = c.nodes["n1"].host
-	eventually(t, "the log's end is known again", func() bool { e, err := h.End(0, 1); return err == nil && e.Settled })
+	eventually(t, "the log's end is known again", func() bool { e, err := h.End(0, 1); return err == nil && e.Established })
 	check()
 	if start, err := h.TrimTo(t.Context(), 0, 1, 99); fault.KindOf(err) != fault.Invalid || start != 2 {
 		t.Error(start, err)
 	}
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.ForcedEpoch = cfg.Epoch + 1 }) // epoch 2 has no records
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.ForcedEpoch = cfg.Epoch + 1 })
-	c.must(0, 1, batchOf(0, 0, "in epoch 3"))
+	c.must(0, 1, batchtest.Native(0, 0, "in epoch 3"))
 	for epoch, want := range []string{"0 0", "1 14", "2 14", "3 15", "0 0"} {
 		e, end, err := h.EpochEnd(0, 1, ids.Epoch(epoch))
 		if got := fmt.Sprint(e, " ", end); err != nil || got != want {
@@ -368,12 +329,12 @@ func TestTimestampsAndEpochs(t *testing.T) {
 // TestWatch: who waits for records hears of them, and of the end of the primary's reign.
 func TestWatch(t *testing.T) {
 	c := newCluster(t, 3, 1, patient).startAll()
-	c.must(0, 1, batchOf(0, 0, "x"))
+	c.must(0, 1, batchtest.Native(0, 0, "x"))
 	n := c.primary(0)
 	heard := make(chan struct{}, 1)
 	stop := n.host.Watch(0, 1, func() { poke(heard) })
 	other := n.host.Watch(0, 2, func() { t.Error("nothing came into stream 2") })
-	c.must(0, 1, batchOf(0, 0, "y"))
+	c.must(0, 1, batchtest.Native(0, 0, "y"))
 	<-heard
 	other()
 	if err := c.change(0, ids.Epoch(c.config(0).Epoch), func(cfg *internalv1.PartitionConfig) error { cfg.Primary = "n2"; return nil }); err != nil {
@@ -382,24 +343,20 @@ func TestWatch(t *testing.T) {
 	<-heard
 	stop()
 	stop = n.host.Watch(0, 1, func() { poke(heard) }) // now as a follower
-	c.must(0, 1, batchOf(0, 0, "z"))
+	c.must(0, 1, batchtest.Native(0, 0, "z"))
 	<-heard
 	stop()
 	for _, w := range []string{"n1", "n2"} {
-		hd := c.nodes[ids.NodeID(w)].host.slot(0)
-		hd.mu.Lock()
-		if len(hd.r.watchers) != 0 {
-			t.Errorf("%s: watchers are left", w)
-		}
-		hd.mu.Unlock()
+		c.nodes[ids.NodeID(w)].host.Watch(0, 3, func() { t.Errorf("%s: a stopped watcher is called", w) })()
 	}
+	c.must(0, 3, batchtest.Native(0, 0, "unwatched"))
 }
 
 // TestTrimmed: a start that was waited for is on every in-sync disk, whoever leads next.
 func TestTrimmed(t *testing.T) {
 	c := newCluster(t, 3, 1, patient).startAll()
 	for i := range 5 {
-		c.must(0, 1, batchOf(0, 0, fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint(i)))
 	}
 	first := c.primary(0)
 	for to := range ids.Offset(4) {
@@ -412,12 +369,14 @@ func TestTrimmed(t *testing.T) {
 			}
 		}
 		for name, n := range c.nodes {
-			hd := n.host.slot(0)
-			hd.mu.Lock()
-			if start, op := hd.r.streams[1].start, hd.r.trimmed.op; start != to+1 || op > hd.r.opDone {
-				t.Errorf("%s starts at %d, not %d", name, start, to+1)
+			value, closer, err := n.store.Get(logformat.StreamKey(0, 1))
+			if err != nil {
+				t.Fatal(err)
 			}
-			hd.mu.Unlock()
+			var stored logformat.StreamState
+			if err := errors.Join(stored.Decode(value), closer.Close()); err != nil || stored.Start != to+1 {
+				t.Errorf("%s starts at %d, not %d: %v", name, stored.Start, to+1, err)
+			}
 		}
 	}
 	for name, n := range c.nodes {

@@ -2,11 +2,13 @@ package partition
 
 import (
 	"context"
-	"maps"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 // retentionSuspended is the key in StreamDef.Configs that a restore sets; see catalog.RetentionSuspended.
@@ -59,44 +61,39 @@ func (h *Host) retainAll(ctx context.Context) {
 			return
 		}
 		if err := h.retainOne(hd); err != nil {
-			h.log.Warn("could not apply retention to a partition; it will be retried", "partition", hd.r.id, "error", err)
+			h.log.Warn("could not apply retention to a partition; it will be retried", "partition", hd.r.ID(), "error", err)
 		}
 		if err := h.trimSummaries(hd); err != nil {
-			h.log.Warn("could not delete the summaries of removed batches; it will be retried", "partition", hd.r.id, "error", err)
+			h.log.Warn("could not delete the summaries of removed batches; it will be retried", "partition", hd.r.ID(), "error", err)
 		}
 		if err := h.sweepIndex(ctx, hd); err != nil {
-			h.log.Warn("could not sweep the log index; it will be retried", "partition", hd.r.id, "error", err)
+			h.log.Warn("could not sweep the log index; it will be retried", "partition", hd.r.ID(), "error", err)
 		}
 	})
-}
-
-// forgetDropped removes what a background loop remembers about the logs of dropped streams. The replica's lock is held.
-func forgetDropped[V any](byStream map[ids.StreamID]V, r *replica) {
-	maps.DeleteFunc(byStream, func(s ids.StreamID, _ V) bool { return r.cat.dropped(s) })
 }
 
 // retainOne applies the streams' retention to a partition whose primary is here.
 func (h *Host) retainOne(hd *hosted) error {
 	type log struct {
-		tieredLog
+		replica.LogState
 		maxAge, maxLen int64
 	}
 	var logs []log // copies: they are searched on disk, without mu
 	hd.mu.Lock()
 	r := hd.r
-	if !hd.gone && r.role == RolePrimary {
-		for s, st := range r.streams {
-			def := r.cat.streams[s]
-			if def == nil || r.logStart(s) == st.committed || def.Stream.RetentionUs <= 0 && def.Stream.RetentionBytes <= 0 {
+	if !hd.r.Removed() && r.Role() == replica.RolePrimary {
+		for s := range r.Streams() {
+			def, l := r.Catalog().Streams[s], r.Log(s)
+			if def == nil || l.Start == l.Committed || def.Stream.RetentionUs <= 0 && def.Stream.RetentionBytes <= 0 {
 				continue
 			}
-			if def.Configs[retentionSuspended] != "" || CompactsOnly(def) {
+			if def.Configs[retentionSuspended] != "" || catalog.CompactsOnly(def) {
 				continue
 			}
-			logs = append(logs, log{hd.tieredLog(s), def.Stream.RetentionUs, def.Stream.RetentionBytes})
+			logs = append(logs, log{l, def.Stream.RetentionUs, def.Stream.RetentionBytes})
 		}
 	}
-	forgetDropped(hd.retention, r)
+	replica.ForgetDropped(hd.retention, r.Catalog())
 	hd.mu.Unlock()
 	if hd.retention == nil {
 		hd.retention = map[ids.StreamID]retained{}
@@ -111,96 +108,94 @@ func (h *Host) retainOne(hd *hosted) error {
 		if l.maxLen > 0 {
 			most = uint64(l.maxLen)
 		}
-		if known, ok := hd.retention[l.stream]; ok && known.start == l.start && known.time >= oldest && l.committedBytes-known.bytes <= most {
+		if known, ok := hd.retention[l.Stream]; ok && known.start == l.Start && known.time >= oldest && l.CommittedBytes-known.bytes <= most {
 			continue
 		}
-		if err := h.retainLog(&l.tieredLog, oldest, most); err != nil {
+		if err := h.retainLog(hd, &l.LogState, oldest, most); err != nil {
 			return err
 		}
 	}
-	h.do(hd, func(r *replica) { r.trimIndex() })
+	h.do(hd, func(r *replica.Replica) { r.TrimIndex() })
 	return nil
 }
 
 // retainLog removes the batches of one log that are older than oldest, or whose removal leaves at least `most` bytes, unless a view still needs them.
 // Evicted batches expire a block at a time, so that retention never waits for the archive.
-func (h *Host) retainLog(l *tieredLog, oldest int64, most uint64) error {
-	hd := l.hd
-	needed, err := h.needed(hd.r, l.stream)
+func (h *Host) retainLog(hd *hosted, l *replica.LogState, oldest int64, most uint64) error {
+	needed, err := h.needed(hd.r, l.Stream)
 	if err != nil {
 		return h.damaged(hd, err)
 	}
-	first := retained{start: l.start}
-	keep := func(b *header) bool {
-		if b.base <= l.start && l.start < b.end() {
-			first.time, first.bytes = b.timeMicros, b.streamBytes
+	first := retained{start: l.Start}
+	keep := func(b *logformat.Header) bool {
+		if b.Base <= l.Start && l.Start < b.End() {
+			first.time, first.bytes = b.TimeMicros, b.StreamBytes
 		}
-		expired := b.timeMicros < oldest || l.committedBytes-min(b.bytesAfter(), l.committedBytes) >= most
-		return b.end() > l.start && (!expired || b.end() > needed)
+		expired := b.TimeMicros < oldest || l.CommittedBytes-min(b.BytesAfter(), l.CommittedBytes) >= most
+		return b.End() > l.Start && (!expired || b.End() > needed)
 	}
-	var at place
-	g, i, err := h.searchBlocks(l.p, l.stream, l.start, l.local, keep)
-	if g != nil && ids.Offset(g.Blocks[i].Base) < l.local {
-		at.base, first = ids.Offset(g.Blocks[i].Base), retained{l.start, g.last[i].timeMicros, g.Blocks[i].StreamBytes}
+	var at logformat.Position
+	g, i, err := h.tier.SearchBlocks(l.Partition, l.Stream, l.Start, l.Local, keep)
+	if g != nil && ids.Offset(g.Blocks[i].Base) < l.Local {
+		at.Base, first = ids.Offset(g.Blocks[i].Base), retained{l.Start, g.Last[i].TimeMicros, g.Blocks[i].StreamBytes}
 	} else if err == nil {
-		at, err = h.searchLocal(l.p, l.stream, l.local, l.committed, keep)
+		at, err = logformat.Search(h.store, l.Partition, l.Stream, l.Local, l.Committed, keep)
 	}
 	if err != nil {
 		return h.damaged(hd, err)
 	}
-	if at.base <= l.start {
-		hd.retention[l.stream] = first
+	if at.Base <= l.Start {
+		hd.retention[l.Stream] = first
 		return nil
 	}
-	delete(hd.retention, l.stream)
-	to, err := h.trimPointAt(l, at.base, at)
+	delete(hd.retention, l.Stream)
+	to, err := h.trimPointAt(l, at.Base, at)
 	if err != nil {
 		return h.damaged(hd, err)
 	}
-	h.do(hd, func(r *replica) { h.trim(r, l.stream, to) })
+	h.do(hd, func(r *replica.Replica) { h.trim(r, l.Stream, to) })
 	return nil
 }
 
 // trimPointAt finds a new start in the segment log. local is its place in the stream's own log.
-func (h *Host) trimPointAt(l *tieredLog, start ids.Offset, local place) (trimPoint, error) {
-	to := trimPoint{start: start, local: local, segment: place{base: l.archived, bytes: l.segmentBytes}, evicted: l.local, archived: l.archived}
-	if start >= l.archived {
+func (h *Host) trimPointAt(l *replica.LogState, start ids.Offset, local logformat.Position) (replica.TrimPoint, error) {
+	to := replica.TrimPoint{Start: start, Local: local, Segment: logformat.Position{Base: l.Archived, Bytes: l.SegmentBytes}, Evicted: l.Local, Archived: l.Archived}
+	if start >= l.Archived {
 		return to, nil
 	}
-	err := h.segmentsFrom(l.p, l.stream, start, func(g *segment) bool { to.segment = g.at; return false })
-	if err == nil && to.segment.lsn == 0 {
-		err = errMoved
+	err := h.tier.SegmentsFrom(l.Partition, l.Stream, start, func(g *logformat.Segment) bool { to.Segment = g.At; return false })
+	if err == nil && to.Segment.LSN == 0 {
+		err = replica.ErrLogChanged
 	}
 	return to, err
 }
 
 // lowWater is what Config.LowWater says: the highest offset there is when nobody needs the log.
-func (h *Host) lowWater(r *replica, s ids.StreamID) (ids.Offset, ids.StreamID) {
+func (h *Host) lowWater(p ids.PartitionID, s ids.StreamID) (ids.Offset, ids.StreamID) {
 	if h.cfg.LowWater == nil {
 		return ^ids.Offset(0), 1
 	}
-	return h.cfg.LowWater(r.id, s)
+	return h.cfg.LowWater(p, s)
 }
 
 // trim removes the front of a log whose primary is here, unless a view that was made meanwhile needs it. It is asked for with the
 // replica's lock held: so a view finds the log's start either before it is asked for, and is heeded, or as it is afterwards.
-func (h *Host) trim(r *replica, s ids.StreamID, to trimPoint) bool {
-	needed, since := h.lowWater(r, s)
-	st := r.streams[s]
-	if r.role != RolePrimary || st == nil || min(needed, st.stable()) < to.start {
+func (h *Host) trim(r *replica.Replica, s ids.StreamID, to replica.TrimPoint) bool {
+	needed, since := h.lowWater(r.ID(), s)
+	if l := r.Log(s); !l.Primary || min(needed, l.Stable) < to.Start {
 		return false
 	}
-	return r.trimLog(s, to, since)
+	return r.TrimLog(s, to, since)
 }
 
 // Current tells that the node knows the catalog's newest state, of which next is the id of the next object: from then on logs that were
 // trimmed without a note of when are taken to have been trimmed just now. Before, after a restart, states may come that are older than
 // what was trimmed. Only the first call does anything.
 func (h *Host) Current(next ids.StreamID) {
-	if h.opt.current.Swap(true) {
+	if h.opt.CatalogCurrent.Swap(true) {
 		return
 	}
-	h.all(func(hd *hosted) { h.do(hd, func(r *replica) { r.dateStarts(next) }) })
+	h.all(func(hd *hosted) { h.do(hd, func(r *replica.Replica) { r.DateStarts(next) }) })
 }
 
 // Start returns the offset of a stream's first record in a partition, and since when it is the first: objects whose id is `since` or
@@ -212,13 +207,13 @@ func (h *Host) Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offset, 
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	if err := hd.readable(); err != nil {
+	if err := hd.r.Readable(); err != nil {
 		return 0, 0, err
 	}
-	if start = hd.r.logStart(stream); start == 0 {
+	if start = hd.r.LogStart(stream); start == 0 {
 		return 0, 0, nil
 	}
-	if since = hd.r.logSince(stream); since == 0 {
+	if since = hd.r.LogSince(stream); since == 0 {
 		return 0, 0, fault.New(fault.Unavailable, "partition %d: it is not known yet when the log of stream %d was last trimmed; retry", p, stream)
 	}
 	return start, since, nil
@@ -228,32 +223,31 @@ func (h *Host) Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offset, 
 func (h *Host) trimTo(t queuedTrim) {
 	hd := t.hd
 	if t.stream == 0 {
-		h.do(hd, func(r *replica) { r.obeyed(t.all) })
+		h.do(hd, func(r *replica.Replica) { r.StartsApplied(t.all) })
 		return
 	}
 	hd.mu.Lock()
-	st := streamLog{}
-	if s := hd.r.streams[t.stream]; s != nil && !hd.gone && hd.r.role != RolePrimary {
-		s.clean = t.clean
-		st = *s
+	var l replica.LogState
+	if !hd.r.Removed() && hd.r.Role() != replica.RolePrimary && hd.r.SetCleaning(t.stream, t.clean) {
+		l = hd.r.Log(t.stream)
 	}
 	hd.mu.Unlock()
-	start := min(t.start, st.committed)
-	if start <= st.start {
-		if start == st.start && t.since != 0 {
-			h.do(hd, func(r *replica) { r.noteSince(t.stream, t.since) })
+	start := min(t.start, l.Committed)
+	if start <= l.Local {
+		if start == l.Local && t.since != 0 {
+			h.do(hd, func(r *replica.Replica) { r.NoteSince(t.stream, t.since) })
 		}
 		return
 	}
-	at, err := h.searchLocal(hd.r.id, t.stream, st.start, st.committed, func(b *header) bool { return b.end() > start })
+	at, err := logformat.Search(h.store, hd.r.ID(), t.stream, l.Local, l.Committed, func(b *logformat.Header) bool { return b.End() > start })
 	if err != nil {
-		h.log.Warn("trimming a follower's log failed", "partition", hd.r.id, "error", h.damaged(hd, err))
+		h.log.Warn("trimming a follower's log failed", "partition", hd.r.ID(), "error", h.damaged(hd, err))
 		return
 	}
-	h.do(hd, func(r *replica) {
-		if r.role != RolePrimary { // it may have become that meanwhile, and decides by itself then
-			r.trim(t.stream, start, at, t.since)
-			r.trimIndex()
+	h.do(hd, func(r *replica.Replica) {
+		if r.Role() != replica.RolePrimary { // it may have become that meanwhile, and decides by itself then
+			r.Trim(t.stream, start, at, t.since)
+			r.TrimIndex()
 		}
 	})
 }
@@ -262,30 +256,30 @@ func (h *Host) trimTo(t queuedTrim) {
 func (h *Host) sweepProducers(ctx context.Context) {
 	cutoff := h.clock.passed(h.cfg.Now().UnixMicro()) - h.cfg.ProducerRetention.Microseconds()
 	h.all(func(hd *hosted) {
-		err := h.producers(hd.r.id, func(k producerKey, raw []byte) error {
-			var rec producerRecord
-			if err := rec.decode(raw); err != nil {
+		err := h.producers(hd.r.ID(), func(k logformat.ProducerKey, raw []byte) error {
+			var rec logformat.ProducerRecord
+			if err := rec.Decode(raw); err != nil {
 				return err
 			}
-			if int64(rec.tick) < cutoff {
-				h.do(hd, func(r *replica) { r.expire(k, ids.Tick(max(cutoff, 0))) })
+			if int64(rec.Tick) < cutoff {
+				h.do(hd, func(r *replica.Replica) { r.ExpireProducer(k, ids.Tick(max(cutoff, 0))) })
 			}
 			return ctx.Err()
 		})
 		if err != nil && ctx.Err() == nil {
-			h.log.Warn("could not scan for expired producers", "partition", hd.r.id, "error", h.damaged(hd, err))
+			h.log.Warn("could not scan for expired producers", "partition", hd.r.ID(), "error", h.damaged(hd, err))
 		}
 	})
 }
 
 // push queues what a primary told.
-func (q *trimQueue) push(hd *hosted, told []toldStarts) {
+func (q *trimQueue) push(hd *hosted, told []replica.StartOffsets) {
 	q.mu.Lock()
 	for _, t := range told {
-		for _, s := range t.starts {
+		for _, s := range t.Starts {
 			q.queue = append(q.queue, queuedTrim{
 				hd: hd, stream: ids.StreamID(s.Stream), start: ids.Offset(s.Start), since: ids.StreamID(s.Since),
-				clean: cleaning{ids.Offset(s.Clean), ids.Offset(s.Tombstones)},
+				clean: replica.Cleaning{To: ids.Offset(s.Clean), Tombstones: ids.Offset(s.Tombstones)},
 			})
 		}
 		q.queue = append(q.queue, queuedTrim{hd: hd, all: t})

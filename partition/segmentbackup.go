@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -59,18 +61,18 @@ func (h *Host) OldestBackup() (began time.Time, ok bool) {
 }
 
 // Segments calls fn for each segment that a partition's log names as of the tick.
-func (a *Archive) Segments(id ids.PartitionID, fn func(SegmentFile) error) error {
+func (a *Archive) Segments(id ids.PartitionID, fn func(tiering.SegmentFile) error) error {
 	p := a.parts[id]
 	for _, x := range p.streams {
 		var own error
 		visit, next := visitFiles(fn, &own), x.Start
 		// As for the entries, the older snapshot has what retention has removed since, and the newer one what was appended.
 		for _, snapshot := range []*storage.Snapshot{a.before, a.after} {
-			err := a.h.segmentsIn(snapshot, id, x.Stream, next, func(g *segment) bool {
-				if g.at.lsn > p.end {
+			err := logformat.ScanSegments(snapshot, id, x.Stream, next, func(g *logformat.Segment) bool {
+				if g.At.LSN > p.end {
 					return false
 				}
-				next = g.end
+				next = g.End
 				return visit(g)
 			})
 			if err = cmp.Or(err, own); err != nil {

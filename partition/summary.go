@@ -3,13 +3,14 @@ package partition
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -27,42 +28,18 @@ type StoredSummary struct {
 	Value []byte
 }
 
-func summaryKey(p ids.PartitionID, stream ids.StreamID, end ids.Offset, level uint8) []byte {
-	return append(pairKey(p, keySummary, uint64(stream), uint64(end)), level)
-}
-
-func parseSummaryKey(key []byte) (stream ids.StreamID, end ids.Offset, ok bool) {
-	_, name, ok := storage.ParseReplicaKey(key)
-	if !ok || len(name) != 18 || name[0] != keySummary[0] {
-		return 0, 0, false
-	}
-	return ids.StreamID(binary.BigEndian.Uint64(name[1:])), ids.Offset(binary.BigEndian.Uint64(name[9:])), true
-}
-
-// logOf returns the log that has a stream's records; 0 if the stream is unknown.
-func (c *catalog) logOf(stream ids.StreamID) ids.StreamID {
-	def := c.streams[stream]
-	switch {
-	case def == nil:
-		return 0
-	case def.Stream.Log != 0:
-		return ids.StreamID(def.Stream.Log)
-	}
-	return stream
-}
-
 // Summaries reads and writes the summaries of one stream in one partition.
 type Summaries struct {
 	h      *Host
 	hd     *hosted
 	stream ids.StreamID
 	// The log's identity when the summaries were opened. What was built from an earlier log must not be stored.
-	loadOp, rewriteOp uint64
-	it                *storage.Iter // open between Get and Release
+	version replica.LogVersion
+	it      *storage.Iter // open between Get and Release
 
 	log      ids.StreamID
-	local    ids.Offset // the log's local start
-	archived []*segment // the last entries that Get has read, the newest first
+	local    ids.Offset           // the log's local start
+	archived []*logformat.Segment // the last entries that Get has read, the newest first
 }
 
 // Summaries returns the summaries of a stream. Call it before reading the batches from which summaries are built. It returns nil if
@@ -74,25 +51,23 @@ func (h *Host) Summaries(p ids.PartitionID, stream ids.StreamID) *Summaries {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	r := hd.r
-	log := r.cat.logOf(stream)
-	st := r.streams[log]
-	if hd.readable() != nil || !r.cat.upgraded || st == nil || compacts(r.cat.streams[log]) || r.opDone < max(r.loadOp, st.rewriteOp) {
+	l := hd.r.Log(hd.r.Catalog().LogOf(stream))
+	if !hd.r.CanSummarize(l.Stream) {
 		return nil
 	}
-	return &Summaries{h: h, hd: hd, stream: stream, loadOp: r.loadOp, rewriteOp: st.rewriteOp, log: log, local: st.start}
+	return &Summaries{h: h, hd: hd, stream: stream, version: l.Version, log: l.Stream, local: l.Local}
 }
 
 // Get returns the summary of a level whose range ends at an offset, or nil. It is valid until the next call. Call Release after a
 // series of calls.
 func (s *Summaries) Get(end ids.Offset, level uint8) (value []byte, err error) {
-	p := s.hd.r.id
+	p := s.hd.r.ID()
 	if s.it == nil {
-		if s.it, err = s.h.store.Iter(summaryKey(p, s.stream, 0, 0), summaryKey(p, s.stream+1, 0, 0)); err != nil {
+		if s.it, err = s.h.store.Iter(logformat.SummaryKey(p, s.stream, 0, 0), logformat.SummaryKey(p, s.stream+1, 0, 0)); err != nil {
 			return nil, err
 		}
 	}
-	if key := summaryKey(p, s.stream, end, level); s.it.SeekGE(key) && bytes.Equal(s.it.Key(), key) {
+	if key := logformat.SummaryKey(p, s.stream, end, level); s.it.SeekGE(key) && bytes.Equal(s.it.Key(), key) {
 		value = s.it.Value()
 	}
 	if err := s.it.Error(); err != nil || value != nil || end > s.local {
@@ -113,13 +88,13 @@ func (s *Summaries) Get(end ids.Offset, level uint8) (value []byte, err error) {
 // cachedSegments bounds Summaries.archived. A walk alternates between the ends of one range of each level.
 const cachedSegments = 6
 
-func (s *Summaries) segmentAt(o ids.Offset) (*segment, error) {
+func (s *Summaries) segmentAt(o ids.Offset) (*logformat.Segment, error) {
 	for _, g := range s.archived {
-		if g.base <= o && o < g.end {
+		if g.Base <= o && o < g.End {
 			return g, nil
 		}
 	}
-	g, err := s.h.segmentAt(s.hd.r.id, s.log, o)
+	g, err := s.h.tier.SegmentAt(s.hd.r.ID(), s.log, o)
 	if g != nil {
 		s.archived = slices.Insert(s.archived[:min(len(s.archived), cachedSegments-1)], 0, g)
 	}
@@ -139,16 +114,11 @@ func (s *Summaries) Put(summaries []StoredSummary) {
 	if len(summaries) == 0 || s.h.store.Room() != nil || s.h.writeError() != nil {
 		return
 	}
-	muts := make([]mutation, len(summaries))
+	muts := make([]logformat.Mutation, len(summaries))
 	for i, sum := range summaries {
-		muts[i] = mutation{key: summaryKey(s.hd.r.id, s.stream, sum.End, sum.Level), value: sum.Value}
+		muts[i] = logformat.Mutation{Key: logformat.SummaryKey(s.hd.r.ID(), s.stream, sum.End, sum.Level), Value: sum.Value}
 	}
-	s.h.do(s.hd, func(r *replica) {
-		st := r.streams[r.cat.logOf(s.stream)]
-		if st != nil && r.role != RoleFailed && r.loadOp == s.loadOp && st.rewriteOp == s.rewriteOp {
-			r.write(muts...)
-		}
-	})
+	s.h.do(s.hd, func(r *replica.Replica) { r.PutSummaries(s.stream, s.version, muts) })
 }
 
 // maxSegmentSummaries bounds the summaries in a segment's entry, which every read of the segment decodes.
@@ -156,21 +126,21 @@ const maxSegmentSummaries = 256
 
 // segmentSummaries returns the summaries whose ranges end within a segment, after building those that are missing. With them, another
 // replica can skip the segment's blocks without having read them. If there are too many, those of the shortest ranges are omitted.
-func (h *Host) segmentSummaries(ctx context.Context, l *tieredLog, base, end ids.Offset) (out []*internalv1.SegmentSummary, err error) {
+func (h *Host) segmentSummaries(ctx context.Context, l *replica.LogState, base, end ids.Offset) (out []*internalv1.SegmentSummary, err error) {
 	if h.cfg.Summarize == nil {
 		return nil, nil
 	}
-	for _, stream := range slices.Sorted(maps.Keys(l.cat.streams)) {
-		if l.cat.logOf(stream) != l.stream {
+	for _, stream := range slices.Sorted(maps.Keys(l.Catalog.Streams)) {
+		if l.Catalog.LogOf(stream) != l.Stream {
 			continue
 		}
-		h.cfg.Summarize(ctx, l.p, stream, base, end)
-		it, err := h.store.Iter(summaryKey(l.p, stream, base+1, 0), summaryKey(l.p, stream, end+1, 0))
+		h.cfg.Summarize(ctx, l.Partition, stream, base, end)
+		it, err := h.store.Iter(logformat.SummaryKey(l.Partition, stream, base+1, 0), logformat.SummaryKey(l.Partition, stream, end+1, 0))
 		if err != nil {
 			return nil, err
 		}
 		for ok := it.First(); ok; ok = it.Next() {
-			_, at, _ := parseSummaryKey(it.Key())
+			_, at, _ := logformat.ParseSummaryKey(it.Key())
 			level := it.Key()[len(it.Key())-1]
 			out = append(out, &internalv1.SegmentSummary{Stream: uint64(stream), End: uint64(at), Level: uint32(level), Value: bytes.Clone(it.Value())})
 		}
@@ -187,9 +157,9 @@ func (h *Host) segmentSummaries(ctx context.Context, l *tieredLog, base, end ids
 // Sync waits until Get can see what was Put, or ctx ends.
 func (s *Summaries) Sync(ctx context.Context) {
 	written, waits := make(chan struct{}), false
-	s.h.do(s.hd, func(r *replica) {
-		if waits = r.opDone < r.op; waits {
-			r.onDisk(func() { close(written) })
+	s.h.do(s.hd, func(r *replica.Replica) {
+		if waits = r.HasPendingWrites(); waits {
+			r.OnDurable(func() { close(written) })
 		}
 	})
 	if !waits {
@@ -202,39 +172,21 @@ func (s *Summaries) Sync(ctx context.Context) {
 	}
 }
 
-// deleteSummaries returns the deletions of all summaries of a log's batches.
-func (r *replica) deleteSummaries(log ids.StreamID) (muts []mutation) {
-	for stream := range r.cat.streams {
-		if r.cat.upgraded && r.cat.logOf(stream) == log {
-			muts = append(muts, mutation{key: summaryKey(r.id, stream, 0, 0), hi: summaryKey(r.id, stream+1, 0, 0)})
-		}
-	}
-	return muts
-}
-
 // trimSummaries deletes the summaries of dropped streams, and of ranges that retention has removed.
 func (h *Host) trimSummaries(hd *hosted) error {
-	p := hd.r.id
-	it, err := h.store.Iter(summaryKey(p, 0, 0, 0), summaryKey(p, ^ids.StreamID(0), 0, 0))
+	p := hd.r.ID()
+	it, err := h.store.Iter(logformat.SummaryKey(p, 0, 0, 0), logformat.SummaryKey(p, ^ids.StreamID(0), 0, 0))
 	if err != nil {
 		return err
 	}
 	defer it.Close()
 	for ok := it.First(); ok; {
-		stream, end, isSummary := parseSummaryKey(it.Key())
+		stream, end, isSummary := logformat.ParseSummaryKey(it.Key())
 		if !isSummary {
 			return fault.New(fault.Corrupted, "partition %d: unexpected key %x among the summaries", p, it.Key())
 		}
-		first, next := bytes.Clone(it.Key()), summaryKey(p, stream+1, 0, 0)
-		h.do(hd, func(r *replica) {
-			switch start := r.logStart(r.cat.logOf(stream)); {
-			case r.role == RoleFailed:
-			case r.cat.dropped(stream):
-				r.write(mutation{key: first, hi: next})
-			case end <= start:
-				r.write(mutation{key: first, hi: summaryKey(p, stream, start+1, 0)})
-			}
-		})
+		first, next := bytes.Clone(it.Key()), logformat.SummaryKey(p, stream+1, 0, 0)
+		h.do(hd, func(r *replica.Replica) { r.TrimSummaries(stream, first, end) })
 		ok = it.SeekGE(next)
 	}
 	return it.Error()

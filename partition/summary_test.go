@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -14,8 +16,8 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()
 	n := c.primary(0)
 	for i := range 10 {
-		c.must(0, 1, batchOf(0, 0, fmt.Sprint(i)))
-		c.must(0, 2, batchOf(0, 0, fmt.Sprint(i)))
+		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint(i)))
+		c.must(0, 2, batchtest.Native(0, 0, fmt.Sprint(i)))
 	}
 	if n.host.Summaries(0, 1) != nil {
 		t.Fatal("there are summaries, although an older node would not know their keys")
@@ -45,7 +47,7 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 		t.Fatal("a summary of live batches was deleted")
 	}
 
-	n.host.do(n.host.slot(0), func(r *replica) { r.streams[1].rewriteOp = r.write(r.deleteSummaries(1)...) }) // as a compaction does
+	n.host.do(n.host.slot(0), func(r *replica.Replica) { r.Rewrite(1, r.Log(1).Version, r.Log(1).Local, 0, nil) }) // as a compaction does
 	if put(first, 10); has(first, 8) || has(first, 10) {
 		t.Error("a summary has outlived the compaction of its batches")
 	}

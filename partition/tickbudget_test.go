@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
 )
 
 // TestFullTick: while no tick comes, the open one takes only so much of what views read. Who waits gets into the next ones, in turn.
@@ -18,21 +19,21 @@ func TestFullTick(t *testing.T) {
 	})
 	c.startAll()
 	n, text := c.primary(0), strings.Repeat("x", size)
-	c.must(0, viewed, batchOf(0, 0, "opens"))
+	c.must(0, viewed, batchtest.Native(0, 0, "opens"))
 	c.stopTicks()
 	c.issueTick()
 
 	for range 5 {
-		if _, err := n.append(1, viewed, batchOf(0, 0, text), 0); fault.KindOf(err) != fault.NotPrimary {
+		if _, err := n.append(1, viewed, batchtest.Native(0, 0, text), 0); fault.KindOf(err) != fault.NotPrimary {
 			t.Fatalf("to a follower: %v", err)
 		}
 	}
-	open := c.must(0, viewed, batchOf(0, 0, text)).Tick
-	c.must(0, viewed, batchOf(0, 0, text))
-	if _, err := n.append(0, viewed, batchOf(0, 0, text), 0); fault.KindOf(err) != fault.Exhausted || !fault.Retryable(err) {
+	open := c.must(0, viewed, batchtest.Native(0, 0, text)).Tick
+	c.must(0, viewed, batchtest.Native(0, 0, text))
+	if _, err := n.append(0, viewed, batchtest.Native(0, 0, text), 0); fault.KindOf(err) != fault.Exhausted || !fault.Retryable(err) {
 		t.Fatalf("to a full tick: %v", err)
 	}
-	if got := c.must(0, other, batchOf(0, 0, text)).Tick; got != open {
+	if got := c.must(0, other, batchtest.Native(0, 0, text)).Tick; got != open {
 		t.Fatalf("what no view reads has tick %d, not %d", got, open)
 	}
 
@@ -41,7 +42,7 @@ func TestFullTick(t *testing.T) {
 	done := make(chan outcomeOf, waiters)
 	for range waiters {
 		go func() {
-			res, err := n.append(0, viewed, batchOf(0, 0, text), 0)
+			res, err := n.append(0, viewed, batchtest.Native(0, 0, text), 0)
 			done <- outcomeOf{res, err}
 		}()
 	}

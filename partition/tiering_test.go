@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -20,12 +21,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -112,18 +117,18 @@ func (c *tiered) alter(fn func(*internalv1.StreamDef)) {
 func (c *tiered) fill(batches int) {
 	for range batches {
 		vs := []string{fmt.Sprint("a", len(c.want), strings.Repeat("x", 100)), fmt.Sprint("b", len(c.want))}
-		c.must(0, 1, batchOf(0, 0, vs...))
+		c.must(0, 1, batchtest.Native(0, 0, vs...))
 		c.want = append(c.want, vs...)
 	}
 }
 
 // evictAll waits until only the last batch of stream 1 is on the disks.
 func (c *tiered) evictAll() {
-	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{ConfigLocalRetention: "0"} })
+	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{catalog.ConfigLocalRetention: "0"} })
 	for _, id := range c.config(0).InSync {
 		eventually(c.t, "eviction on "+id, func() bool {
 			l, err := c.nodes[ids.NodeID(id)].host.tieredLog(0, 1)
-			return err == nil && l.archived == l.committed && l.local+2 >= l.committed
+			return err == nil && l.Archived == l.Committed && l.Local+2 >= l.Committed
 		})
 	}
 }
@@ -158,7 +163,7 @@ func (c *tiered) corrupt(name string) (original []byte) {
 	original, err := os.ReadFile(path)
 	if err == nil {
 		changed := slices.Clone(original)
-		changed[len(segmentMagic)+5] ^= 1
+		changed[bytes.IndexByte(changed, '\n')+6] ^= 1
 		err = os.WriteFile(path, changed, 0o600)
 	}
 	if err != nil {
@@ -176,15 +181,15 @@ func answers(t *testing.T, h *Host) (out []any) {
 		}
 		out = append(out, values)
 	}
-	keep := func(b *Batch) (bool, error) {
+	keep := func(b *logformat.Batch) (bool, error) {
 		b.Kept = false
 		note(fmt.Sprintf("%+v", *b), nil)
 		return true, nil
 	}
-	var all []Batch
-	note(h.Read(0, 1, 0, 0, func(b *Batch) (bool, error) { all = append(all, *b); return keep(b) }))
+	var all []logformat.Batch
+	note(h.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) { all = append(all, *b); return keep(b) }))
 	note(h.ReadRecords(0, 1, ^ids.Tick(0), keep))
-	note(h.ReadStable(0, 1, 0, 0, func(b *Batch, counts bool) (bool, error) { note(counts, nil); return keep(b) }))
+	note(h.ReadStable(0, 1, 0, 0, func(b *logformat.Batch, counts bool) (bool, error) { note(counts, nil); return keep(b) }))
 	for _, b := range all {
 		note(h.Aborted(0, 1, b.BaseOffset, b.BaseOffset+7))
 		note(h.OffsetAtTime(0, 1, b.TimeMicros))
@@ -193,7 +198,7 @@ func answers(t *testing.T, h *Host) (out []any) {
 		note(h.EpochEnd(0, 1, b.Epoch))
 		note(h.Read(0, 1, b.BaseOffset+ids.Offset(b.Count)-1, 1, keep))
 	}
-	u, err := h.Usage(0, 1)
+	u, err := h.tier.Usage(0, 1)
 	note(u.Total, err)
 	return out
 }
@@ -211,7 +216,7 @@ func TestColdReadsEqualHotReads(t *testing.T) {
 			c.mustRecords(0, 1, recordbatch.Marker(id, 0, rng.IntN(2) == 0, 1, 1000))
 			delete(open, id)
 		default:
-			c.mustRecords(0, 1, kafkaBody(id, 0, sequence[id], transactional, fmt.Sprint("t", i)))
+			c.mustRecords(0, 1, batchtest.Kafka(id, 0, sequence[id], batchtest.Transactional, fmt.Sprint("t", i)))
 			sequence[id], open[id] = sequence[id]+1, true
 		}
 	}
@@ -264,7 +269,7 @@ func TestReadsDuringEvictionSkipNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		l, _ := c.primary(0).host.tieredLog(0, 1)
-		from = l.local
+		from = l.Local
 	}
 	c.expect(c.primary(0), 0)
 }
@@ -294,18 +299,18 @@ func TestNothingWaitsForTheArchive(t *testing.T) {
 	c.fill(50)
 	h, woken := c.primary(0).host, make(chan struct{}, 1)
 	read := func(from ids.Offset) error {
-		return h.ReadReady(0, 1, from, 1, 0, func() { poke(woken) }, func(*Batch) (bool, error) { return false, nil })
+		return h.ReadReady(0, 1, from, 1, 0, func() { poke(woken) }, func(*logformat.Batch) (bool, error) { return false, nil })
 	}
-	if cold, hot := read(0), read(150); reasonOf(cold) != ReasonArchivePending || hot != nil {
+	if cold, hot := read(0), read(150); reasonOf(cold) != tiering.ReasonArchivePending || hot != nil {
 		t.Fatalf("cold: %v; hot: %v", cold, hot)
 	}
 	c.archive.down.Store(true)
 	c.archive.hangs.Store(false)
 	<-woken
-	if _, err := c.primary(0).readAll(0, 1, 0); reasonOf(err) != ReasonArchiveUnavailable || !fault.Retryable(err) {
+	if _, err := c.primary(0).readAll(0, 1, 0); reasonOf(err) != tiering.ReasonArchiveUnavailable || !fault.Retryable(err) {
 		t.Fatal(err)
 	}
-	eventually(t, "the status has the error", func() bool { s := h.TieringStatus(); return s.Error != "" && s.BacklogBytes > 0 && len(s.Damage) == 0 })
+	eventually(t, "the status has the error", func() bool { s := h.tier.Status(); return s.Error != "" && s.BacklogBytes > 0 && len(s.Damage) == 0 })
 	c.archive.down.Store(false)
 	c.evictAll()
 	eventually(t, "the read succeeds", func() bool { return read(0) == nil })
@@ -316,7 +321,7 @@ func TestDamagedSegments(t *testing.T) {
 	c := newTiered(t, 1, nil)
 	c.fill(150)
 	n := c.primary(0)
-	eventually(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.archived > 100 })
+	eventually(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
 	// Segments that are still local are repaired before they are evicted.
 	files := c.files()
 	c.corrupt(files[0])
@@ -325,15 +330,15 @@ func TestDamagedSegments(t *testing.T) {
 	}
 	c.evictAll()
 	original := c.corrupt(files[2])
-	name, _ := parseSegmentName(files[2])
+	name, _ := logformat.ParseSegmentName(files[2])
 	got, err := n.readAll(0, 1, 0)
-	if reasonOf(err) != ReasonArchiveDamaged || len(got) != int(name.base) {
-		t.Fatalf("%d records before the damage at %d: %v", len(got), name.base, err)
+	if reasonOf(err) != tiering.ReasonArchiveDamaged || len(got) != int(name.Base) {
+		t.Fatalf("%d records before the damage at %d: %v", len(got), name.Base, err)
 	}
-	if got, err := n.readAll(0, 1, name.end); err != nil || !slices.Equal(values(got), c.want[name.end:]) {
+	if got, err := n.readAll(0, 1, name.End); err != nil || !slices.Equal(values(got), c.want[name.End:]) {
 		t.Fatalf("%d records after the damage: %v", len(got), err)
 	}
-	if d := n.host.TieringStatus().Damage; len(d) != 1 || d[0].First != uint64(name.base) || d[0].End != uint64(name.end) {
+	if d := n.host.tier.Status().Damage; len(d) != 1 || d[0].First != uint64(name.Base) || d[0].End != uint64(name.End) {
 		t.Fatal(d)
 	}
 	if err := c.archive.Put(context.Background(), files[2], original); err != nil {
@@ -341,7 +346,7 @@ func TestDamagedSegments(t *testing.T) {
 	}
 	eventually(t, "the damage is gone", func() bool {
 		_, err := n.readAll(0, 1, 0)
-		return err == nil && len(n.host.TieringStatus().Damage) == 0
+		return err == nil && len(n.host.tier.Status().Damage) == 0
 	})
 	c.expect(n, 0)
 }
@@ -358,8 +363,8 @@ func TestTightDiskEvictsEarly(t *testing.T) {
 		}
 	})
 	c.fill(200)
-	local := func(id ids.NodeID) ids.Offset { l, _ := c.nodes[id].host.tieredLog(0, 1); return l.local }
-	eventually(t, "uploads", func() bool { l, _ := c.primary(0).host.tieredLog(0, 1); return l.archived > 300 })
+	local := func(id ids.NodeID) ids.Offset { l, _ := c.nodes[id].host.tieredLog(0, 1); return l.Local }
+	eventually(t, "uploads", func() bool { l, _ := c.primary(0).host.tieredLog(0, 1); return l.Archived > 300 })
 	c.archive.down.Store(true)
 	for _, id := range []ids.NodeID{"n3", "n1"} {
 		if local("n1") != 0 {
@@ -385,13 +390,13 @@ func TestLiveViewsHoldBackEviction(t *testing.T) {
 		cfg.Tiering.LiveLowWater = func(ids.PartitionID, ids.StreamID) ids.Offset { return ids.Offset(live.Load()) }
 	})
 	c.fill(200)
-	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{ConfigLocalRetention: "0"} })
+	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{catalog.ConfigLocalRetention: "0"} })
 	eventually(t, "uploads", func() bool {
 		l, _ := c.primary(0).host.tieredLog(0, 1)
-		if l.local > 100 {
-			t.Fatalf("evicted up to %d", l.local)
+		if l.Local > 100 {
+			t.Fatalf("evicted up to %d", l.Local)
 		}
-		return l.archived == l.committed && l.local > 0
+		return l.Archived == l.Committed && l.Local > 0
 	})
 	live.Store(400)
 	c.evictAll()
@@ -399,7 +404,7 @@ func TestLiveViewsHoldBackEviction(t *testing.T) {
 
 func TestLearnerCopiesOnlyTheTail(t *testing.T) {
 	c := newTiered(t, 4, nil)
-	c.must(0, 2, batchOf(0, 0, "holds the start of the index"))
+	c.must(0, 2, batchtest.Native(0, 0, "holds the start of the index"))
 	c.fill(200)
 	c.evictAll()
 	c.archive.down.Store(true)
@@ -412,7 +417,7 @@ func TestLearnerCopiesOnlyTheTail(t *testing.T) {
 	eventually(t, "n4 is in sync", func() bool { return len(c.config(0).InSync) == 4 })
 	change(func(cfg *internalv1.PartitionConfig) { cfg.Primary = "n4" })
 	c.fill(1)
-	if u, err := c.nodes["n4"].host.Usage(0, 1); err != nil || u.Local > u.Total/50 || u.Archived < u.Total*9/10 {
+	if u, err := c.nodes["n4"].host.tier.Usage(0, 1); err != nil || u.Local > u.Total/50 || u.Archived < u.Total*9/10 {
 		t.Fatalf("%+v: %v", u, err)
 	}
 	c.archive.down.Store(false)
@@ -434,8 +439,8 @@ func TestRetentionOfArchivedRecords(t *testing.T) {
 		t.Fatal(start, err)
 	}
 	for _, f := range files {
-		n, _ := parseSegmentName(f)
-		if use, err := h.SegmentUse(0, f); err != nil || use != SegmentNeeded && n.end > 71 || use != SegmentExpired && n.end <= 71 {
+		n, _ := logformat.ParseSegmentName(f)
+		if use, err := h.tier.SegmentUse(0, f); err != nil || use != replica.SegmentNeeded && n.End > 71 || use != replica.SegmentExpired && n.End <= 71 {
 			t.Fatalf("%s: %v, %v", f, use, err)
 		}
 	}
@@ -464,38 +469,6 @@ func TestRetentionOfArchivedRecords(t *testing.T) {
 	}
 }
 
-func FuzzSegment(f *testing.F) {
-	h := header{stream: 1, count: 1, lsn: 1, payloadLen: 1, payloadCRC: 0xa93c5f93}
-	stored := append(make([]byte, headerLen), 'x')
-	h.encode(stored)
-	w := newSegmentWriter(0)
-	if err := w.add(&h, stored); err != nil {
-		f.Fatal(err)
-	}
-	d, err := w.finish()
-	if err != nil {
-		f.Fatal(err)
-	}
-	d.Name = segmentName{"c", 0, 1, 0, 1, term{1, 2}, "ABCDEFGH"}.String()
-	entry, _ := proto.Marshal(d)
-	f.Add(entry, w.object[len(segmentMagic):][:d.Blocks[0].Size])
-	f.Fuzz(func(t *testing.T, entry, stored []byte) {
-		g, err := decodeSegment(&h, entry)
-		if err != nil {
-			return
-		}
-		if n, ok := parseSegmentName(g.Name); ok && (!filepath.IsLocal(g.Name) || n.String() != g.Name) {
-			t.Fatalf("accepted the name %q", g.Name)
-		}
-		g.Blocks[0].Crc32C = formats.Checksum(stored)
-		if b, err := decodeBlock(g.Blocks[0], stored); err == nil {
-			if last, _ := b.batch(len(b.starts) - 1); last != g.last[0] {
-				t.Fatalf("the block ends with %+v, its description with %+v", last, g.last[0])
-			}
-		}
-	})
-}
-
 var manySegments = flag.Int("tiering.segments", 10_000, "the longer segment log of TestSegmentsTakeNoMemory")
 
 // The heap of a host does not depend on the length of its segment log.
@@ -506,27 +479,31 @@ func TestSegmentsTakeNoMemory(t *testing.T) {
 		o.Logger, o.ReserveBytes, o.MemTableBytes, o.CacheBytes = quiet(), 0, 1<<20, 1<<20
 		return storage.OpenLog(dir, o)
 	}
+	c.state.Archive = &internalv1.ArchiveDef{Url: "/archive"}
 	c.startAll()
-	c.must(0, 1, batchOf(0, 0, "opens the partition"))
+	c.must(0, 2, batchtest.Native(0, 0, "opens the partition"))
 	next := ids.Offset(0)
 	heapWith := func(segments int) int64 {
 		for h := c.primary(0).host; int(next) < segments; {
-			h.do(h.slot(0), func(r *replica) {
+			c.must(0, 1, batchtest.Native(0, 0, "waits for a tick after a restart"))
+			h.do(h.slot(0), func(r *replica.Replica) {
 				for range 1000 {
-					last := header{stream: 2, base: next, count: 1, lsn: 1, tick: ids.Tick(next)}
-					b := &internalv1.SegmentBlock{Base: uint64(next), LastHeader: make([]byte, headerLen)}
-					last.encode(b.LastHeader)
-					entry, _ := proto.Marshal(&internalv1.Segment{Blocks: []*internalv1.SegmentBlock{b}})
-					r.enterSegment(h.now(), 0, 2, next, next+1, logFloor{}, entry)
+					last := logformat.Header{Stream: 2, Base: next, Count: 1, LSN: 1, Tick: ids.Tick(next)}
+					b := &internalv1.SegmentBlock{Base: uint64(next), LastHeader: make([]byte, logformat.HeaderLen)}
+					last.Encode(b.LastHeader)
+					d := &internalv1.Segment{Blocks: []*internalv1.SegmentBlock{b}}
+					if err := r.AppendSegment(h.now(), 0, r.Term(), 2, d, func(replica.AppendResult, error) {}); err != nil {
+						t.Fatal(err)
+					}
 					next++
 				}
 			})
-			c.must(0, 1, batchOf(0, 0, "commits them"))
+			c.must(0, 1, batchtest.Native(0, 0, "commits them"))
 		}
 		c.stop("n1")
 		c.start("n1")
-		g, _, err := c.primary(0).host.searchBlocks(0, 2, 0, next, func(b *header) bool { return b.tick >= 777 })
-		if err != nil || g.base != 777 {
+		g, _, err := c.primary(0).host.tier.SearchBlocks(0, 2, 0, next, func(b *logformat.Header) bool { return b.Tick >= 777 })
+		if err != nil || g.Base != 777 {
 			t.Fatal(g, err)
 		}
 		var m runtime.MemStats

@@ -1,29 +1,28 @@
 package partition
 
 import (
-	"sort"
-
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/logformat"
 )
 
 // OffsetAtTimestamp returns the first record whose timestamp is at or after a time, both in milliseconds since the Unix epoch, and the epoch
 // in which it was appended. Timestamps are those of Kafka's clients; records that others sent have their arrival. Errors as Read.
 func (h *Host) OffsetAtTimestamp(p ids.PartitionID, stream ids.StreamID, millis int64) (offset ids.Offset, timestamp int64, epoch ids.Epoch, found bool, err error) {
 	x, err := h.extent(p, stream, 0)
-	if err != nil || x.start == x.end {
+	if err != nil || x.Start == x.End {
 		return 0, 0, 0, false, err
 	}
-	at, err := h.search(p, stream, x.start, x.end, func(b *header) bool { return b.highest >= min(millis, maxTimestamp) })
+	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.HighestTimestamp >= min(millis, logformat.MaxTimestamp) })
 	if err != nil {
 		return 0, 0, 0, false, h.damaged(h.slot(p), err)
 	}
 	var buf []byte
 	// The batch found has the record, unless that was removed, or the timestamps before it weren't known exactly after a crash.
-	err = h.Read(p, stream, max(at.base, x.start), 0, func(b *Batch) (bool, error) {
+	err = h.Read(p, stream, max(at.Base, x.Start), 0, func(b *logformat.Batch) (bool, error) {
 		if !b.Kafka {
-			offset, timestamp, epoch = max(b.BaseOffset, x.start), b.TimeMicros/1000, b.Epoch
+			offset, timestamp, epoch = max(b.BaseOffset, x.Start), b.TimeMicros/1000, b.Epoch
 			found = timestamp >= millis
 			return !found, nil
 		}
@@ -36,7 +35,7 @@ func (h *Host) OffsetAtTimestamp(p ids.PartitionID, stream ids.StreamID, millis 
 			return false, err
 		}
 		for it.Next() {
-			if offset = b.BaseOffset + ids.Offset(it.OffsetDelta); offset >= x.start && it.Timestamp >= millis {
+			if offset = b.BaseOffset + ids.Offset(it.OffsetDelta); offset >= x.Start && it.Timestamp >= millis {
 				timestamp, epoch, found = it.Timestamp, b.Epoch, true
 				return false, nil
 			}
@@ -57,25 +56,17 @@ func (h *Host) EpochEnd(p ids.PartitionID, stream ids.StreamID, epoch ids.Epoch)
 		return 0, 0, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
 	}
 	hd.mu.Lock()
-	err := hd.readable()
-	newest := ids.Epoch(hd.r.cfg.Epoch)
-	next := ^LSN(0) // the first entry of a later epoch
-	if starts := hd.r.hist.starts; err == nil {
-		if i := sort.Search(len(starts), func(i int) bool { return starts[i].term.epoch > epoch }); i < len(starts) {
-			next = starts[i].first
-		}
-	}
-	var start, end ids.Offset
-	if st := hd.r.streams[stream]; st != nil {
-		start, end = hd.r.logStart(stream), st.committed
-	}
+	err := hd.r.Readable()
+	newest := ids.Epoch(hd.r.Config().Epoch)
+	next, log := hd.r.FirstAfterEpoch(epoch), hd.r.End(stream)
 	hd.mu.Unlock()
+	start, end := log.Start, log.End
 	if err != nil || epoch == 0 || epoch > newest {
 		return 0, 0, err
 	}
-	if next == ^LSN(0) || start == end {
+	if next == ^logformat.LSN(0) || start == end {
 		return epoch, end, nil
 	}
-	at, err := h.search(p, stream, start, end, func(b *header) bool { return b.lsn >= next })
-	return epoch, max(at.base, start), h.damaged(hd, err)
+	at, err := h.search(p, stream, start, end, func(b *logformat.Header) bool { return b.LSN >= next })
+	return epoch, max(at.Base, start), h.damaged(hd, err)
 }

@@ -6,7 +6,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/invariants"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 // Where no other node has replicas of some partitions, batches in all of them are one write of this node's store: they are there together or not at all, whatever dies. With one
@@ -19,8 +20,8 @@ import (
 // They have no producer, and belong to no transaction. False: that isn't possible here and now, nothing was done, and done isn't called.
 //
 // Errors: Conflict with ReasonChanged, when keys have changed since AppendRequest.UnchangedSince; Unavailable with OUTCOME_UNKNOWN.
-func (h *Host) AppendTogether(reqs []AppendRequest, done func([]AppendResult, error)) bool {
-	t := &together{h: h, reqs: reqs, results: make([]AppendResult, len(reqs)), left: len(reqs), done: done}
+func (h *Host) AppendTogether(reqs []AppendRequest, done func([]replica.AppendResult, error)) bool {
+	t := &together{h: h, reqs: reqs, results: make([]replica.AppendResult, len(reqs)), left: len(reqs), done: done}
 	if h.writeError() != nil || h.store.Room() != nil || !t.find() {
 		return false
 	}
@@ -57,14 +58,14 @@ type together struct {
 	reqs  []AppendRequest
 	hosts []*hosted // by partition
 	sizes []int64   // of the payloads in each
-	queue []*appendReq
+	queue []*replica.Request
 	of    []*hosted // of queue
 
 	mu      sync.Mutex
-	results []AppendResult
+	results []replica.AppendResult
 	err     error
 	left    int
-	done    func([]AppendResult, error)
+	done    func([]replica.AppendResult, error)
 }
 
 // find looks the partitions up, and makes what their replicas take.
@@ -94,15 +95,15 @@ func (t *together) find() bool {
 		at, _ := slices.BinarySearch(parts, req.Partition)
 		t.sizes[at] += int64(len(b.Payload))
 		t.of = append(t.of, t.hosts[at])
-		t.queue = append(t.queue, &appendReq{
-			header: header{
-				stream: req.Stream, count: b.Count, compression: b.Compression,
-				uncompressed: b.UncompressedBytes, payloadLen: uint32(len(b.Payload)), payloadCRC: b.Crc32C,
+		t.queue = append(t.queue, &replica.Request{
+			Header: logformat.Header{
+				Stream: req.Stream, Count: b.Count, Compression: b.Compression,
+				Uncompressed: b.UncompressedBytes, PayloadLen: uint32(len(b.Payload)), PayloadCRC: b.Crc32C,
 			},
-			payload: b.Payload, schema: b.Schema, seen: req.SeenTick, since: req.UnchangedSince, keys: req.Keys, wall: wall, width: b.Width,
-			done: t.h.counts.counted(Log{req.Partition, req.Stream}, len(b.Payload), func(res AppendResult, err error) { t.answered(i, res, err) }),
+			Payload: b.Payload, WriterSchema: b.Schema, SeenTick: req.SeenTick, UnchangedSince: req.UnchangedSince, Keys: req.Keys, ArrivalMicros: wall, Width: b.Width,
+			Done: t.h.counts.counted(Log{req.Partition, req.Stream}, len(b.Payload), func(res replica.AppendResult, err error) { t.answered(i, res, err) }),
 		})
-		if req.Kafka && t.queue[i].useRecordBatch(0) != nil {
+		if req.Kafka && t.queue[i].UseRecordBatch(0) != nil {
 			return false
 		}
 	}
@@ -111,34 +112,18 @@ func (t *together) find() bool {
 
 // possible tells whether all replicas take all batches now, at one tick. changed is the error when keys have changed.
 func (t *together) possible() (changed error, ok bool) {
-	tick := t.hosts[0].r.primary.open
+	tick := t.hosts[0].r.UnreplicatedTick()
 	for _, hd := range t.hosts {
-		if hd.gone || t.h.stopped.Load() || !hd.r.alone() || hd.r.primary.open != tick || hd.r.primary.newest != tick {
+		if hd.r.Removed() || t.h.stopped.Load() || tick == 0 || hd.r.UnreplicatedTick() != tick {
 			return nil, false
 		}
 	}
 	for i, q := range t.queue {
-		r := t.of[i].r
-		if r.mustWait(q) || !r.openFor(q) || !r.hasRoomFor(q) {
-			return nil, false
-		}
-		if r.changed(q) {
-			return fault.New(fault.Conflict, "partition %d: stream %d has records newer than tick %d", r.id, q.stream, q.since).WithReason(ReasonChanged), true
+		if ok, changed := t.of[i].r.CheckTogether(q); !ok {
+			return changed, changed != nil
 		}
 	}
 	return nil, true
-}
-
-// alone tells whether this node has the partition's only replica, and takes appends.
-func (r *replica) alone() bool {
-	ps := &r.primary
-	return r.refusal() == nil && ps.established && len(ps.peers) == 0 && len(r.hard.joining) == 0 && ps.open != 0 && len(ps.held)+len(ps.blocked) == 0
-}
-
-// hasRoomFor tells whether nothing but a change of its keys keeps a batch from the log.
-func (r *replica) hasRoomFor(q *appendReq) bool {
-	def, st := r.cat.streams[q.stream], r.streams[q.stream]
-	return def != nil && r.checkWidth(q, def) == nil && (q.schema == nil || *q.schema <= def.Stream.GetSchema()) && (st == nil || st.next+ids.Offset(q.count) > st.next)
 }
 
 // append gives the batches their places. The replicas are locked; it unlocks them.
@@ -146,14 +131,7 @@ func (t *together) append() {
 	h, now := t.h, t.h.now()
 	h.counts.pending.Add(int64(len(t.queue)))
 	for i, q := range t.queue {
-		r := t.of[i].r
-		before := r.end
-		q.since = 0 // possible has looked, and keys of the same transaction don't count
-		r.admit(now, q)
-		if invariants.Enabled && r.end != before+1 {
-			invariants.Failed("partition %d rejected a batch that was part of an atomic append", r.id)
-		}
-		r.primary.together = r.end
+		t.of[i].r.AppendTogether(now, q)
 		h.counts.appends.Add(1)
 		h.counts.appendBytes.Add(int64(t.reqs[i].Batch.UncompressedBytes))
 	}
@@ -167,7 +145,7 @@ func (t *together) append() {
 }
 
 // answered takes what has become of a batch.
-func (t *together) answered(i int, res AppendResult, err error) {
+func (t *together) answered(i int, res replica.AppendResult, err error) {
 	t.mu.Lock()
 	t.results[i] = res
 	if err != nil && t.err == nil {

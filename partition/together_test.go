@@ -10,21 +10,23 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/storage"
 )
 
 // together appends a batch with one value to several partitions, and waits for the outcome. Not ok: that isn't possible.
-func (n *node) together(since ids.Tick, keys []uint64, value string, parts ...ids.PartitionID) (res []AppendResult, ok bool, err error) {
+func (n *node) together(since ids.Tick, keys []uint64, value string, parts ...ids.PartitionID) (res []replica.AppendResult, ok bool, err error) {
 	var reqs []AppendRequest
 	for _, p := range parts {
-		reqs = append(reqs, AppendRequest{Partition: p, Stream: 1, Batch: batchOf(0, 0, value), UnchangedSince: since, Keys: keys})
+		reqs = append(reqs, AppendRequest{Partition: p, Stream: 1, Batch: batchtest.Native(0, 0, value), UnchangedSince: since, Keys: keys})
 	}
 	type answer struct {
-		res []AppendResult
+		res []replica.AppendResult
 		err error
 	}
 	got := make(chan answer, 1)
-	if !n.host.AppendTogether(reqs, func(res []AppendResult, err error) { got <- answer{res, n.heard(err)} }) {
+	if !n.host.AppendTogether(reqs, func(res []replica.AppendResult, err error) { got <- answer{res, n.heard(err)} }) {
 		return nil, false, nil
 	}
 	a := <-got
@@ -89,7 +91,7 @@ func TestAppendTogetherAfterPowerLoss(t *testing.T) {
 	found := make([]map[string]ids.Tick, partitions)
 	eventually(t, "all is committed again", func() bool {
 		for p := range found {
-			_, err := c.nodes["n1"].append(ids.PartitionID(p), 2, batchOf(0, 0, "x"), 0)
+			_, err := c.nodes["n1"].append(ids.PartitionID(p), 2, batchtest.Native(0, 0, "x"), 0)
 			if err != nil {
 				return false
 			}
@@ -129,7 +131,7 @@ func TestAppendTogetherAfterPowerLoss(t *testing.T) {
 func TestAppendTogetherRefuses(t *testing.T) {
 	c := newCluster(t, 1, 2, patient).startAll()
 	n := c.nodes["n1"]
-	var first []AppendResult
+	var first []replica.AppendResult
 	eventually(t, "the partitions are open", func() (ok bool) { first, ok, _ = n.together(0, []uint64{7}, "a", 0, 1); return ok })
 	eventually(t, "the tick closes", func() bool { closed, _ := n.host.Closed(1); return closed >= first[0].Tick })
 	since, _ := n.host.Closed(1)
@@ -140,7 +142,7 @@ func TestAppendTogetherRefuses(t *testing.T) {
 	if n.host.Unchanged(1, 1, 2, 7, since, ^ids.Tick(0)) {
 		t.Error("a primary that hasn't heard of a tick says what was so then")
 	}
-	if _, err := n.request(AppendRequest{Partition: 1, Stream: 1, Batch: batchOf(0, 0, "b"), Keys: []uint64{7}}); err != nil {
+	if _, err := n.request(AppendRequest{Partition: 1, Stream: 1, Batch: batchtest.Native(0, 0, "b"), Keys: []uint64{7}}); err != nil {
 		t.Fatal(err)
 	}
 	if n.host.Unchanged(1, 1, 2, 7, since, 1) || !n.host.Unchanged(1, 1, 2, 8, since, 1) {
@@ -158,7 +160,7 @@ func TestAppendTogetherRefuses(t *testing.T) {
 	}
 
 	three := newCluster(t, 3, 2, patient).startAll()
-	three.must(0, 1, batchOf(0, 0, "a"))
+	three.must(0, 1, batchtest.Native(0, 0, "a"))
 	if _, ok, _ := three.primary(0).together(0, nil, "b", 0); ok {
 		t.Error("others have replicas, which may get one batch and not the other")
 	}

@@ -7,10 +7,10 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 )
-
-// ReasonInUse is the reason of TrimTo's refusal while something that it would remove is still needed.
-const ReasonInUse = "RECORDS_IN_USE"
 
 // TrimTo removes the records below an offset from a stream's log, whose primary is here, and returns where the log starts then. What is
 // below its start already changes nothing. What is removed stays so here once it returns without an error, and everywhere after Trimmed.
@@ -19,13 +19,11 @@ const ReasonInUse = "RECORDS_IN_USE"
 func (h *Host) TrimTo(ctx context.Context, p ids.PartitionID, s ids.StreamID, to ids.Offset) (start ids.Offset, err error) {
 	gone := make(chan struct{})
 	for {
-		if start, err = h.tryTrim(p, s, to, func() { close(gone) }); !errors.Is(err, errMoved) {
+		if start, err = h.tryTrim(p, s, to, func() { close(gone) }); !errors.Is(err, replica.ErrLogChanged) {
 			break
 		}
-		select { // an upload or an eviction came in between
-		case <-time.After(trimmedCheck):
-		case <-ctx.Done():
-			return start, ctx.Err()
+		if err := retry.Pause(ctx, trimmedCheck); err != nil { // an upload or an eviction came in between
+			return start, err
 		}
 	}
 	if err != nil {
@@ -43,48 +41,52 @@ func (h *Host) TrimTo(ctx context.Context, p ids.PartitionID, s ids.StreamID, to
 
 // tryTrim is one attempt of TrimTo. If it returns nil, it calls durable once the new start is on disk.
 func (h *Host) tryTrim(p ids.PartitionID, s ids.StreamID, to ids.Offset, durable func()) (start ids.Offset, err error) {
-	l, err := h.tieredLog(p, s)
+	hd := h.slot(p)
+	if hd == nil {
+		return 0, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
+	}
+	l, err := hd.Log(s)
 	switch {
 	case err != nil:
 		return 0, err
-	case !l.primary:
-		return 0, l.hd.r.moved()
-	case to > l.committed:
-		return l.start, fault.New(fault.Invalid, "partition %d: the log of stream %d ends at offset %d, so it cannot be trimmed to offset %d", p, s, l.committed, to)
-	case to <= l.start:
+	case !l.Primary:
+		return 0, hd.r.MovedError()
+	case to > l.Committed:
+		return l.Start, fault.New(fault.Invalid, "partition %d: the log of stream %d ends at offset %d, so it cannot be trimmed to offset %d", p, s, l.Committed, to)
+	case to <= l.Start:
 		durable()
-		return l.start, nil
+		return l.Start, nil
 	}
-	// The disk is read without the replica's lock, so trimLog checks what may have changed meanwhile.
-	needed, err := h.needed(l.hd.r, s)
+	// The disk is read without the replica's lock, so TrimLog checks what may have changed meanwhile.
+	needed, err := h.needed(hd.r, s)
 	if err != nil {
-		return l.start, h.damaged(l.hd, err)
+		return l.Start, h.damaged(hd, err)
 	}
-	at, err := h.searchLocal(p, s, l.local, l.committed, func(b *header) bool { return b.end() > to })
+	at, err := logformat.Search(h.store, p, s, l.Local, l.Committed, func(b *logformat.Header) bool { return b.End() > to })
 	if err != nil {
-		return l.start, h.damaged(l.hd, err)
+		return l.Start, h.damaged(hd, err)
 	}
 	point, err := h.trimPointAt(&l, to, at)
 	if err != nil {
-		return l.start, err
+		return l.Start, err
 	}
-	start, err = l.start, l.hd.r.moved()
-	h.do(l.hd, func(r *replica) {
-		low, since := h.lowWater(r, s)
-		switch log := r.streams[s]; {
-		case r.role != RolePrimary || log == nil:
-		case log.stable() < to:
+	start, err = l.Start, hd.r.MovedError()
+	h.do(hd, func(r *replica.Replica) {
+		low, since := h.lowWater(r.ID(), s)
+		switch log := r.Log(s); {
+		case r.Role() != replica.RolePrimary || !log.Exists:
+		case log.Stable < to:
 			err = fault.New(fault.Conflict, "partition %d, stream %d: a transaction is open at offset %d; records below offset %d will be removed when it ends",
-				p, s, log.stable(), to).WithReason(ReasonInUse)
+				p, s, log.Stable, to).WithReason(replica.ReasonInUse)
 		case min(low, needed) < to:
 			err = fault.New(fault.Conflict, "partition %d, stream %d: views still need the records from offset %d; retry once they have read up to offset %d",
-				p, s, min(low, needed), to).WithReason(ReasonInUse)
-		case !r.trimLog(s, point, since):
-			err = errMoved
+				p, s, min(low, needed), to).WithReason(replica.ReasonInUse)
+		case !r.TrimLog(s, point, since):
+			err = replica.ErrLogChanged
 		default:
-			r.trimIndex()
-			start, err = r.logStart(s), nil
-			r.onDisk(durable)
+			r.TrimIndex()
+			start, err = r.LogStart(s), nil
+			r.OnDurable(durable)
 		}
 	})
 	return start, err
@@ -101,21 +103,12 @@ func (h *Host) Trimmed(ctx context.Context, p ids.PartitionID) error {
 		return fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
 	}
 	var version uint64
-	h.do(hd, func(r *replica) {
-		r.startsChanged() // has them all answer, also those that were told before
-		version = r.primary.startsVersion
-	})
+	h.do(hd, func(r *replica.Replica) { version = r.AnnounceStarts() })
 	tick := time.NewTicker(trimmedCheck)
 	defer tick.Stop()
 	for {
 		hd.mu.Lock()
-		err, done := hd.readable(), true
-		if err == nil && (hd.r.role != RolePrimary || hd.r.primary.startsVersion < version) {
-			err = hd.r.moved()
-		}
-		for _, peer := range hd.r.primary.peers {
-			done = done && (!peer.counts() || peer.trimmed >= version)
-		}
+		done, err := hd.r.StartsConfirmed(version)
 		hd.mu.Unlock()
 		if err != nil || done {
 			return err
@@ -128,17 +121,4 @@ func (h *Host) Trimmed(ctx context.Context, p ids.PartitionID) error {
 			return fault.New(fault.Unavailable, "this node is stopping; retry on another node")
 		}
 	}
-}
-
-// obeyed notes that this follower's logs start where its primary has said. The primary hears of it with the next acknowledgement.
-func (r *replica) obeyed(t toldStarts) {
-	if t.term != r.hard.term || t.version == 0 {
-		return
-	}
-	for _, s := range t.starts {
-		if log := r.streams[ids.StreamID(s.Stream)]; log != nil && log.start < ids.Offset(s.Start) {
-			return // it isn't known here yet that so much is committed
-		}
-	}
-	r.trimmed, r.fx.ack = obeyedStarts{t.term, t.version, r.op}, true
 }

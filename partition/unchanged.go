@@ -1,9 +1,6 @@
 package partition
 
-import (
-	rules "github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/internal/ids"
-)
+import "github.com/millrace/millrace/internal/ids"
 
 // Unchanged tells whether a row of a table, by the hash of its record's key (see KeyHash), is as it was at a tick, by all that anybody was acknowledged
 // before the call. So who reads it as of that tick, once it has closed, needn't wait for a newer one. False: it was changed, or is about to be by a transaction; or that isn't known here.
@@ -17,10 +14,5 @@ func (h *Host) Unchanged(p ids.PartitionID, log ids.StreamID, width int, key uin
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	ps, def := &hd.r.primary, hd.r.cat.streams[log]
-	if rules.IsFenced(def) || wasWidened(def) && uint32(width) != hd.r.cat.widthOf(def) { // the key may already be written elsewhere
-		return false
-	}
-	return !hd.gone && hd.r.role == RolePrimary && !ps.superseded && ps.newest >= heard && ps.established &&
-		!hd.r.changed(&appendReq{header: header{stream: log}, since: since, keys: []uint64{key}})
+	return hd.r.Unchanged(log, width, key, since, heard)
 }

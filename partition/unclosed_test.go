@@ -3,17 +3,20 @@ package partition
 import (
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 // TestUnclosed: what was acknowledged is told of until its tick closes.
 func TestUnclosed(t *testing.T) {
 	c := newCluster(t, 1, 1, patient).startAll()
-	c.must(0, 1, batchOf(0, 0, "a"))
+	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	h := c.primary(0).host
 	eventually(t, "all ticks close", func() bool { return h.Unclosed(0, 0) == 0 })
 	c.mu.Lock() // no tick comes
 	done := make(chan outcomeOf, 1)
-	h.Append(AppendRequest{Partition: 0, Stream: 1, Batch: batchOf(0, 0, "b")}, func(r AppendResult, err error) { done <- outcomeOf{r, err} })
+	h.Append(AppendRequest{Partition: 0, Stream: 1, Batch: batchtest.Native(0, 0, "b")}, func(r replica.AppendResult, err error) { done <- outcomeOf{r, err} })
 	b := <-done
 	acknowledged, older := h.Unclosed(0, 0), h.Unclosed(0, time.Hour)
 	c.mu.Unlock()

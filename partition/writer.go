@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -45,7 +46,7 @@ const (
 
 type queuedWrite struct {
 	hd *hosted
-	write
+	logformat.Write
 	joined bool // the next one goes into the same group: both are there after a crash, or neither
 }
 
@@ -72,7 +73,7 @@ func newLogWriter(store *storage.Store, groupBytes, maxQueued int) *logWriter {
 
 // enqueue takes a replica's writes; the caller holds its lock, so that they stay in order. copies: nobody waits for them
 // yet. It never blocks: who produces writes is bounded elsewhere.
-func (w *logWriter) enqueue(hd *hosted, writes []write, copies bool) {
+func (w *logWriter) enqueue(hd *hosted, writes []logformat.Write, copies bool) {
 	w.mu.Lock()
 	to, n := &w.queue, queueCommits
 	if copies && hd.queued[queueCommits] == 0 {
@@ -81,8 +82,8 @@ func (w *logWriter) enqueue(hd *hosted, writes []write, copies bool) {
 		w.promote(hd)
 	}
 	for _, x := range writes {
-		*to = append(*to, queuedWrite{hd: hd, write: x})
-		w.bytes[n] += x.size()
+		*to = append(*to, queuedWrite{hd: hd, Write: x})
+		w.bytes[n] += x.Size()
 	}
 	hd.queued[n] += len(writes)
 	w.mu.Unlock()
@@ -101,14 +102,14 @@ func (w *logWriter) enqueueTogether(all []*hosted) {
 		}
 	}
 	for _, hd := range all {
-		fx := &hd.r.fx
-		for _, x := range fx.writes {
-			w.queue = append(w.queue, queuedWrite{hd: hd, write: x, joined: true})
-			w.bytes[queueCommits] += x.size()
+		fx := hd.r.Effects()
+		for _, x := range fx.Writes {
+			w.queue = append(w.queue, queuedWrite{hd: hd, Write: x, joined: true})
+			w.bytes[queueCommits] += x.Size()
 		}
-		hd.queued[queueCommits] += len(fx.writes)
-		clear(fx.writes)
-		fx.writes = fx.writes[:0]
+		hd.queued[queueCommits] += len(fx.Writes)
+		clear(fx.Writes)
+		fx.Writes = fx.Writes[:0]
 	}
 	if n := len(w.queue); n > 0 {
 		w.queue[n-1].joined = false
@@ -120,14 +121,6 @@ func (w *logWriter) enqueueTogether(all []*hosted) {
 	}
 }
 
-// size is how many bytes a write counts.
-func (x *write) size() int {
-	if x.entry == nil {
-		return 0
-	}
-	return int(x.entry.payloadLen)
-}
-
 // promote moves a replica's copies to the other queue, since something that is waited for comes behind them. mu is held.
 func (w *logWriter) promote(hd *hosted) {
 	kept := w.copies[:0]
@@ -137,8 +130,8 @@ func (w *logWriter) promote(hd *hosted) {
 			continue
 		}
 		w.queue = append(w.queue, q)
-		w.bytes[queueCopies] -= q.size()
-		w.bytes[queueCommits] += q.size()
+		w.bytes[queueCopies] -= q.Size()
+		w.bytes[queueCommits] += q.Size()
 	}
 	clear(w.copies[len(kept):])
 	w.copies = kept
@@ -280,7 +273,7 @@ func (w *logWriter) release(taken []queuedWrite) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range taken {
-		w.bytes[queueCommits] -= taken[i].size()
+		w.bytes[queueCommits] -= taken[i].Size()
 		taken[i].hd.queued[queueCommits]--
 	}
 	w.freed()
@@ -294,7 +287,7 @@ func (w *logWriter) addCopies(g *writeGroup) bool {
 	for n < len(w.copies) && g.batch.Len() < limit {
 		q := &w.copies[n]
 		g.add(q)
-		w.bytes[queueCopies] -= q.size()
+		w.bytes[queueCopies] -= q.Size()
 		q.hd.queued[queueCopies]--
 		n++
 	}
@@ -317,55 +310,12 @@ func (w *logWriter) freed() {
 // add puts one write into the group.
 func (g *writeGroup) add(q *queuedWrite) {
 	if i, ok := g.index[q.hd]; ok {
-		g.ends[i].op = q.op
+		g.ends[i].op = q.Op
 	} else {
 		g.index[q.hd] = len(g.ends)
-		g.ends = append(g.ends, groupEnd{q.hd, q.op})
+		g.ends = append(g.ends, groupEnd{q.hd, q.Op})
 	}
-	put(g.batch, &q.write)
-}
-
-// batch is what writes are put into.
-type batch interface {
-	Set(key, value []byte)
-	SetParts(key, head, payload []byte)
-	SetReplica(key, head, payload []byte)
-	SetDeferred(keyLen, valueLen int) (key, value []byte)
-	Delete(key []byte)
-	DeleteRange(lo, hi []byte)
-}
-
-// put puts one write into a batch.
-func put(b batch, q *write) {
-	for _, m := range q.muts {
-		switch {
-		case m.hi != nil:
-			b.DeleteRange(m.key, m.hi)
-		case m.value == nil:
-			b.Delete(m.key)
-		default:
-			b.Set(m.key, m.value)
-		}
-	}
-	e := q.entry
-	if e == nil {
-		return
-	}
-	switch {
-	case e.gone:
-	case q.follows:
-		b.SetReplica(logKey(e.partition, e.stream, e.base), e.head[:], q.payload)
-	default:
-		b.SetParts(logKey(e.partition, e.stream, e.base), e.head[:], q.payload)
-	}
-	key, value := b.SetDeferred(indexKeyLen, indexLen)
-	copy(key, indexKey(e.partition, e.lsn))
-	encodeIndex(value, e.head[:], q.commit)
-	if e.rec.n > 0 {
-		key, value := b.SetDeferred(storage.ProducerKeyLen, e.rec.size())
-		storage.AppendProducerKey(key[:0], e.partition, e.stream, e.producer)
-		e.rec.append(value[:0])
-	}
+	logformat.Put(g.batch, &q.Write)
 }
 
 // Pauses between attempts to commit a group that the store refuses for now, such as when the disk is nearly full.

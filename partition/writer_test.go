@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -32,12 +33,12 @@ func TestWriterExtendsWaitingGroup(t *testing.T) {
 	batch := store.NewBatch()
 	defer batch.Close()
 	synctest.Test(t, func(t *testing.T) {
-		w, replica := newLogWriter(store, 16<<10, 1<<20), &hosted{}
+		w, hd := newLogWriter(store, 16<<10, 1<<20), &hosted{}
 		free, filled := make(chan *writeGroup, 1), make(chan *writeGroup)
 		free <- &writeGroup{batch: batch, index: map[*hosted]int{}}
 		go w.fill(t.Context(), free, filled, nil)
 		for op := range uint64(3) {
-			w.enqueue(replica, []write{{op: op + 1, muts: []mutation{{key: []byte("k"), value: []byte("v")}}}}, false)
+			w.enqueue(hd, []logformat.Write{{Op: op + 1, Mutations: []logformat.Mutation{{Key: []byte("k"), Value: []byte("v")}}}}, false)
 			synctest.Wait()
 		}
 		if g := <-filled; g.ends[0].op != 3 {
@@ -90,7 +91,7 @@ func TestWriterOrder(t *testing.T) {
 	next := make([]uint64, replicas)
 	for left := replicas * writes; left > 0; {
 		i := rnd.IntN(replicas)
-		var some []write
+		var some []logformat.Write
 		for range 1 + rnd.IntN(5) {
 			if next[i] == writes {
 				break
@@ -98,7 +99,7 @@ func TestWriterOrder(t *testing.T) {
 			next[i]++
 			left--
 			value := append(fmt.Appendf(nil, "%d ", next[i]), filler...)
-			some = append(some, write{op: next[i], muts: []mutation{{key: fmt.Appendf(nil, "k%d", i), value: value}}})
+			some = append(some, logformat.Write{Op: next[i], Mutations: []logformat.Mutation{{Key: fmt.Appendf(nil, "k%d", i), Value: value}}})
 		}
 		w.enqueue(hosts[i], some, rnd.IntN(3) > 0)
 		if rnd.IntN(50) == 0 {
@@ -131,27 +132,27 @@ func TestWriterOrder(t *testing.T) {
 func TestWriterPutsCopiesBehind(t *testing.T) {
 	w := newLogWriter(nil, 8<<20, 1<<30)
 	learner, follower := &hosted{}, &hosted{}
-	entryOf := func(lsn LSN) *entry {
-		e := &entry{header: header{lsn: lsn, payloadLen: 64 << 10}}
+	entryOf := func(lsn logformat.LSN) *logformat.Entry {
+		e := &logformat.Entry{Header: logformat.Header{LSN: lsn, PayloadLen: 64 << 10}}
 		return e
 	}
-	for i := range LSN(1000) {
-		w.enqueue(learner, []write{{op: uint64(i + 1), entry: entryOf(i + 1)}}, true)
+	for i := range logformat.LSN(1000) {
+		w.enqueue(learner, []logformat.Write{{Op: uint64(i + 1), Entry: entryOf(i + 1)}}, true)
 	}
-	w.enqueue(follower, []write{{op: 1, entry: entryOf(1)}}, false)
+	w.enqueue(follower, []logformat.Write{{Op: 1, Entry: entryOf(1)}}, false)
 	if len(w.queue) != 1 || w.queue[0].hd != follower || len(w.copies) != 1000 {
 		t.Fatalf("%d and %d are queued", len(w.queue), len(w.copies))
 	}
 	if err := w.wait(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
-	w.enqueue(learner, []write{{op: 1001}}, false) // it is waited for now
+	w.enqueue(learner, []logformat.Write{{Op: 1001}}, false) // it is waited for now
 	if len(w.queue) != 1002 || len(w.copies) != 0 || learner.queued != [2]int{1001, 0} || w.bytes != [2]int{1001 * 64 << 10, 0} {
 		t.Fatalf("%d and %d are queued, %v, %v", len(w.queue), len(w.copies), learner.queued, w.bytes)
 	}
 	for i, q := range w.queue[1:] {
-		if q.op != uint64(i+1) {
-			t.Fatalf("write %d is in place %d", q.op, i+1)
+		if q.Op != uint64(i+1) {
+			t.Fatalf("write %d is in place %d", q.Op, i+1)
 		}
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -41,7 +43,7 @@ func (alone) RequestTick() {}
 type hostLogs struct{ *partition.Host }
 
 func (h hostLogs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (bool, error)) error {
-	return h.Host.ReadTicks(p, s, from, maxTick, func(b *partition.Batch) (bool, error) {
+	return h.Host.ReadTicks(p, s, from, maxTick, func(b *logformat.Batch) (bool, error) {
 		return fn(&LogBatch{
 			BaseOffset: b.BaseOffset, Count: b.Count, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Raw: b.Raw,
 			Kafka: b.Kafka, ProducerID: b.ProducerID, Transactional: b.Transactional, Control: b.Control, Committed: b.Committed, First: b.First,
@@ -170,7 +172,7 @@ func appendAll(t *testing.T, host *partition.Host, m *model, rng *rand.Rand, tic
 	type answer struct {
 		p      ids.PartitionID
 		events []event
-		res    partition.AppendResult
+		res    replica.AppendResult
 		err    error
 	}
 	answers := make(chan answer, len(m.events))
@@ -188,7 +190,7 @@ func appendAll(t *testing.T, host *partition.Host, m *model, rng *rand.Rand, tic
 		host.Append(partition.AppendRequest{Partition: a.p, Stream: testStream, Batch: &millracev1.Batch{
 			Partition: uint32(p), Count: uint32(b.Count()), UncompressedBytes: uint32(b.Bytes()),
 			Crc32C: formats.Checksum(b.Payload()), Payload: b.Payload(),
-		}}, func(res partition.AppendResult, err error) {
+		}}, func(res replica.AppendResult, err error) {
 			a.res, a.err = res, err
 			answers <- a
 		})

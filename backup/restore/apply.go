@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -113,7 +114,7 @@ func (r *run) each(ctx context.Context, fn func(context.Context, *internalv1.Bac
 
 // partition writes one partition's log.
 func (r *run) partition(ctx context.Context, p *internalv1.BackupPartition) error {
-	b, err := partition.NewRebuild(r.folder.log, r.cluster.State, ids.PartitionID(p.Partition), r.node, partition.LSN(p.First), partition.LSN(p.End))
+	b, err := partition.NewRebuild(r.folder.log, r.cluster.State, ids.PartitionID(p.Partition), r.node, logformat.LSN(p.First), logformat.LSN(p.End))
 	if err != nil {
 		return err
 	}
@@ -121,7 +122,7 @@ func (r *run) partition(ctx context.Context, p *internalv1.BackupPartition) erro
 	if !r.finish {
 		b.KeepUnknown(r.cluster.FirstUnknown)
 	}
-	next := partition.LSN(0)
+	next := logformat.LSN(0)
 	if r.folder.standby != nil {
 		if err := r.records(ctx, p.Facts, b.Inspect); err != nil {
 			return err

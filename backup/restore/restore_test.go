@@ -26,6 +26,8 @@ import (
 	"github.com/millrace/millrace/internal/leaks"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -146,7 +148,7 @@ func appendOne(t *testing.T, host *partition.Host, p ids.PartitionID, sequence u
 	done := make(chan error, 1)
 	host.Append(partition.AppendRequest{Partition: p, Stream: 1, Batch: &millracev1.Batch{
 		ProducerId: 7, Sequence: sequence, Count: 1, UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
-	}}, func(_ partition.AppendResult, err error) { done <- err })
+	}}, func(_ replica.AppendResult, err error) { done <- err })
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +166,7 @@ func archivePartition(t *testing.T, a *partition.Archive, to backup.Store, p ids
 	out.Facts = []*internalv1.BackupFile{put(t, to, p, "facts-", records)}
 	records = nil
 	var term *internalv1.LogTerm
-	if err := a.Entries(t.Context(), p, 0, func(_ partition.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error {
+	if err := a.Entries(t.Context(), p, 0, func(_ logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error {
 		term = &internalv1.LogTerm{Epoch: uint64(epoch), Boot: boot}
 		b, err := proto.Marshal(e)
 		records = append(records, b)

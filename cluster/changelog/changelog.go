@@ -10,6 +10,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -26,9 +28,9 @@ type Views interface {
 
 // Logs are this node's partitions, as partition.Host has them.
 type Logs interface {
-	End(p ids.PartitionID, stream ids.StreamID) (partition.LogEnd, error)
-	Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*partition.Batch) (bool, error)) error
-	AppendRecords(b partition.RecordBatch, done func(partition.AppendResult, error))
+	End(p ids.PartitionID, stream ids.StreamID) (replica.LogEnd, error)
+	Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (bool, error)) error
+	AppendRecords(b partition.RecordBatch, done func(replica.AppendResult, error))
 }
 
 // Place is one partition of a view's log.

@@ -13,6 +13,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views"
@@ -81,7 +83,7 @@ func (v *fakeView) Read(_ context.Context, _ ids.StreamID, _ ids.PartitionID, t 
 
 // fakeLog keeps batches; a lossy one fails now and then, with the batch appended or not.
 type fakeLog struct {
-	batches []partition.Batch
+	batches []logformat.Batch
 	lossy   *rand.Rand
 }
 
@@ -93,11 +95,11 @@ func (l *fakeLog) end() ids.Offset {
 	return b.BaseOffset + ids.Offset(b.Count)
 }
 
-func (l *fakeLog) End(ids.PartitionID, ids.StreamID) (partition.LogEnd, error) {
-	return partition.LogEnd{End: l.end(), Settled: true}, nil
+func (l *fakeLog) End(ids.PartitionID, ids.StreamID) (replica.LogEnd, error) {
+	return replica.LogEnd{End: l.end(), Established: true}, nil
 }
 
-func (l *fakeLog) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int, fn func(*partition.Batch) (bool, error)) error {
+func (l *fakeLog) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int, fn func(*logformat.Batch) (bool, error)) error {
 	for _, b := range slices.Clone(l.batches) {
 		if b.BaseOffset+ids.Offset(b.Count) > from {
 			if more, err := fn(&b); !more || err != nil {
@@ -108,23 +110,23 @@ func (l *fakeLog) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int
 	return nil
 }
 
-func (l *fakeLog) AppendRecords(b partition.RecordBatch, done func(partition.AppendResult, error)) {
+func (l *fakeLog) AppendRecords(b partition.RecordBatch, done func(replica.AppendResult, error)) {
 	fate := l.lossy.IntN(20)
 	if fate == 0 {
-		done(partition.AppendResult{}, fault.New(fault.Unavailable, "lost"))
+		done(replica.AppendResult{}, fault.New(fault.Unavailable, "lost"))
 		return
 	}
 	head, err := recordbatch.ParseHead(b.Body)
 	if err != nil || head.BaseSequence != int32(l.end()) {
-		done(partition.AppendResult{}, fault.New(fault.Conflict, "sequence %d at %d: %v", head.BaseSequence, l.end(), err))
+		done(replica.AppendResult{}, fault.New(fault.Conflict, "sequence %d at %d: %v", head.BaseSequence, l.end(), err))
 		return
 	}
 	base := l.end()
-	l.batches = append(l.batches, partition.Batch{BaseOffset: base, Count: uint32(head.LastOffsetDelta) + 1, Payload: b.Body})
+	l.batches = append(l.batches, logformat.Batch{BaseOffset: base, Count: uint32(head.LastOffsetDelta) + 1, Payload: b.Body})
 	if fate == 1 {
 		err = fault.New(fault.Unavailable, "the answer was lost")
 	}
-	done(partition.AppendResult{BaseOffset: base, Count: uint32(head.LastOffsetDelta) + 1}, err)
+	done(replica.AppendResult{BaseOffset: base, Count: uint32(head.LastOffsetDelta) + 1}, err)
 }
 
 // TestChangelog lets a view change at random while its log is written by one follower after the other, some of which fail. In the end the

@@ -10,6 +10,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views"
 )
@@ -91,7 +93,7 @@ func (f *follower) resume() (tick ids.Tick, whole bool, err error) {
 	if err != nil {
 		return 0, false, err
 	}
-	if !end.Settled {
+	if !end.Established {
 		return 0, false, fault.New(fault.Unavailable, "partition %d has not determined its log end offsets yet; retry", f.at.Partition)
 	}
 	f.next = end.End
@@ -118,7 +120,7 @@ func (f *follower) viewID() string { return strconv.FormatUint(uint64(f.at.View)
 // each hands the log's records to fn, from the batch that holds an offset on.
 func (f *follower) each(from ids.Offset, fn func(*recordbatch.Record)) error {
 	var buf []byte
-	return f.logs.Read(f.at.Partition, f.at.Log, from, 0, func(b *partition.Batch) (bool, error) {
+	return f.logs.Read(f.at.Partition, f.at.Log, from, 0, func(b *logformat.Batch) (bool, error) {
 		it, err := recordbatch.Open(b.Payload, &buf)
 		if err != nil {
 			return false, err
@@ -193,7 +195,7 @@ func (f *follower) append(ctx context.Context) error {
 	f.batch.Reset(recordbatch.Plain(recordbatch.None))
 	done := make(chan error, 1)
 	f.logs.AppendRecords(partition.RecordBatch{Partition: f.at.Partition, Stream: f.at.Log, Body: body, CRC: recordbatch.Checksum(body)},
-		func(res partition.AppendResult, err error) {
+		func(res replica.AppendResult, err error) {
 			if err == nil && (res.Duplicate || res.BaseOffset != f.next) {
 				err = fault.New(fault.Unavailable, "partition %d: the log has advanced since it was read; retry", f.at.Partition)
 			}

@@ -13,7 +13,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -44,7 +45,7 @@ func (s *Server) BeginBulk(ctx context.Context, tables []ids.StreamID) (*Bulk, e
 		return nil, err
 	}
 	b := &Bulk{
-		srv: s, id: partition.BulkID(rand.Uint64()), lockLog: log, partitions: widest(s.State(), tables),
+		srv: s, id: logformat.BulkID(rand.Uint64()), lockLog: log, partitions: widest(s.State(), tables),
 		last: map[ids.PartitionID]*internalv1.CommitBatch{}, stop: func() {},
 	}
 	// The partitions are locked in order, so that two bulk transactions cannot deadlock.
@@ -121,7 +122,7 @@ func (b *Bulk) send(ctx context.Context, batches []*internalv1.CommitBatch) (*at
 		switch {
 		case err == nil:
 			return t, false, nil
-		case fault.HasReason(err, partition.ReasonEnded):
+		case fault.HasReason(err, replica.ReasonEnded):
 			return nil, false, errBulkAborted()
 		case ctx.Err() != nil || fault.HasReason(err, storage.ReasonDiskFull) || !transient(err) && patient.Err() == nil:
 			return nil, false, err

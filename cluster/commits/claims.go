@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -77,14 +77,14 @@ func (s *Server) claim(ctx context.Context, claims []Claim) ([]Write, error) {
 		return cmp.Or(cmp.Compare(a.Fact%partitions, b.Fact%partitions), cmp.Compare(a.Since, b.Since), cmp.Compare(a.Fact, b.Fact))
 	})
 	var out []Write
-	var now *partition.Claims
+	var now *replica.Claims
 	for i, c := range sorted {
 		p := ids.PartitionID(c.Fact % partitions)
 		if i == 0 || out[len(out)-1].Partition != p {
 			out, now = append(out, Write{Partition: p, Log: log}), nil
 		}
 		if w := &out[len(out)-1]; now == nil || now.Since != c.Since || len(now.Relies)+len(now.Breaks) == claimsAtOnce {
-			now = &partition.Claims{Since: c.Since}
+			now = &replica.Claims{Since: c.Since}
 			w.Batches = append(w.Batches, Batch{Claims: now, Batch: emptyBatch(p)})
 		}
 		if c.Breaks {
@@ -96,16 +96,16 @@ func (s *Server) claim(ctx context.Context, claims []Claim) ([]Write, error) {
 	return out, nil
 }
 
-func claimsMessage(c *partition.Claims) *internalv1.CommitClaims {
+func claimsMessage(c *replica.Claims) *internalv1.CommitClaims {
 	if c == nil {
 		return nil
 	}
 	return &internalv1.CommitClaims{Since: uint64(c.Since), Relies: c.Relies, Breaks: c.Breaks}
 }
 
-func claimsOf(m *internalv1.CommitClaims) *partition.Claims {
+func claimsOf(m *internalv1.CommitClaims) *replica.Claims {
 	if m == nil {
 		return nil
 	}
-	return &partition.Claims{Since: ids.Tick(m.Since), Relies: m.Relies, Breaks: m.Breaks}
+	return &replica.Claims{Since: ids.Tick(m.Since), Relies: m.Relies, Breaks: m.Breaks}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/storage"
@@ -35,8 +35,8 @@ type Write struct {
 type Batch struct {
 	*millracev1.Batch
 	Keys   []uint64
-	Claims *partition.Claims // instead of keys and Write.Since
-	Kafka  bool              // see partition.AppendRequest; only in an upgraded cluster
+	Claims *replica.Claims // instead of keys and Write.Since
+	Kafka  bool            // see partition.AppendRequest; only in an upgraded cluster
 }
 
 // Result is where a transaction has come to.
@@ -46,7 +46,7 @@ type Result struct {
 }
 
 // ReasonConflict is the reason of the error when somebody else has changed the same; its kind is fault.Conflict.
-const ReasonConflict = partition.ReasonChanged
+const ReasonConflict = replica.ReasonChanged
 
 const (
 	requestBytes = 2 << 20 // of batches in one request to a node; a larger batch goes alone

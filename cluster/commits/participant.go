@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -27,7 +28,7 @@ func (s *Server) startWrite(req *internalv1.CommitWriteRequest, done func(*inter
 	resp := &internalv1.CommitWriteResponse{Written: make([]*internalv1.CommitWritten, len(req.Batches))}
 	finish := afterAll(len(req.Batches), func() { done(resp) })
 	for i, b := range req.Batches {
-		s.Logs.Append(appendRequest(req.Transaction, b), func(res partition.AppendResult, err error) {
+		s.Logs.Append(appendRequest(req.Transaction, b), func(res replica.AppendResult, err error) {
 			if err != nil {
 				resp.Written[i] = &internalv1.CommitWritten{Error: fault.Status(err).Proto()}
 			} else {

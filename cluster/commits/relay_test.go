@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -20,11 +21,11 @@ type heldLogs struct {
 	room chan struct{} // if not nil, Append blocks until it is closed
 
 	mu      sync.Mutex
-	appends map[uint64]func(partition.AppendResult, error)
+	appends map[uint64]func(replica.AppendResult, error)
 	order   []int // transactions; negative for their ends
 }
 
-func (l *heldLogs) Append(req partition.AppendRequest, done func(partition.AppendResult, error)) {
+func (l *heldLogs) Append(req partition.AppendRequest, done func(replica.AppendResult, error)) {
 	if l.room != nil {
 		<-l.room
 	}
@@ -49,7 +50,7 @@ type relayTest struct {
 
 func withRelay(t *testing.T, test func(relayTest)) {
 	synctest.Test(t, func(t *testing.T) {
-		logs, state := &heldLogs{appends: map[uint64]func(partition.AppendResult, error){}}, &internalv1.ClusterState{Version: catalog.CurrentVersion}
+		logs, state := &heldLogs{appends: map[uint64]func(replica.AppendResult, error){}}, &internalv1.ClusterState{Version: catalog.CurrentVersion}
 		s := New(Deps{Self: "me", Logs: logs, State: func() *internalv1.ClusterState { return state }})
 		defer s.tasks.Wait()
 		defer s.stop()
@@ -78,7 +79,7 @@ func (t relayTest) end(id, tick uint64) {
 }
 
 func (t relayTest) complete(id uint64) {
-	t.logs.appends[id](partition.AppendResult{Bound: ids.Tick(100 * id)}, nil)
+	t.logs.appends[id](replica.AppendResult{Bound: ids.Tick(100 * id)}, nil)
 }
 
 func (t relayTest) expect(order ...int) {

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -24,7 +25,7 @@ import (
 type Logs interface {
 	journal.Logs
 	EndTransaction(p ids.PartitionID, end partition.TransactionEnd, done func(error))
-	AppendTogether(reqs []partition.AppendRequest, done func([]partition.AppendResult, error)) bool
+	AppendTogether(reqs []partition.AppendRequest, done func([]replica.AppendResult, error)) bool
 }
 
 // Deps are the parts of the node that a Server works with.

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 // togetherBytes is how much is written as one at most: it holds up all partitions of the node.
@@ -27,11 +28,11 @@ func (s *Server) together(ctx context.Context, seen ids.Tick, writes []Write) (r
 		}
 	}
 	type answer struct {
-		results []partition.AppendResult
+		results []replica.AppendResult
 		err     error
 	}
 	got := make(chan answer, 1)
-	if !s.Logs.AppendTogether(reqs, func(results []partition.AppendResult, err error) { got <- answer{results, err} }) {
+	if !s.Logs.AppendTogether(reqs, func(results []replica.AppendResult, err error) { got <- answer{results, err} }) {
 		return res, false, nil
 	}
 	select {

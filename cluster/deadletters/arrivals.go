@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 )
 
 // arrivals counts the dead letters that were appended since the process started. Only the node that accepted a record counts it, so the
@@ -50,7 +50,7 @@ func (s *arrivals) configure(c *catalogcache.Snapshot) {
 }
 
 // add counts a dead letter if this process accepted its batch.
-func (s *arrivals) add(p ids.PartitionID, stream ids.StreamID, b *partition.Batch) {
+func (s *arrivals) add(p ids.PartitionID, stream ids.StreamID, b *logformat.Batch) {
 	if b.TimeMicros < s.began {
 		return
 	}

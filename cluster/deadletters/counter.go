@@ -17,6 +17,9 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/tiering"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -139,7 +142,7 @@ func (d *Counter) of(id logID) *logCount {
 
 // Count returns the number of dead letters between a log's start and end. left is the number of records that it could not read before ctx
 // ended.
-func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.Stream, end partition.LogEnd) (dead, left uint64, err error) {
+func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) (dead, left uint64, err error) {
 	k := d.of(logID{ids.StreamID(def.Id), p})
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -163,7 +166,7 @@ func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.
 }
 
 // trim discards the counts below the log's start. The caller holds k.mu.
-func (d *Counter) trim(k *logCount, p ids.PartitionID, def *millracev1.Stream, end partition.LogEnd) error {
+func (d *Counter) trim(k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) error {
 	again, ok := k.count.trim(end.Start)
 	if !ok {
 		return nil
@@ -190,8 +193,8 @@ func (d *Counter) trim(k *logCount, p ids.PartitionID, def *millracev1.Stream, e
 }
 
 // read counts the next part of a log. The caller holds k.mu.
-func (d *Counter) read(ctx context.Context, k *logCount, p ids.PartitionID, def *millracev1.Stream, end partition.LogEnd) error {
-	if k.count.next > end.End && end.Settled { // an unsafe recovery has replaced the log
+func (d *Counter) read(ctx context.Context, k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) error {
+	if k.count.next > end.End && end.Established { // an unsafe recovery has replaced the log
 		k.count = ranges{}
 	}
 	k.count.next = max(k.count.next, end.Start)
@@ -206,7 +209,7 @@ func (d *Counter) read(ctx context.Context, k *logCount, p ids.PartitionID, def 
 	} else if k.count.next < end.Local && end.LeaderSince == 0 {
 		return nil
 	}
-	return d.scan(ctx, &k.count, p, def, end.End, func(b *partition.Batch, at ids.Offset) {
+	return d.scan(ctx, &k.count, p, def, end.End, func(b *logformat.Batch, at ids.Offset) {
 		if at >= k.reported { // a replaced log is read twice
 			k.reported = at + 1
 			d.arrivals.add(p, ids.StreamID(def.Id), b)
@@ -215,7 +218,7 @@ func (d *Counter) read(ctx context.Context, k *logCount, p ids.PartitionID, def 
 }
 
 // scan reads about readBytes of a log from c.next, and stops at offset to or when ctx ends. It calls found, if not nil, for each dead letter.
-func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *millracev1.Stream, to ids.Offset, found func(*partition.Batch, ids.Offset)) error {
+func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *millracev1.Stream, to ids.Offset, found func(*logformat.Batch, ids.Offset)) error {
 	dec, err := dataflow.NewDecoder(def, nil)
 	if err != nil {
 		return err
@@ -227,7 +230,7 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 	var buf reading.RawBuffer
 	var turn yield.Turn
 	// The records of an open transaction are counted only when it has ended.
-	_, err = d.host.ReadStableReady(p, catalogcache.RecordsOf(def), c.next, readBytes, func() {}, func(b *partition.Batch, counts bool) (bool, error) {
+	_, err = d.host.ReadStableReady(p, catalogcache.RecordsOf(def), c.next, readBytes, func() {}, func(b *logformat.Batch, counts bool) (bool, error) {
 		if !counts {
 			c.next = min(b.BaseOffset+ids.Offset(b.Count), to)
 			return c.next < to && ctx.Err() == nil, nil
@@ -260,7 +263,7 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 		c.next = min(b.BaseOffset+ids.Offset(b.Count), to)
 		return c.next < to && ctx.Err() == nil, nil
 	})
-	if partition.IsArchiveError(err) {
+	if tiering.IsArchiveError(err) {
 		return nil // the records remain uncounted
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
@@ -69,7 +70,7 @@ type Observer interface {
 
 // Tracer records spans for appends.
 type Tracer interface {
-	Appended(stream string, p ids.PartitionID, res partition.AppendResult, start time.Time)
+	Appended(stream string, p ids.PartitionID, res replica.AppendResult, start time.Time)
 	Call(ctx context.Context, stream string) func(*millracev1.AppendResponse)
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -67,7 +68,7 @@ func (l *lane) add(ctx context.Context, p part) {
 		n := 0
 		for n < len(records) && (o.b.Bytes() == 0 || o.b.Bytes()+len(records[n].Key)+len(records[n].Value) <= batchBytes) {
 			if o.b.Add(records[n].Key, records[n].Key != nil, records[n].Value); len(p.def.PrimaryKey) > 0 {
-				o.keys = append(o.keys, partition.KeyHash(records[n].Key))
+				o.keys = append(o.keys, logformat.KeyHash(records[n].Key))
 			}
 			n++
 		}
@@ -155,7 +156,7 @@ func (l *lane) resend(o *openBatch, refusal error) {
 
 // notAppended reports whether err guarantees that a batch is in no log, because the primary has moved or is not yet open.
 func notAppended(err error) bool {
-	return fault.HasReason(err, ReasonNoPrimary) || fault.HasReason(err, partition.ReasonNotOpen) || fault.KindOf(err) == fault.NotPrimary && !fault.HasReason(err, "OUTCOME_UNKNOWN")
+	return fault.HasReason(err, ReasonNoPrimary) || fault.HasReason(err, replica.ReasonNotOpen) || fault.KindOf(err) == fault.NotPrimary && !fault.HasReason(err, "OUTCOME_UNKNOWN")
 }
 
 // answered reports the result of a batch to its calls, or keeps the batch to be placed again.

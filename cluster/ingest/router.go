@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -65,7 +66,7 @@ func (r *router) append(ctx context.Context, job appendJob) {
 	c, p := r.applied.Snapshot(), job.batch.Partition
 	var ok bool
 	if job.at, job.log, ok = c.Place(job.stream, int(p)); !ok && job.forwarded { // the sender has a newer catalog
-		job.done(nil, fault.New(fault.Unavailable, "partition %d of %q is not known on its primary yet; retry", p, job.stream.Name).WithReason(partition.ReasonNotOpen))
+		job.done(nil, fault.New(fault.Unavailable, "partition %d of %q is not known on its primary yet; retry", p, job.stream.Name).WithReason(replica.ReasonNotOpen))
 		return
 	} else if !ok {
 		job.done(nil, fault.New(fault.Invalid, "partition %d: stream %q has partitions 0 to %d", p, job.stream.Name, c.PartitionsOf(job.stream)-1))
@@ -97,7 +98,7 @@ func (r *router) appendHere(job appendJob) {
 		Partition: job.at, Stream: job.log,
 		Batch: job.batch, SeenTick: job.seenTick, UnchangedSince: job.since, Keys: job.keys,
 		Checked: !job.forwarded,
-	}, func(res partition.AppendResult, err error) {
+	}, func(res replica.AppendResult, err error) {
 		if err != nil {
 			job.done(nil, err)
 			return

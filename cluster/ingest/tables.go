@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -111,7 +111,7 @@ func (ap *Appender) insertRecords(ctx context.Context, w *rowguard.Writer, def *
 		switch {
 		case results[i] != nil:
 			appended = append(appended, results[i])
-		case staleWidth(b.Err) || fault.HasReason(b.Err, partition.ReasonChanged):
+		case staleWidth(b.Err) || fault.HasReason(b.Err, replica.ReasonChanged):
 			again = append(again, parts[ids.PartitionID(jobs[i].batch.Partition)]...)
 		case staleWidth(err): // another failure takes precedence
 			err = b.Err

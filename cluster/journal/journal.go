@@ -11,6 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/ring"
 )
@@ -42,9 +44,9 @@ type Kind struct {
 
 // Logs is what the journal needs of the node's partitions; partition.Host has it.
 type Logs interface {
-	Append(partition.AppendRequest, func(partition.AppendResult, error))
-	Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*partition.Batch) (more bool, err error)) error
-	End(p ids.PartitionID, stream ids.StreamID) (partition.LogEnd, error)
+	Append(partition.AppendRequest, func(replica.AppendResult, error))
+	Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (more bool, err error)) error
+	End(p ids.PartitionID, stream ids.StreamID) (replica.LogEnd, error)
 	TrimTo(ctx context.Context, p ids.PartitionID, stream ids.StreamID, to ids.Offset) (start ids.Offset, err error)
 }
 

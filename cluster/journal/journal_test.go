@@ -15,6 +15,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -26,7 +28,7 @@ type fakeCluster struct {
 	rng     *rand.Rand
 	state   *internalv1.ClusterState
 	changed chan struct{}
-	log     []partition.Batch
+	log     []logformat.Batch
 	start   ids.Offset
 	end     ids.Offset
 	bytes   int64
@@ -71,7 +73,7 @@ type fakeNode struct {
 
 func (f fakeNode) leads() bool { return f.state.Partitions[0].Primary == f.name }
 
-func (f fakeNode) Append(req partition.AppendRequest, done func(partition.AppendResult, error)) {
+func (f fakeNode) Append(req partition.AppendRequest, done func(replica.AppendResult, error)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	fate := 0
@@ -80,22 +82,22 @@ func (f fakeNode) Append(req partition.AppendRequest, done func(partition.Append
 	}
 	switch {
 	case !f.leads():
-		go done(partition.AppendResult{}, fault.New(fault.NotPrimary, "elsewhere"))
+		go done(replica.AppendResult{}, fault.New(fault.NotPrimary, "elsewhere"))
 		return
 	case fate == 1:
-		go done(partition.AppendResult{}, fault.New(fault.Unavailable, "not now"))
+		go done(replica.AppendResult{}, fault.New(fault.Unavailable, "not now"))
 		return
 	}
-	b := partition.Batch{BaseOffset: f.end, Count: req.Batch.Count, Payload: req.Batch.Payload, UncompressedBytes: req.Batch.UncompressedBytes}
+	b := logformat.Batch{BaseOffset: f.end, Count: req.Batch.Count, Payload: req.Batch.Payload, UncompressedBytes: req.Batch.UncompressedBytes}
 	f.log, f.end, f.bytes = append(f.log, b), f.end+ids.Offset(b.Count), f.bytes+int64(len(b.Payload))
 	if fate == 2 {
-		go done(partition.AppendResult{}, fault.New(fault.Unavailable, "who knows").WithReason("OUTCOME_UNKNOWN"))
+		go done(replica.AppendResult{}, fault.New(fault.Unavailable, "who knows").WithReason("OUTCOME_UNKNOWN"))
 		return
 	}
-	go done(partition.AppendResult{BaseOffset: b.BaseOffset, Count: b.Count}, nil)
+	go done(replica.AppendResult{BaseOffset: b.BaseOffset, Count: b.Count}, nil)
 }
 
-func (f fakeNode) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int, fn func(*partition.Batch) (bool, error)) error {
+func (f fakeNode) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int, fn func(*logformat.Batch) (bool, error)) error {
 	f.mu.Lock()
 	log := f.log
 	f.mu.Unlock()
@@ -110,12 +112,12 @@ func (f fakeNode) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int
 	return nil
 }
 
-func (f fakeNode) End(ids.PartitionID, ids.StreamID) (partition.LogEnd, error) {
+func (f fakeNode) End(ids.PartitionID, ids.StreamID) (replica.LogEnd, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.looks++
-	return partition.LogEnd{
-		Start: f.start, End: f.end, Bytes: f.bytes, Settled: f.leads() && f.looks > 2, Epoch: ids.Epoch(f.state.Partitions[0].Epoch), LeaderSince: f.since,
+	return replica.LogEnd{
+		Start: f.start, End: f.end, Bytes: f.bytes, Established: f.leads() && f.looks > 2, Epoch: ids.Epoch(f.state.Partitions[0].Epoch), LeaderSince: f.since,
 	}, nil
 }
 

@@ -7,6 +7,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -27,7 +29,7 @@ func (g *log) load() bool {
 	for warned := false; ; {
 		end, err := l.j.cfg.Logs.End(l.id, l.stream)
 		// Before the primary has heard the in-sync replicas it may take the log for shorter than what was acknowledged.
-		if err == nil && end.Settled {
+		if err == nil && end.Established {
 			if g.next == end.End {
 				g.bytes, l.epoch = end.Bytes, end.Epoch
 				return true
@@ -38,14 +40,14 @@ func (g *log) load() bool {
 			warned = true
 			l.j.cfg.Log.Error("a Kafka coordinator could not read its state; its groups and transactions are unavailable", "partition", l.id, "error", err)
 		}
-		if (err != nil || !end.Settled) && !l.pause(5*time.Millisecond) {
+		if (err != nil || !end.Established) && !l.pause(5*time.Millisecond) {
 			return false
 		}
 	}
 }
 
 // read takes one batch of the log in.
-func (g *log) read(b *partition.Batch) (more bool, err error) {
+func (g *log) read(b *logformat.Batch) (more bool, err error) {
 	raw, err := b.Raw(nil)
 	if err != nil {
 		return false, err
@@ -127,7 +129,7 @@ func (g *log) write(b *formats.BatchBuilder) (ids.Offset, error) {
 	}
 	for began, warned, tries := time.Now(), false, 1; ; tries++ {
 		ch := make(chan outcome, 1)
-		l.j.cfg.Logs.Append(partition.AppendRequest{Partition: l.id, Stream: l.stream, Batch: batch, Urgent: l.j.cfg.Urgent}, func(r partition.AppendResult, err error) {
+		l.j.cfg.Logs.Append(partition.AppendRequest{Partition: l.id, Stream: l.stream, Batch: batch, Urgent: l.j.cfg.Urgent}, func(r replica.AppendResult, err error) {
 			ch <- outcome{r.BaseOffset, err}
 		})
 		var o outcome

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -87,7 +87,7 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 	if err != nil {
 		return rd.Reads.Spared(p, err)
 	}
-	if !end.Settled && (!req.Follow || req.FromEnd) {
+	if !end.Established && (!req.Follow || req.FromEnd) {
 		return fault.New(fault.Unavailable, "the new primary of partition %d has not yet contacted the other replicas; retry", p).WithRetryAfter(retry.Soon)
 	}
 	from := max(ids.Offset(req.Offset), end.Start)
@@ -118,7 +118,7 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 			}
 			var buf reading.RawBuffer // not kept across chunks, because a follower may wait long for the next
 			var undecodable error
-			waits, err = rd.Logs.ReadStable(p, id, from, readBytes, func(b *partition.Batch, counts bool) (bool, error) {
+			waits, err = rd.Logs.ReadStable(p, id, from, readBytes, func(b *logformat.Batch, counts bool) (bool, error) {
 				if !counts {
 					next = b.BaseOffset + ids.Offset(b.Count)
 					return next < stop, nil

@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record"
 )
 
@@ -30,7 +30,7 @@ type Summary struct {
 const noOffset = ^ids.Offset(0)
 
 // add includes a batch that becomes visible at an offset. Its rows are those from index `from` on in the columns of Shape.Columns.
-func (s *Summary) add(at ids.Offset, b *partition.Batch, cols []record.Column, from int) {
+func (s *Summary) add(at ids.Offset, b *logformat.Batch, cols []record.Column, from int) {
 	s.first, s.lowest = min(s.first, at), min(s.lowest, b.BaseOffset)
 	keys, timestamps := &cols[0], &cols[1]
 	if keys.N == from {

@@ -3,6 +3,7 @@ package pruning
 import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record"
 )
 
@@ -191,7 +192,7 @@ type Builder struct {
 
 // Add includes a batch that becomes visible at an offset, which must not decrease. The batch's rows are those from index `from` on,
 // in the columns that Shape.Columns names. mark is their contribution to the watermark, as in Summary.
-func (b *Builder) Add(at ids.Offset, batch *partition.Batch, cols []record.Column, from int, dead uint64, mark int64) {
+func (b *Builder) Add(at ids.Offset, batch *logformat.Batch, cols []record.Column, from int, dead uint64, mark int64) {
 	b.finishBefore(at)
 	b.current.add(at, batch, cols, from)
 	b.current.Dead += dead

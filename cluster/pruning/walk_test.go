@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -19,7 +19,7 @@ func testStream() *millracev1.Stream {
 
 // modelLog is a log whose batches have one row each, with an event time.
 type modelLog struct {
-	batches []partition.Batch
+	batches []logformat.Batch
 	events  []int64
 	first   int // of the batches that retention has left
 	end     ids.Offset
@@ -33,7 +33,7 @@ func (l *modelLog) Get(end ids.Offset, level uint8) ([]byte, error) {
 }
 
 func (l *modelLog) add(count uint32, event int64) {
-	l.batches, l.events = append(l.batches, partition.Batch{BaseOffset: l.end, Count: count}), append(l.events, event)
+	l.batches, l.events = append(l.batches, logformat.Batch{BaseOffset: l.end, Count: count}), append(l.events, event)
 	l.end += ids.Offset(count)
 }
 

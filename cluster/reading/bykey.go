@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/ring"
@@ -158,7 +158,7 @@ func rowOf(c *catalogcache.Snapshot, s *plan.Scan) (p ids.PartitionID, log ids.S
 	parts, ok := placedIn(c, s)
 	width = c.PartitionsOf(table.Stream)
 	p, log, there := c.Place(table.Stream, int(ring.Partition(of, width)))
-	return p, log, width, partition.KeyHash(of), ok && there && len(parts) == 1 && parts[0] == p
+	return p, log, width, logformat.KeyHash(of), ok && there && len(parts) == 1 && parts[0] == p
 }
 
 // asNow tells whether the row that a stage looks for in some partitions is as it was at l's tick.

@@ -20,7 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/yield"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -339,7 +339,7 @@ func (gw Gateway) firstTry(ctx context.Context, p *plan.Plan, l *Layout, emit fu
 // Elsewhere tells whether an error says that another node may have the answer, or the same one a moment later.
 func Elsewhere(err error) bool {
 	kind := fault.KindOf(err)
-	return err != nil && (kind == fault.NotPrimary || kind == fault.Unavailable) && !partition.IsArchiveError(err) // all nodes share the archive
+	return err != nil && (kind == fault.NotPrimary || kind == fault.Unavailable) && !tiering.IsArchiveError(err) // all nodes share the archive
 }
 
 // queryOnce runs all stages but the last in the partitions, each a scan, all at one tick; the last one here.

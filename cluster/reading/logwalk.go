@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -138,7 +139,7 @@ func (w *logWalk) read(ctx context.Context, piece pruning.Piece) error {
 		return err
 	}
 	r := w.current
-	return w.host.ReadRecordsIn(ctx, w.p, catalogcache.RecordsOf(w.def), piece.From, piece.To, func(at ids.Offset, b *partition.Batch) error {
+	return w.host.ReadRecordsIn(ctx, w.p, catalogcache.RecordsOf(w.def), piece.From, piece.To, func(at ids.Offset, b *logformat.Batch) error {
 		w.countRead(b)
 		rows := r.rows.N
 		if piece.Builder != nil {
@@ -199,7 +200,7 @@ func blocksOf(from, to ids.Offset) uint64 {
 	return uint64((to-1)/pruning.BlockOffsets - from/pruning.BlockOffsets + 1)
 }
 
-func (w *logWalk) countRead(b *partition.Batch) {
+func (w *logWalk) countRead(b *logformat.Batch) {
 	from, to := b.BaseOffset, b.BaseOffset+ids.Offset(b.Count)
 	if pruning.BlockStart(from)+pruning.BlockOffsets == w.lastBlock {
 		from = w.lastBlock

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -20,7 +20,7 @@ import (
 type RawBuffer struct{ buf []byte }
 
 // Raw returns a batch's encoded records, decompressed; they are valid until the next call.
-func (r *RawBuffer) Raw(b *partition.Batch) ([]byte, error) {
+func (r *RawBuffer) Raw(b *logformat.Batch) ([]byte, error) {
 	raw, err := b.Raw(r.buf[:0])
 	if err == nil && b.Compression != millracev1.Compression_COMPRESSION_NONE {
 		r.buf = raw // of a batch that isn't compressed, raw is the batch's own memory
@@ -81,7 +81,7 @@ func deadSchema(columns []string) (record.Schema, error) {
 	return out, nil
 }
 
-func (r *streamReader) add(p ids.PartitionID, b *partition.Batch) error {
+func (r *streamReader) add(p ids.PartitionID, b *logformat.Batch) error {
 	raw, err := r.buf.Raw(b)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -141,7 +141,7 @@ func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(chang
 func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (next ids.Offset, whole bool, err error) {
 	bytes := 0
 	var own error
-	next, err = f.n.host.ReadRecordsFrom(f.p, f.log, from, closed, func(b *partition.Batch) (bool, error) {
+	next, err = f.n.host.ReadRecordsFrom(f.p, f.log, from, closed, func(b *logformat.Batch) (bool, error) {
 		rows := record.NewDelta(f.decoder.Schema(), int(b.Count))
 		if own = f.decode(b, rows); own != nil {
 			return false, own
@@ -165,7 +165,7 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 }
 
 // decode appends the records of a batch, but for those that don't decode: they are the stream's dead letters.
-func (f *logFollower) decode(b *partition.Batch, rows *record.Delta) error {
+func (f *logFollower) decode(b *logformat.Batch, rows *record.Delta) error {
 	raw, err := f.buf.Raw(b)
 	if err != nil {
 		return err

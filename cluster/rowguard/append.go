@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
@@ -44,7 +44,7 @@ func (g Guard) Append(ctx context.Context, batches []*Batch, idempotent bool, se
 			continue
 		case denied != nil && idempotent:
 			pending[0].Since = beforeAnyRow
-			if send(pending); !conflicts(pending[0]) && !fault.HasReason(pending[0].Err, partition.ReasonOwnKey) {
+			if send(pending); !conflicts(pending[0]) && !fault.HasReason(pending[0].Err, replica.ReasonOwnKey) {
 				return pending[0].Err
 			}
 			return denied
@@ -53,7 +53,7 @@ func (g Guard) Append(ctx context.Context, batches []*Batch, idempotent bool, se
 		}
 		send(pending)
 		for _, b := range pending {
-			if fault.HasReason(b.Err, partition.ReasonOwnKey) {
+			if fault.HasReason(b.Err, replica.ReasonOwnKey) {
 				return b.writer.refusal(b.writer.noUpdate, "the transaction writes a key twice")
 			}
 			if !conflicts(b) {
@@ -71,7 +71,7 @@ func (g Guard) Append(ctx context.Context, batches []*Batch, idempotent bool, se
 	return nil
 }
 
-func conflicts(b *Batch) bool { return fault.HasReason(b.Err, partition.ReasonChanged) }
+func conflicts(b *Batch) bool { return fault.HasReason(b.Err, replica.ReasonChanged) }
 
 // lookUp reads each table once and sets the batches' conditions. denied is the refusal of a key that exists.
 func (g Guard) lookUp(ctx context.Context, batches []*Batch, current bool) (denied, err error) {

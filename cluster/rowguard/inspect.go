@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -79,7 +79,7 @@ func (w *Writer) Inspect(raw []byte, m formats.Meta) (*Batch, error) {
 	exists := map[string]bool{} // after the batch's earlier records
 	for i := range rows.N {
 		key, deleted := keyOf(keys, i), rows.Cols[width].Bools[i]
-		b.Keys = append(b.Keys, partition.KeyHash(key))
+		b.Keys = append(b.Keys, logformat.KeyHash(key))
 		if deleted && w.noDelete != nil {
 			return nil, w.refusal(w.noDelete, "the record with key %.100q deletes a row", key)
 		}

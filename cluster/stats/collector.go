@@ -64,7 +64,7 @@ func (co *Collector) Local(ctx context.Context, req *internalv1.StatsRequest) (*
 			}
 			st.Records += uint64(end.End - end.Start)
 			st.Removed += uint64(end.Start)
-			usage, err := co.Logs.Usage(ids.PartitionID(p.Id), catalogcache.RecordsOf(c.Streams[id].Stream))
+			usage, err := co.Logs.Tiering().Usage(ids.PartitionID(p.Id), catalogcache.RecordsOf(c.Streams[id].Stream))
 			if err != nil {
 				return nil, err
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -123,7 +124,7 @@ func (t *Truncator) Local(ctx context.Context, req *internalv1.TruncateRequest) 
 	for k, i := range req.Partitions {
 		p, log, ok := c.Place(def, int(i))
 		end, err := host.End(p, log)
-		if !ok || err != nil || !end.Settled {
+		if !ok || err != nil || !end.Established {
 			return nil, fault.New(fault.Unavailable, "partition %d has no primary at the moment", i)
 		}
 		ends[k] = end.End
@@ -146,6 +147,6 @@ func trimWhenFree(ctx context.Context, host *partition.Host, p ids.PartitionID, 
 		}
 		// Giving up before the deadline lets the cause reach the client, instead of a timeout.
 		deadline, limited := ctx.Deadline()
-		return fault.HasReason(err, partition.ReasonInUse) && (!limited || time.Until(deadline) >= 2*truncatePause), err
+		return fault.HasReason(err, replica.ReasonInUse) && (!limited || time.Until(deadline) >= 2*truncatePause), err
 	})
 }

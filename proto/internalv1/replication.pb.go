@@ -385,7 +385,7 @@ func (x *LogAppend) GetStartsVersion() uint64 {
 // LogEntry is a batch as it is stored.
 type LogEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"` // of the batch, see partition/format.go
+	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"` // of the batch, see partition/logformat
 	Payload       []byte                 `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
 	Gone          bool                   `protobuf:"varint,3,opt,name=gone,proto3" json:"gone,omitempty"`       // retention or a DROP has removed the payload
 	Skipped       uint64                 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"` // how many entries directly before this one were removed entirely; only in replica copies and backups

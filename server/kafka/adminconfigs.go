@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/tiering"
 )
 
 // setting is a config by Kafka's name. All that a broker of Kafka 4.3 knows of topics can be set, as tools set them and look whether they are; those
@@ -201,11 +201,11 @@ func (t *topic) valueOf(s *setting) (value string, set bool) {
 		if t.table {
 			return "compact", true
 		}
-	case partition.ConfigArchive:
-		return strconv.FormatBool(t.of.state.Archive != nil && partition.Archivable(t.def)), false
-	case partition.ConfigLocalRetention:
+	case catalog.ConfigArchive:
+		return strconv.FormatBool(t.of.state.Archive != nil && catalog.Archivable(t.def)), false
+	case catalog.ConfigLocalRetention:
 		if t.of.state.Archive != nil {
-			return strconv.FormatInt(partition.DefaultLocalRetention.Milliseconds(), 10), false
+			return strconv.FormatInt(tiering.DefaultLocalRetention.Milliseconds(), 10), false
 		}
 	case "max.message.bytes":
 		return strconv.Itoa(t.of.maxBatch), false

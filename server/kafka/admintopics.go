@@ -12,7 +12,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -314,7 +313,7 @@ func (s *Server) deleteBelow(ctx context.Context, t *topic, i int32, offset int6
 	switch {
 	case t == nil || !t.has(i):
 		return 0, kerr.UnknownTopicOrPartition
-	case t.table || t.internal || partition.CompactsOnly(t.def):
+	case t.table || t.internal || catalog.CompactsOnly(t.def):
 		return 0, kerr.PolicyViolation // such a log is the current state of its keys
 	}
 	p, log := t.place(int(i))

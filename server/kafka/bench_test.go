@@ -3,12 +3,12 @@ package kafka
 import (
 	"testing"
 
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 )
 
 // BenchmarkSegments copies a megabyte of batches, as they come from the disk, into an answer.
 func BenchmarkSegments(b *testing.B) {
-	body, batch := make([]byte, 128<<10-100), &partition.Batch{}
+	body, batch := make([]byte, 128<<10-100), &logformat.Batch{}
 	b.SetBytes(8 * int64(len(body)))
 	b.ReportAllocs()
 	for b.Loop() {

@@ -3,13 +3,13 @@ package kafka
 import (
 	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record/formats"
 )
 
 // bodyOf returns a batch as Kafka's clients read it, with its checksum. Theirs are in the log as they came, and others are made into such. kept:
 // the body stays as it is after the read that handed b out.
-func (s *Server) bodyOf(t *topic, i int, b *partition.Batch) (body []byte, crc uint32, kept bool, err error) {
+func (s *Server) bodyOf(t *topic, i int, b *logformat.Batch) (body []byte, crc uint32, kept bool, err error) {
 	if b.Kafka {
 		return b.Payload, b.CRC, b.Kept, nil
 	}

@@ -12,6 +12,9 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/tiering"
 )
 
 const (
@@ -199,7 +202,7 @@ func (f *fetching) read(ctx context.Context, p *fetched) int16 {
 	}
 	at, stream := t.place(int(p.index))
 	log, err := f.s.Logs.End(at, stream)
-	if err == nil && log.Settled && p.next > int64(log.End) {
+	if err == nil && log.Established && p.next > int64(log.End) {
 		if f.deposed = f.deposed || !f.s.confirmLeadership(ctx); f.deposed {
 			return kerr.NotLeaderForPartition.Code
 		}
@@ -215,7 +218,7 @@ func (f *fetching) read(ctx context.Context, p *fetched) int16 {
 	} else if code := fence(log, p.epoch); code != 0 {
 		return code
 	}
-	p.unsure = !log.Settled && !p.follower
+	p.unsure = !log.Established && !p.follower
 	p.start, p.end, p.stable = int64(log.Start), int64(log.End), int64(log.Stable)
 	if t.groupOffsets && p.next >= 0 { // the journal loses its beginning only after it has repeated all that is still current
 		p.next = max(p.next, p.start)
@@ -225,7 +228,7 @@ func (f *fetching) read(ctx context.Context, p *fetched) int16 {
 		to = p.stable
 	}
 	switch {
-	case p.next < p.start && p.records.size == 0, p.next > p.end && log.Settled:
+	case p.next < p.start && p.records.size == 0, p.next > p.end && log.Established:
 		p.start, p.end, p.stable = -1, -1, -1
 		return kerr.OffsetOutOfRange.Code
 	case f.redirect(t, p):
@@ -238,7 +241,7 @@ func (f *fetching) read(ctx context.Context, p *fetched) int16 {
 
 // fence compares the epoch that a client takes for the partition's with this node's. A node that has led ever since an older one answers too:
 // epochs rise with every replica that comes or goes.
-func fence(log partition.LogEnd, epoch int32) int16 {
+func fence(log replica.LogEnd, epoch int32) int16 {
 	switch {
 	case log.LeaderSince == 0:
 		return kerr.NotLeaderForPartition.Code
@@ -270,7 +273,7 @@ func (f *fetching) take(ctx context.Context, t *topic, p *fetched, to int64) int
 	}
 	at, stream := t.place(int(p.index))
 	before := p.records.size
-	err := f.s.Logs.ReadReady(at, stream, ids.Offset(p.next), most, 0, f.ring, func(b *partition.Batch) (bool, error) {
+	err := f.s.Logs.ReadReady(at, stream, ids.Offset(p.next), most, 0, f.ring, func(b *logformat.Batch) (bool, error) {
 		if int64(b.BaseOffset) >= to {
 			return false, nil
 		}
@@ -299,9 +302,9 @@ func (f *fetching) take(ctx context.Context, t *topic, p *fetched, to int64) int
 	f.s.answers.give(int64(most - read))
 	switch {
 	case err == nil, p.records.size > 0:
-	case fault.ReasonOf(err) == partition.ReasonArchiveDamaged:
+	case fault.ReasonOf(err) == tiering.ReasonArchiveDamaged:
 		return kerr.KafkaStorageError.Code // consumers retry, and never skip the records
-	case !partition.IsArchiveError(err): // while the archive is slow or down, the partition only seems idle, and delays no other
+	case !tiering.IsArchiveError(err): // while the archive is slow or down, the partition only seems idle, and delays no other
 		return readCode(err)
 	}
 	return 0

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -50,7 +50,7 @@ func (f *fetching) redirect(t *topic, p *fetched) bool {
 }
 
 // checkFollower returns the error code with which a follower refuses to read from the client's position, or 0.
-func (f *fetching) checkFollower(t *topic, p *fetched, log partition.LogEnd) int16 {
+func (f *fetching) checkFollower(t *topic, p *fetched, log replica.LogEnd) int16 {
 	switch {
 	case p.records.size > 0: // the next request is checked again
 	case p.epoch >= 0 && int64(p.epoch) > int64(log.Epoch):

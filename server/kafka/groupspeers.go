@@ -53,11 +53,11 @@ func (s *Server) endsHere(logs []*internalv1.LogPlace) []*internalv1.LogExtent {
 func (s *Server) extentHere(l *internalv1.LogPlace) *internalv1.LogExtent {
 	p, stream := ids.PartitionID(l.Partition), ids.StreamID(l.Stream)
 	end, err := s.Logs.End(p, stream)
-	if err != nil || !end.Settled {
+	if err != nil || !end.Established {
 		return &internalv1.LogExtent{}
 	}
 	out := &internalv1.LogExtent{Known: true, Start: int64(end.Start), End: int64(end.Stable), AtTimestamp: int64(end.Stable)}
-	if usage, err := s.Logs.Usage(p, stream); err == nil {
+	if usage, err := s.Logs.Tiering().Usage(p, stream); err == nil {
 		out.Bytes = new(int64(usage.Total))
 	}
 	if l.TimestampMs != nil {

@@ -152,7 +152,7 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 	for p := range kitPartitions { // the first answers are those of a cluster that is up
 		wait(t, func() bool {
 			end, err := k.host.End(ids.PartitionID(p), 1)
-			return err == nil && end.Settled
+			return err == nil && end.Established
 		})
 	}
 	t.Cleanup(func() {

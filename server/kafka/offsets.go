@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 // The times that ListOffsets has for places in the log.
@@ -29,14 +30,14 @@ const settleWithin = 500 * time.Millisecond
 
 // settled returns the extent of a log whose leader is here, with an end below which is everything that was ever acknowledged. It waits for that
 // until ctx ends.
-func (s *Server) settled(ctx context.Context, t *topic, i int32, epoch int32) (partition.LogEnd, int16) {
+func (s *Server) settled(ctx context.Context, t *topic, i int32, epoch int32) (replica.LogEnd, int16) {
 	at, stream := t.place(int(i))
 	for {
 		log, err := s.Logs.End(at, stream)
 		if err != nil {
 			return log, readCode(err)
 		}
-		if code := fence(log, epoch); code != 0 || log.Settled {
+		if code := fence(log, epoch); code != 0 || log.Established {
 			return log, code
 		}
 		if retry.Pause(ctx, settleCheck) != nil {
@@ -132,7 +133,7 @@ func (s *Server) listOffset(ctx context.Context, t *topic, req *kmsg.ListOffsets
 // highestTimestamp scans the records from start up to end for their highest timestamp.
 func (s *Server) highestTimestamp(ctx context.Context, p ids.PartitionID, stream ids.StreamID, start, end ids.Offset) (highest int64, err error) {
 	var buf []byte
-	err = s.Logs.Read(p, stream, start, 0, func(b *partition.Batch) (bool, error) {
+	err = s.Logs.Read(p, stream, start, 0, func(b *logformat.Batch) (bool, error) {
 		switch {
 		case b.BaseOffset >= end, b.Control:
 			return b.BaseOffset < end, ctx.Err()

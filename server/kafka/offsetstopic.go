@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -45,7 +45,7 @@ func (c *client) listed(t *topics) (out []*topic) {
 }
 
 // offsetsBody converts a batch of the journal.
-func offsetsBody(b *partition.Batch) ([]byte, error) {
+func offsetsBody(b *logformat.Batch) ([]byte, error) {
 	raw, err := b.Raw(nil)
 	if err != nil {
 		return nil, err

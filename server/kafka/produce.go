@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 )
 
 const (
@@ -234,7 +235,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 		recordbatch.SetMaxTimestamp(body, head.MaxTimestamp, t.appendTime)
 		batch.CRC = recordbatch.Checksum(body)
 	}
-	done := func(res partition.AppendResult, err error) {
+	done := func(res replica.AppendResult, err error) {
 		part.err, part.base = p.widenedError(t, width, err), int64(res.BaseOffset)
 		if err == nil {
 			if end, err := p.s.Logs.End(at, stream); err == nil {

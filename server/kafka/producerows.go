@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -36,11 +37,11 @@ func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch)
 }
 
 // insertRows appends the batch of a client that lacks UPDATE, and waits for the result: a batch that must be sent again must not be overtaken.
-func (p *produced) insertRows(ctx context.Context, t *topic, rows *rowguard.Batch, batch partition.RecordBatch, idempotent bool) (res partition.AppendResult, err error) {
+func (p *produced) insertRows(ctx context.Context, t *topic, rows *rowguard.Batch, batch partition.RecordBatch, idempotent bool) (res replica.AppendResult, err error) {
 	err = p.s.Rows.Append(ctx, []*rowguard.Batch{rows}, idempotent, func([]*rowguard.Batch) {
 		done := make(chan struct{})
 		batch.UnchangedSince = rows.Since
-		p.s.Logs.AppendRecords(batch, func(r partition.AppendResult, err error) {
+		p.s.Logs.AppendRecords(batch, func(r replica.AppendResult, err error) {
 			res, rows.Err = r, err
 			close(done)
 		})

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -282,7 +282,7 @@ func TestSessions(t *testing.T) {
 // TestOwnTransactions: what the cluster has written in a transaction of its own ends for Kafka's consumers with a marker, as their own do.
 func TestOwnTransactions(t *testing.T) {
 	for _, commits := range []bool{true, false} {
-		body, crc, _, err := (&Server{}).bodyOf(nil, 0, &partition.Batch{Count: 1, ProducerID: 7, Transactional: true, Control: true, Committed: commits, Payload: []byte("x")})
+		body, crc, _, err := (&Server{}).bodyOf(nil, 0, &logformat.Batch{Count: 1, ProducerID: 7, Transactional: true, Control: true, Committed: commits, Payload: []byte("x")})
 		if err != nil || crc != recordbatch.Checksum(body) {
 			t.Fatal(err)
 		}

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 )
 
 const (
@@ -53,7 +53,7 @@ func (s *segments) free() {
 }
 
 // batch adds a batch. kept: its body stays as it is, and needn't be copied.
-func (s *segments) batch(b *partition.Batch, body []byte, crc uint32, kept bool) {
+func (s *segments) batch(b *logformat.Batch, body []byte, crc uint32, kept bool) {
 	kept = kept && len(body) > copiedBytes
 	need := recordbatch.FrameLen
 	if !kept {

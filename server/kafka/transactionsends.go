@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/txn"
 )
@@ -32,7 +33,7 @@ const (
 )
 
 // EndsProducers tells whether an id of the cluster's own transactions is one of those that end producers'.
-func EndsProducers(id uint64) bool { return id&1 == 0 && !partition.IsBulk(id) }
+func EndsProducers(id uint64) bool { return id&1 == 0 && !logformat.IsBulk(id) }
 
 func endCoordinator(id uint64) ids.PartitionID {
 	return ids.PartitionID(id >> 1 & (1<<coordinatorBits - 1))

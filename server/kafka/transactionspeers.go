@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/txn"
 )
@@ -209,7 +210,7 @@ func (s *Server) endHere(ctx context.Context, req *internalv1.EndTransactionRequ
 	s.members.hold(producer, func(members *txn.Members) {
 		for _, p := range req.Partitions {
 			k := txn.Member{Producer: producer, Partition: ids.PartitionID(p.Partition), Stream: ids.StreamID(p.Stream)}
-			done := func(_ partition.AppendResult, err error) { tell(p, err) }
+			done := func(_ replica.AppendResult, err error) { tell(p, err) }
 			switch {
 			case old(k.Partition):
 				tell(p, errOld)
@@ -264,5 +265,5 @@ var errOld = fault.New(fault.Stale, "the partition's epoch began after the messa
 
 // knows tells of an error whether a marker needn't be sent again: the log is gone, or has had a newer epoch of the producer.
 func knows(err error) bool {
-	return fault.KindOf(err) == fault.NotFound || fault.ReasonOf(err) == partition.ReasonProducerEpoch
+	return fault.KindOf(err) == fault.NotFound || fault.ReasonOf(err) == replica.ReasonProducerEpoch
 }

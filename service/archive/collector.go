@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/objstore"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -38,7 +40,7 @@ const (
 
 // Logs is what the collector asks the partitions; see partition.Host.
 type Logs interface {
-	SegmentUse(p ids.PartitionID, name string) (partition.SegmentUse, error)
+	SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, error)
 	Trimmed(ctx context.Context, p ids.PartitionID) error
 	OldestBackup() (began time.Time, ok bool)
 }
@@ -85,7 +87,7 @@ func (s *Service) DeletionError() string {
 func (s *Service) logStarts(st *internalv1.ClusterState) string {
 	archivable := map[ids.StreamID]bool{}
 	for _, def := range st.Streams {
-		archivable[ids.StreamID(def.Stream.Id)] = partition.Archivable(def)
+		archivable[ids.StreamID(def.Stream.Id)] = catalog.Archivable(def)
 	}
 	var text []byte
 	for _, p := range s.primaries(st) {
@@ -144,15 +146,15 @@ func (c *collector) pass(ctx context.Context, store objstore.Store, cluster stri
 }
 
 // use classifies a file. Deleting an unfinished write can only fail that upload.
-func (r *pass) use(p ids.PartitionID, name string) (partition.SegmentUse, error) {
+func (r *pass) use(p ids.PartitionID, name string) (replica.SegmentUse, error) {
 	if objstore.IsTemporary(name) {
-		return partition.SegmentExpired, nil
+		return replica.SegmentExpired, nil
 	}
 	return r.logs.SegmentUse(p, name)
 }
 
 // due records that a file is unneeded, and reports whether it has been so for long enough.
-func (r *pass) due(name string, use partition.SegmentUse) bool {
+func (r *pass) due(name string, use replica.SegmentUse) bool {
 	since, known := r.unneeded[name]
 	if !known {
 		since = r.now
@@ -161,7 +163,7 @@ func (r *pass) due(name string, use partition.SegmentUse) bool {
 		r.next[name] = since
 	}
 	grace := r.grace
-	if use == partition.SegmentOrphaned {
+	if use == replica.SegmentOrphaned {
 		grace *= orphanGraces
 	}
 	// A backup's snapshot can lag behind the replica's memory, so one that began just after the file became unneeded may still name it.
@@ -171,11 +173,11 @@ func (r *pass) due(name string, use partition.SegmentUse) bool {
 func (r *pass) deleteUnneeded(ctx context.Context, p ids.PartitionID) error {
 	var due []string
 	remaining := map[string]int{} // files by directory
-	err := r.store.List(ctx, partition.PartitionDirectory(r.cluster, p), func(e objstore.Entry) error {
+	err := r.store.List(ctx, logformat.PartitionDirectory(r.cluster, p), func(e objstore.Entry) error {
 		r.listing += listCost
 		remaining[path.Dir(e.Name)]++
 		use, err := r.use(p, e.Name)
-		if err != nil || use == partition.SegmentNeeded {
+		if err != nil || use == replica.SegmentNeeded {
 			return err
 		}
 		if r.foreign == nil {
@@ -235,7 +237,7 @@ func (r *pass) shrinkPin(ctx context.Context, p ids.PartitionID) error {
 		if err != nil {
 			return err
 		}
-		if use != partition.SegmentExpired || !r.due(name, use) {
+		if use != replica.SegmentExpired || !r.due(name, use) {
 			kept = append(kept, name)
 		}
 	}

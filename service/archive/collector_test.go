@@ -10,18 +10,18 @@ import (
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/objstore"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // fakeLogs considers every file needed that is not in uses.
 type fakeLogs struct {
-	uses    map[string]partition.SegmentUse
+	uses    map[string]replica.SegmentUse
 	backup  time.Time
 	trimmed error
 }
 
-func (f *fakeLogs) SegmentUse(_ ids.PartitionID, name string) (partition.SegmentUse, error) {
+func (f *fakeLogs) SegmentUse(_ ids.PartitionID, name string) (replica.SegmentUse, error) {
 	return f.uses[name], nil
 }
 
@@ -49,8 +49,8 @@ func TestCollector(t *testing.T) {
 	}}
 	must(backup.WriteManifest(ctx, store, manifest))
 	must(backup.WritePin(ctx, store, "restored", 0, []string{pinned}))
-	logs := &fakeLogs{uses: map[string]partition.SegmentUse{
-		expired: partition.SegmentExpired, backedUp: partition.SegmentExpired, pinned: partition.SegmentExpired, orphan: partition.SegmentOrphaned,
+	logs := &fakeLogs{uses: map[string]replica.SegmentUse{
+		expired: replica.SegmentExpired, backedUp: replica.SegmentExpired, pinned: replica.SegmentExpired, orphan: replica.SegmentOrphaned,
 	}}
 	c, now := &collector{logs: logs, grace: time.Minute}, time.Now()
 	// passes runs the collector now and again after a while, and checks which files remain.

@@ -13,7 +13,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/objstore"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -76,7 +77,7 @@ func (l *Location) checkMounted(s objstore.Store) error {
 	if !ok || readOnly {
 		return nil
 	}
-	dir := filepath.Join(root, filepath.FromSlash(partition.SegmentDirectory(cluster)))
+	dir := filepath.Join(root, filepath.FromSlash(logformat.SegmentDirectory(cluster)))
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fault.New(fault.Unavailable, "%s does not exist; mount the archive, or run millrace cluster archive %s if its contents are lost", dir, root)
 	}
@@ -104,7 +105,7 @@ func (l *Location) explain(s objstore.Store, err error) error {
 type segmentStore struct{ l *Location }
 
 // Segments returns the store for the partitions.
-func (l *Location) Segments() partition.SegmentStore { return segmentStore{l} }
+func (l *Location) Segments() tiering.SegmentStore { return segmentStore{l} }
 
 func (g segmentStore) Put(ctx context.Context, name string, content []byte) error {
 	s, err := g.l.current()

@@ -18,12 +18,15 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -109,7 +112,7 @@ func unusable(node string, err error) error {
 }
 
 func probeName(cluster, token string) string {
-	return partition.SegmentDirectory(cluster) + "/probes/" + token
+	return logformat.SegmentDirectory(cluster) + "/probes/" + token
 }
 
 // Probe implements internalv1.TieringServer.
@@ -161,7 +164,7 @@ func probe(ctx context.Context, store objstore.Store, cluster, token string) err
 func (s *Service) checkSegments(ctx context.Context, store objstore.Store, st *internalv1.ClusterState) error {
 	for _, p := range s.primaries(st) {
 		listed, sizes := "", map[string]int64{} // of one stream's directory at a time
-		err := s.Logs.Segments(p, func(f partition.SegmentFile) error {
+		err := s.Logs.Segments(p, func(f tiering.SegmentFile) error {
 			if dir := path.Dir(f.Name); dir != listed {
 				listed = dir
 				clear(sizes)
@@ -192,7 +195,7 @@ func (s *Service) primaries(st *internalv1.ClusterState) (out []ids.PartitionID)
 
 // Status implements internalv1.TieringServer.
 func (s *Service) Status(context.Context, *internalv1.TieringStatusRequest) (*internalv1.TieringStatus, error) {
-	out, c := s.Logs.TieringStatus(), s.Applied.Snapshot()
+	out, c := s.Logs.Tiering().Status(), s.Applied.Snapshot()
 	if c == nil {
 		return nil, catalogcache.NotReady()
 	}
@@ -200,12 +203,12 @@ func (s *Service) Status(context.Context, *internalv1.TieringStatusRequest) (*in
 	out.BacklogBytes = 0 // the uploader's figure is up to a second old, and a caller that waits for an empty backlog would stop too early
 	for _, p := range s.primaries(c.State) {
 		for _, x := range s.Logs.Streams(p) {
-			u, err := s.Logs.Usage(p, x.Stream)
+			u, err := s.Logs.Tiering().Usage(p, x.Stream)
 			if err != nil {
 				return nil, err
 			}
 			out.ArchivedBytes += uint64(u.Archived)
-			if partition.Uploaded(c.Streams[x.Stream]) {
+			if catalog.Uploaded(c.Streams[x.Stream]) {
 				out.BacklogBytes += uint64(u.Total - u.Archived)
 			}
 		}

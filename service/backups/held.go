@@ -14,6 +14,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/storage"
@@ -163,9 +165,9 @@ func (b *heldBackup) cut(ctx context.Context, c *internalv1.ArchiveCut) (*intern
 		log.Streams = archivedStreams(nil, b.logs.Streams(p))
 		if h := have[uint32(p)]; h != nil && len(h.Lsns) == len(h.Terms) {
 			for i, lsn := range h.Lsns {
-				if b.logs.Has(p, partition.LSN(lsn), ids.Epoch(h.Terms[i].GetEpoch()), h.Terms[i].GetBoot()) {
+				if b.logs.Has(p, logformat.LSN(lsn), ids.Epoch(h.Terms[i].GetEpoch()), h.Terms[i].GetBoot()) {
 					log.Agreed = append(log.Agreed, uint32(i))
-					first = max(first, partition.LSN(lsn)+1)
+					first = max(first, logformat.LSN(lsn)+1)
 				}
 			}
 		}
@@ -177,7 +179,7 @@ func (b *heldBackup) cut(ctx context.Context, c *internalv1.ArchiveCut) (*intern
 	return out, nil
 }
 
-func archivedStreams(dst []*internalv1.ArchivedStream, of []partition.StreamExtent) []*internalv1.ArchivedStream {
+func archivedStreams(dst []*internalv1.ArchivedStream, of []replica.StreamExtent) []*internalv1.ArchivedStream {
 	for _, s := range of {
 		dst = append(dst, &internalv1.ArchivedStream{Stream: uint64(s.Stream), Start: uint64(s.Start), End: uint64(s.End), Since: uint64(s.Since), Evicted: s.Evicted})
 	}
@@ -215,7 +217,7 @@ func (b *heldBackup) read(ctx context.Context, req *internalv1.ArchiveReadReques
 	switch millracev1.BackupPart(req.Part) {
 	case millracev1.BackupPart_BACKUP_PART_LOG:
 		var raw []byte
-		err = b.logs.Entries(ctx, p, partition.LSN(req.From), func(lsn partition.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error {
+		err = b.logs.Entries(ctx, p, logformat.LSN(req.From), func(lsn logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error {
 			if raw, err = (proto.MarshalOptions{}).MarshalAppend(raw[:0], e); err != nil {
 				return fault.Wrap(fault.Internal, err, "encode an entry of a log")
 			}
@@ -225,13 +227,13 @@ func (b *heldBackup) read(ctx context.Context, req *internalv1.ArchiveReadReques
 	case millracev1.BackupPart_BACKUP_PART_SEGMENTS:
 		err = b.listSegments(p, add)
 	case millracev1.BackupPart_BACKUP_PART_SEGMENT:
-		err = b.svc.Logs.CopySegment(ctx, p, req.Segment, responseWriter(send))
+		err = b.svc.Logs.Tiering().CopySegment(ctx, p, req.Segment, responseWriter(send))
 	case millracev1.BackupPart_BACKUP_PART_FACTS:
 		err = b.logs.Facts(p, add)
 	case millracev1.BackupPart_BACKUP_PART_CURRENT_FACTS:
 		err = b.logs.CurrentFacts(p, add)
 	case millracev1.BackupPart_BACKUP_PART_TRANSACTIONS:
-		err = b.logs.Transactions(p, partition.LSN(req.From), add)
+		err = b.logs.Transactions(p, logformat.LSN(req.From), add)
 	case millracev1.BackupPart_BACKUP_PART_STATE:
 		for _, v := range req.Views {
 			if err = views.StateChunks(b.state, ids.StreamID(v), p, backupPieceBytes, add); err != nil {

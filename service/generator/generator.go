@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -37,8 +38,8 @@ type Ticks interface {
 
 // Logs are the logs on this node.
 type Logs interface {
-	End(ids.PartitionID, ids.StreamID) (partition.LogEnd, error)
-	Append(partition.AppendRequest, func(partition.AppendResult, error))
+	End(ids.PartitionID, ids.StreamID) (replica.LogEnd, error)
+	Append(partition.AppendRequest, func(replica.AppendResult, error))
 }
 
 // Views reports the tick up to which all views have consumed a stream, and whether any view reads it.
@@ -229,7 +230,7 @@ func (l *generatorLane) advance(g *Generator, s *internalv1.StreamDef, p ids.Par
 	}
 	id := ids.StreamID(s.Stream.Id)
 	end, err := g.Logs.End(p, id)
-	if err != nil || !end.Settled {
+	if err != nil || !end.Established {
 		return retry.Soon
 	}
 	all := l.shares.All(p)
@@ -280,7 +281,7 @@ func (l *generatorLane) append(g *Generator, def *millracev1.Stream, p ids.Parti
 		},
 	}
 	g.Scope.Go(func() { // the callback may run synchronously, and it locks g.mu
-		g.Logs.Append(req, func(res partition.AppendResult, err error) {
+		g.Logs.Append(req, func(res replica.AppendResult, err error) {
 			g.mu.Lock()
 			l.waiting = false
 			switch {

@@ -40,7 +40,7 @@ func archiveFacts(c *catalogcache.Snapshot, reports []*internalv1.HealthResponse
 
 // reportArchive reports the metrics of tiered storage.
 func (mon *Monitor) reportArchive(s *Scrape) {
-	load, status := mon.Logs.Load(), mon.Logs.TieringStatus()
+	load, status := mon.Logs.Load(), mon.Logs.Tiering().Status()
 	s.Put("archive_backlog_bytes", float64(status.BacklogBytes))
 	s.Put("archive_stalled_seconds", float64(status.StalledUs)/1e6)
 	s.Put("archive_damaged_ranges", float64(len(status.Damage)))

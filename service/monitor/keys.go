@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/yield"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -76,7 +76,7 @@ func countKeys(ctx context.Context, store *storage.Store, c *catalogcache.Snapsh
 }
 
 func describeLogKey(key []byte) (string, ids.StreamID) {
-	if kind, stream := partition.DescribeKey(key); kind != "" {
+	if kind, stream := logformat.DescribeKey(key); kind != "" {
 		return kind, stream
 	}
 	if len(key) == storage.RaftLogKeyLen && key[0] == storage.RaftLogKey(0)[0] {

@@ -18,7 +18,7 @@ func (mon *Monitor) LocalHealth(req *internalv1.HealthRequest) (*internalv1.Heal
 	out.Tls, out.Exposed, out.DeliveryFailures = mon.Security.health(), mon.Security.Exposed, mon.Alerts.Failures()
 	out.Loads = mon.loads.window()
 	if c.State.Archive != nil {
-		out.Tiering = mon.Logs.TieringStatus()
+		out.Tiering = mon.Logs.Tiering().Status()
 		out.Tiering.DeletionError = mon.Archive.DeletionError()
 	}
 	last, _ := mon.Coord.LastTick()
@@ -55,7 +55,7 @@ func (mon *Monitor) newestRecord(c *catalogcache.Snapshot, d *internalv1.StreamD
 		settled := true
 		for _, id := range append([]uint64{uint64(catalogcache.RecordsOf(d.Stream))}, c.LogOf(d.Stream).Topic.GetLanes()...) {
 			end, err := mon.Logs.End(ids.PartitionID(p.Id), ids.StreamID(id))
-			if settled = settled && err == nil && end.Settled; !settled {
+			if settled = settled && err == nil && end.Established; !settled {
 				break // the new primary may not know all its records yet
 			}
 			tick = max(tick, end.LastTick)

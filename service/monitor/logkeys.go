@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -109,7 +110,7 @@ func (s *logSampler) sampleRun(sketch *hotkeys.Sketch, r appendedRun, probes, bu
 		from := end.End - 1 - rand.N(span)
 		to := min(from+probeRecords, end.End)
 		// A failed read only makes the sample smaller. The log's other readers report the error.
-		_ = s.logs.ReadReady(r.log.Partition, r.log.Stream, from, budget, 0, func() {}, func(b *partition.Batch) (bool, error) {
+		_ = s.logs.ReadReady(r.log.Partition, r.log.Stream, from, budget, 0, func() {}, func(b *logformat.Batch) (bool, error) {
 			size := eachKey(b, func(offset ids.Offset, key []byte) bool {
 				if offset >= from && offset < to {
 					keys = append(keys, slices.Clone(key))
@@ -130,7 +131,7 @@ func (s *logSampler) sampleRun(sketch *hotkeys.Sketch, r appendedRun, probes, bu
 }
 
 // eachKey passes the keys of a batch to fn until that returns false, and returns the batch's uncompressed size. It skips a malformed batch.
-func eachKey(b *partition.Batch, fn func(ids.Offset, []byte) bool) (size int) {
+func eachKey(b *logformat.Batch, fn func(ids.Offset, []byte) bool) (size int) {
 	if b.Control {
 		return len(b.Payload)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/deadletters"
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/connectors"
 	"github.com/millrace/millrace/service/health"
@@ -71,7 +71,7 @@ func (mon *Monitor) reportCluster(s *Scrape) {
 		if r.Held {
 			held++
 		}
-		if r.Role == partition.RolePrimary {
+		if r.Role == replica.RolePrimary {
 			s.Put("partition_end_bytes", float64(r.EndBytes), strconv.Itoa(int(r.Partition)))
 		}
 	}
@@ -142,7 +142,7 @@ func (mon *Monitor) reportStreams(s *Scrape) {
 				continue // the partition is moving
 			}
 			records[label] += float64(end.End - end.Start)
-			if usage, err := mon.Logs.Usage(ids.PartitionID(p.Id), catalogcache.RecordsOf(d.Stream)); err == nil {
+			if usage, err := mon.Logs.Tiering().Usage(ids.PartitionID(p.Id), catalogcache.RecordsOf(d.Stream)); err == nil {
 				bytes[label] += float64(usage.Total)
 				archived[label] += float64(usage.Archived)
 			}

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -181,7 +181,7 @@ func (b *rowBatches) add(key, value []byte) {
 		b.seal()
 	}
 	b.builder.Add(key, true, value)
-	b.keys = append(b.keys, partition.KeyHash(key))
+	b.keys = append(b.keys, logformat.KeyHash(key))
 }
 
 func (b *rowBatches) seal() {

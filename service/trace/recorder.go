@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/views"
 )
@@ -64,7 +64,7 @@ func partitionAttr(p ids.PartitionID) Attr {
 }
 
 // Appended records a batch that is durable on all in-sync replicas.
-func (t Recorder) Appended(stream string, p ids.PartitionID, res partition.AppendResult, start time.Time) {
+func (t Recorder) Appended(stream string, p ids.PartitionID, res replica.AppendResult, start time.Time) {
 	if !res.Duplicate {
 		t.Span(res.Tick, "append "+stream, start, partitionAttr(p), Attr{Key: "millrace.records", Value: int64(res.Count)})
 	}

@@ -6,10 +6,10 @@ import (
 	"maps"
 	"strconv"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
@@ -94,7 +94,7 @@ func (al *Alterer) AlterRelation(ctx context.Context, st *syntax.AlterColumns, o
 	if err == nil {
 		err = warnWithoutArchive(al.catalog.Snapshot(), settings, out)
 	}
-	if err == nil && partition.CompactsOnly(al.catalog.Snapshot().Streams[ids.StreamID(o.ID)]) {
+	if err == nil && catalog.CompactsOnly(al.catalog.Snapshot().Streams[ids.StreamID(o.ID)]) {
 		err = out.Notice("01000", "the retention of topic "+strconv.Quote(o.Name)+" has no effect while its cleanup.policy is compact; set it to compact,delete with kafka-configs")
 	}
 	return tag, err
@@ -102,7 +102,7 @@ func (al *Alterer) AlterRelation(ctx context.Context, st *syntax.AlterColumns, o
 
 // warnWithoutArchive sends a notice if a statement asks for tiered storage in a cluster that has no archive.
 func warnWithoutArchive(c *catalogcache.Snapshot, configs map[string]string, out result.Output) error {
-	if c.State.Archive != nil || configs[partition.ConfigLocalRetention] == "" && configs[partition.ConfigArchive] != "true" {
+	if c.State.Archive != nil || configs[catalog.ConfigLocalRetention] == "" && configs[catalog.ConfigArchive] != "true" {
 		return nil
 	}
 	return out.Notice("01000", "all records stay on the local disks until the cluster has an archive; set one with millrace cluster archive URL")

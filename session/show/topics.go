@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
 )
@@ -48,7 +48,7 @@ func (ex *Executor) showTopics(ctx context.Context) (*result.Table, error) {
 		if def.RetentionBytes != 0 {
 			bytes = def.RetentionBytes
 		}
-		if partition.CompactsOnly(d) {
+		if catalog.CompactsOnly(d) {
 			retention, bytes = nil, nil
 		}
 		x := sums[c.Whole(def.Id)]

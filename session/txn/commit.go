@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -60,7 +60,7 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 			}
 			return nil
 		}
-		if !fault.HasReason(err, partition.ReasonChanged) {
+		if !fault.HasReason(err, replica.ReasonChanged) {
 			return err
 		}
 		if reads != nil && checked { // the written rows are unchanged, so the conflict is with the reads

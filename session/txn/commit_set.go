@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -51,7 +52,7 @@ func (c *CommitSet) Writes() []commits.Write {
 		if l.shared != nil {
 			l.shared.flush()
 			for _, b := range l.shared.full {
-				w.Batches = append(w.Batches, commits.Batch{Batch: b.Batch, Claims: &partition.Claims{Since: l.shared.since, Relies: b.Keys}})
+				w.Batches = append(w.Batches, commits.Batch{Batch: b.Batch, Claims: &replica.Claims{Since: l.shared.since, Relies: b.Keys}})
 			}
 		}
 		out = append(out, w)
@@ -105,7 +106,7 @@ func (wr *Writer) send(ctx context.Context, l *logChanges, w commits.Write) (ids
 			lane.next++
 			writer.release(l.at, lane)
 			return ids.Tick(appended.Tick), false, nil
-		case fault.HasReason(err, partition.ReasonChanged), staleWidth(err):
+		case fault.HasReason(err, replica.ReasonChanged), staleWidth(err):
 			writer.release(l.at, lane)
 			return 0, false, err
 		case attempt == 1 && fault.HasReason(err, storage.ReasonDiskFull): // it was rejected, and the disk may stay full for hours
@@ -205,7 +206,7 @@ func (c *CommitSet) addRow(table *millracev1.Stream, since ids.Tick, key string,
 	} else {
 		l.add(nil, false, value)
 	}
-	l.keys = append(l.keys, partition.KeyHash([]byte(key)))
+	l.keys = append(l.keys, logformat.KeyHash([]byte(key)))
 	return nil
 }
 
@@ -220,7 +221,7 @@ func (c *CommitSet) shareRow(table *millracev1.Stream, since ids.Tick, key strin
 	}
 	l.shared.since = since
 	l.shared.add(nil, false, value)
-	l.shared.keys = append(l.shared.keys, partition.KeyHash([]byte(key)))
+	l.shared.keys = append(l.shared.keys, logformat.KeyHash([]byte(key)))
 	return nil
 }
 
@@ -238,7 +239,7 @@ func (c *CommitSet) AddRecords(stream *millracev1.Stream, records []*millracev1.
 		}
 		for _, r := range parts[p] {
 			if l.add(r.Key, r.Key != nil, r.Value); len(stream.PrimaryKey) > 0 {
-				l.keys = append(l.keys, partition.KeyHash(r.Key))
+				l.keys = append(l.keys, logformat.KeyHash(r.Key))
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -543,7 +543,7 @@ func (c *changer) append(ctx context.Context, writes map[ids.PartitionID]*write,
 // applySet commits the set and counts the statement's rows. again reports a conflict with a concurrent change.
 func (c *changer) applySet(ctx context.Context, set *CommitSet, writes map[ids.PartitionID]*write) (again bool, err error) {
 	tick, err := c.wr.apply(ctx, set)
-	if fault.HasReason(err, partition.ReasonChanged) || staleWidth(err) {
+	if fault.HasReason(err, replica.ReasonChanged) || staleWidth(err) {
 		return true, nil
 	}
 	if err != nil {

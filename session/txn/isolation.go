@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql/syntax"
@@ -74,7 +75,7 @@ func (r *readSet) Note(c *catalogcache.Snapshot, p *plan.Plan, over reading.Over
 			table := o != nil && o.Kind == syntax.ObjectTable
 			if keys, some := recordKeys(o, scan); table && some {
 				for _, k := range keys {
-					r.rows[rowRead{o.Stream.Id, partition.KeyHash([]byte(k))}] = true
+					r.rows[rowRead{o.Stream.Id, logformat.KeyHash([]byte(k))}] = true
 				}
 				continue
 			}
@@ -145,7 +146,7 @@ func (wr *Writer) appendSerialized(ctx context.Context, stream *millracev1.Strea
 	tick, err := wr.applyPlaced(ctx, func(set *CommitSet) error {
 		return errors.Join(set.AddRecords(stream, records), set.serialize(readBy(l), l.Tick))
 	})
-	if fault.HasReason(err, partition.ReasonChanged) {
+	if fault.HasReason(err, replica.ReasonChanged) {
 		return retry.Pause(ctx, retry.AfterConflict(2)) == nil, err
 	}
 	if err == nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/test/fakes3"
 )
 
@@ -33,5 +33,5 @@ func (p *processes) disturbArchive(rng *rand.Rand) {
 
 // isArchiveError reports whether a query failed because of such a fault, which is not a wrong answer.
 func isArchiveError(err error) bool {
-	return fault.HasReason(err, partition.ReasonArchiveUnavailable) || fault.HasReason(err, partition.ReasonArchiveDamaged)
+	return fault.HasReason(err, tiering.ReasonArchiveUnavailable) || fault.HasReason(err, tiering.ReasonArchiveDamaged)
 }

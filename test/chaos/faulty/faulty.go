@@ -66,10 +66,10 @@ var changes = []change{
 	{"views/config.go", "DurableInterval: 30 * time.Second", "DurableInterval: switches.Interval(30 * time.Second)"},
 	{"views/config.go", "RetainTicks:     60_000_000", "RetainTicks:     ids.Tick(switches.Retained(60_000_000))"},
 	{"views/shipconfig.go", "Patience:       10 * time.Minute", "Patience:       switches.Patience(10 * time.Minute)"},
-	{"partition/upload.go", "h.cfg.Now().UnixMicro()", "switches.Micros(h.cfg.Now())"},
-	{"partition/archiver.go", "a.h.cfg.Now().UnixMicro()", "switches.Micros(a.h.cfg.Now())"},
-	{"partition/tiering.go", "{DefaultLocalRetention.Microseconds(),", "{switches.Interval(DefaultLocalRetention).Microseconds(),"},
-	{"partition/tiering.go", "MinSegmentBytes: 1 << 20", "MinSegmentBytes: 1"},
+	{"partition/tiering.go", "h.cfg.Now().UnixMicro()", "switches.Micros(h.cfg.Now())"},
+	{"partition/driver.go", "d.h.cfg.Now().UnixMicro()", "switches.Micros(d.h.cfg.Now())"},
+	{"partition/tiering/config.go", "{DefaultLocalRetention.Microseconds(),", "{switches.Interval(DefaultLocalRetention).Microseconds(),"},
+	{"partition/tiering/config.go", "MinSegmentBytes: 1 << 20", "MinSegmentBytes: 1"},
 	{"partition/retention.go", "h.cfg.Now().UnixMicro()", "switches.Micros(h.cfg.Now())"},
 }
 

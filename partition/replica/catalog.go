@@ -1,0 +1,96 @@
+package replica
+
+import (
+	"cmp"
+	"maps"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/ring"
+)
+
+// NewCatalog extracts the catalog from a cluster state.
+func NewCatalog(st *internalv1.ClusterState) *Catalog {
+	c := &Catalog{Streams: make(map[ids.StreamID]*internalv1.StreamDef, len(st.Streams)), NextID: ids.StreamID(st.NextObjectId), target: int(st.Replicas)}
+	for _, s := range st.Streams {
+		c.Streams[ids.StreamID(s.Stream.Id)] = s
+		c.NextID = max(c.NextID, ids.StreamID(s.Stream.Id)+1)
+	}
+	c.upgraded = catalog.ReachedVersion17(st)
+	c.Cluster, c.Archive = st.ClusterId, st.Archive
+	c.insertOnly = insertOnlyTables(st)
+	c.originalWidth = uint32(catalog.OriginalPartitions(st))
+	return c
+}
+
+// Catalog is the part of a cluster state that replicas use. It must not change once a replica has received it.
+type Catalog struct {
+	Streams map[ids.StreamID]*internalv1.StreamDef
+	NextID  ids.StreamID // IDs from here on may exist without this node's knowledge
+	target  int          // replicas a partition should have
+
+	upgraded bool // all nodes support gaps in the index
+
+	Cluster string
+	Archive *internalv1.ArchiveDef // nil: none
+
+	insertOnly map[ids.StreamID]bool // see insertOnlyTables
+
+	originalWidth uint32 // of a log without a Topic
+	widenedAt     uint64 // a Raft index that is not below that of any log's widening; 0: no log has been widened
+}
+
+// Dropped reports whether a stream has been dropped. IDs are never reused.
+func (c *Catalog) Dropped(s ids.StreamID) bool {
+	s = logformat.OwnerOf(s)
+	return s < c.NextID && c.Streams[s] == nil
+}
+
+// LogOf returns the log that has a stream's records; 0 if the stream is unknown.
+func (c *Catalog) LogOf(stream ids.StreamID) ids.StreamID {
+	def := c.Streams[stream]
+	switch {
+	case def == nil:
+		return 0
+	case def.Stream.Log != 0:
+		return ids.StreamID(def.Stream.Log)
+	}
+	return stream
+}
+
+// Uploads reports whether a stream's batches are uploaded to the archive.
+func (c *Catalog) Uploads(s ids.StreamID) bool {
+	return c.Archive != nil && !c.Archive.ReadOnly && catalog.Uploaded(c.Streams[s])
+}
+
+// WidthOf returns the number of partitions of a log.
+func (c *Catalog) WidthOf(def *internalv1.StreamDef) uint32 {
+	return cmp.Or(def.GetStream().GetTopic().GetPartitions(), c.originalWidth)
+}
+
+// hasPartition reports whether a log has a partition in the cluster's partition p.
+func (c *Catalog) hasPartition(def *internalv1.StreamDef, p ids.PartitionID) bool {
+	if t := def.Stream.Topic; t != nil {
+		_, ok := ring.TopicOf(t).Partition(p, int(t.Lane))
+		return ok
+	}
+	return uint32(p) < c.originalWidth
+}
+
+// NoteWidenings compares the catalog of a Raft index with its predecessor, so that widened logs wait for a later tick. Call it before
+// Replica.Apply.
+func (c *Catalog) NoteWidenings(before *Catalog, index uint64) {
+	c.widenedAt = before.widenedAt
+	for s, def := range c.Streams {
+		if wasWidened(def) && def.Stream.Topic.Partitions != before.Streams[s].GetStream().GetTopic().GetPartitions() {
+			c.widenedAt = index
+		}
+	}
+}
+
+// ForgetDropped deletes the entries of dropped streams from a map.
+func ForgetDropped[V any](byStream map[ids.StreamID]V, c *Catalog) {
+	maps.DeleteFunc(byStream, func(s ids.StreamID, _ V) bool { return c.Dropped(s) })
+}

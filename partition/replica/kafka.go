@@ -1,0 +1,92 @@
+package replica
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/logformat"
+)
+
+// UseRecordBatch gives q the header for its payload, which is the body of a record batch without a producer. The body of a transaction's batch must name
+// the transaction as its producer, so that Kafka consumers can skip it if it is aborted.
+func (q *Request) UseRecordBatch(transaction uint64) error {
+	head, err := logformat.KafkaHeader(q.Payload)
+	if err != nil {
+		return err
+	}
+	if head.Producer != 0 {
+		return fault.New(fault.Invalid, "a record batch written by the cluster must not have a producer ID")
+	}
+	head.Stream, head.PayloadLen, head.PayloadCRC = q.Stream, q.PayloadLen, q.PayloadCRC
+	if transaction != 0 {
+		q.Payload = bytes.Clone(q.Payload) // the caller may send the same batch in another transaction
+		recordbatch.SetTransactional(q.Payload, int64(transaction&^logformat.KafkaProducerBit))
+		head.PayloadCRC = recordbatch.Checksum(q.Payload)
+	}
+	q.Header = head
+	return nil
+}
+
+// admitKafka checks the epoch and the sequence of a Kafka producer's batch, and notes in e what it does to the producer's transaction. It
+// reports whether the batch is to be appended; if not it has been answered, or will be.
+func (r *Replica) admitKafka(now time.Duration, q *Request, e *entry, rec *logformat.ProducerRecord) bool {
+	s, id := rec.Session(), logformat.KafkaID(q.Producer)
+	refuse := func(reason, format string, args ...any) bool {
+		r.doubt(now, q, fault.New(fault.Conflict, "partition %d, producer %d: "+format, append([]any{r.id, id}, args...)...).WithReason(reason))
+		return false
+	}
+	control := q.Flags.Has(logformat.FlagControl)
+	// A repeat comes first: it gets the first answer, though the producer has a newer epoch or a transaction open by now.
+	if s.Epoch != logformat.UnknownEpoch && !control {
+		if res, ok := rec.FindKafka(&q.Header); ok {
+			r.answerRepeat(q, res)
+			return false
+		}
+	}
+	switch {
+	case q.ProducerEpoch < s.Epoch:
+		return refuse(ReasonProducerEpoch, "epoch %d has been fenced by epoch %d", q.ProducerEpoch, s.Epoch)
+	case control && int32(e.Schema) < s.Coordinator:
+		return refuse(ReasonOldCoordinator, "a marker of coordinator epoch %d came after one of epoch %d", int32(e.Schema), s.Coordinator)
+	case control || s.Epoch == logformat.UnknownEpoch || s.Follows(&q.Header):
+	case q.ProducerEpoch > s.Epoch && q.Sequence == 0:
+	case q.ProducerEpoch > s.Epoch:
+		return refuse(ReasonOutOfOrder, "epoch %d begins with sequence %d, not 0", q.ProducerEpoch, q.Sequence)
+	case s.Appended(&q.Header):
+		return refuse(ReasonDuplicate, "sequence %d was already appended; results are kept for only the last %d batches", q.Sequence, logformat.RememberedResults)
+	default:
+		return refuse(ReasonOutOfOrder, "received sequence %d after %d; send the missing batches first", q.Sequence, s.Last)
+	}
+	if s.Open && !q.Flags.Has(logformat.FlagTransactional) {
+		return refuse(ReasonNotInTxn, "received a non-transactional batch while a transaction is open at offset %d", s.First)
+	}
+	// What follows is refused for now only, after all that is refused for good: a client sends these again.
+	if s.Epoch == logformat.UnknownEpoch && !control && r.behindMissed(q) {
+		r.refuse(q, fault.New(fault.Exhausted, "partition %d: a batch of producer %d before sequence %d was rejected; resend that batch first", r.id, id, q.Sequence).
+			WithRetryAfter(10*time.Millisecond))
+		return false
+	}
+	if rec.Full(r.commit) {
+		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d batches of producer %d are waiting to be committed; retry", r.id, rec.Len, id).
+			WithRetryAfter(10*time.Millisecond))
+		return false
+	}
+	begins := q.Flags.Has(logformat.FlagTransactional) && !control && !s.Open
+	if st := r.streams[q.Stream]; begins && st != nil && len(st.open) >= maxOpenTransactions {
+		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d transactions are open in stream %d; retry when some have ended", r.id, len(st.open), q.Stream).
+			WithRetryAfter(100*time.Millisecond))
+		return false
+	}
+	switch {
+	case begins:
+		e.Flags |= logformat.FlagBegins
+	case control && s.Open:
+		e.Sequence = uint64(e.Base - s.First)
+	}
+	if rec != nil {
+		e.ProducerRecord = *rec
+	}
+	return true
+}

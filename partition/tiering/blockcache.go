@@ -1,0 +1,249 @@
+package tiering
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/partition/logformat"
+)
+
+const (
+	fetchTimeout      = 15 * time.Second // of one request for a block
+	failurePause      = time.Second      // readers get a request's error for this long, instead of repeating the request
+	blockIdle         = 30 * time.Second // a block that is unused for this long is dropped
+	maxPendingBlocks  = 1024
+	maxWakersPerBlock = 256 // further readers rely on their own timers
+)
+
+type blockID struct {
+	segment string
+	index   int
+}
+
+// cachedBlock is a block that has been requested.
+type cachedBlock struct {
+	id     blockID
+	size   int64
+	window atomic.Int32 // see Tier.Prefetch
+
+	done  chan struct{} // closed once block or err is set
+	block *logformat.Block
+	err   error
+
+	// The cache's lock guards the rest.
+	wakers []func()
+	used   time.Time
+	unread bool          // no reader has reached its end
+	place  *list.Element // nil while it is pending
+}
+
+// blockCache fetches blocks from the archive and keeps them for readers. Concurrent readers of a block share one request.
+type blockCache struct {
+	tier     *Tier
+	limit    int64
+	inFlight *semaphore.Weighted // bytes, half of limit
+	fetches  sync.WaitGroup
+
+	mu      sync.Mutex
+	blocks  map[blockID]*cachedBlock
+	order   list.List // of the completed blocks; the front is dropped first
+	bytes   int64     // of those
+	unread  int64     // bytes, including pending blocks
+	pending int
+	closed  bool
+
+	// The run of requests that could not reach the archive, if the last one could not.
+	failure                 error
+	firstFailed, lastFailed time.Time
+}
+
+func newBlockCache(t *Tier, limit int64) *blockCache {
+	return &blockCache{tier: t, limit: limit, inFlight: semaphore.NewWeighted(limit / 2), blocks: map[blockID]*cachedBlock{}}
+}
+
+// request returns a block's entry, and starts fetching it if necessary. If the entry is not ready, wake is called when it is.
+func (c *blockCache) request(g *logformat.Segment, i int, wake func()) (b *cachedBlock, ready bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b = c.blocks[blockID{g.Name, i}]
+	if b != nil && b.place != nil && b.err != nil && time.Since(b.used) > failurePause {
+		c.drop(b)
+		b = nil
+	}
+	switch {
+	case b == nil && (c.closed || c.pending >= maxPendingBlocks):
+		return nil, false, archiveUnavailable(errors.New("too many requests are pending, or the node is stopping"))
+	case b == nil:
+		b = c.start(g, i)
+	case b.place != nil && b.err == nil:
+		b.used = time.Now()
+		c.order.MoveToBack(b.place)
+	}
+	if b.place == nil && wake != nil && len(b.wakers) < maxWakersPerBlock {
+		b.wakers = append(b.wakers, wake)
+	}
+	return b, b.place != nil, nil
+}
+
+// prefetch requests a block for a sequential reader. It returns false if that could displace blocks that other readers have not read yet.
+func (c *blockCache) prefetch(g *logformat.Segment, i, window int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.blocks[blockID{g.Name, i}]
+	if b == nil {
+		if c.closed || c.pending >= maxPendingBlocks/2 || c.unread+int64(g.Blocks[i].RawSize) > c.limit/2 {
+			return false
+		}
+		b = c.start(g, i)
+	}
+	b.window.Store(max(b.window.Load(), int32(window)))
+	return true
+}
+
+// consumed records that a reader has reached the end of a block.
+func (c *blockCache) consumed(id blockID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b := c.blocks[id]; b != nil {
+		c.markRead(b)
+	}
+}
+
+func (c *blockCache) markRead(b *cachedBlock) {
+	if b.unread {
+		b.unread, c.unread = false, c.unread-b.size
+	}
+}
+
+// start requires mu.
+func (c *blockCache) start(g *logformat.Segment, i int) *cachedBlock {
+	b := &cachedBlock{id: blockID{g.Name, i}, size: int64(g.Blocks[i].RawSize), done: make(chan struct{}), unread: true}
+	c.blocks[b.id], c.pending, c.unread = b, c.pending+1, c.unread+b.size
+	c.fetches.Go(func() {
+		b.block, b.err = c.fetch(g, i)
+		for _, wake := range c.complete(b) {
+			wake()
+		}
+	})
+	return b
+}
+
+func (c *blockCache) fetch(g *logformat.Segment, i int) (*logformat.Block, error) {
+	weight := min(int64(g.Blocks[i].RawSize), c.limit/2)
+	if err := c.inFlight.Acquire(c.tier.stopCtx, weight); err != nil {
+		return nil, archiveUnavailable(err)
+	}
+	defer c.inFlight.Release(weight)
+	return c.tier.fetchBlock(c.tier.stopCtx, g, i)
+}
+
+// complete publishes a fetched block, and returns the functions to call.
+func (c *blockCache) complete(b *cachedBlock) (wakers []func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.order.Len() > 0 && c.bytes+b.size > c.limit {
+		c.drop(c.victim())
+	}
+	if b.err != nil {
+		c.markRead(b)
+	}
+	b.used, b.place = time.Now(), c.order.PushBack(b)
+	c.noteOutcome(b.err, b.used)
+	c.pending, c.bytes = c.pending-1, c.bytes+b.size
+	close(b.done)
+	wakers, b.wakers = b.wakers, nil
+	return wakers
+}
+
+func (c *blockCache) noteOutcome(err error, now time.Time) {
+	if fault.ReasonOf(err) != ReasonArchiveUnavailable || isCold(err) {
+		c.failure = nil
+		return
+	}
+	if c.failure == nil || now.Sub(c.lastFailed) > blockIdle {
+		c.firstFailed = now
+	}
+	c.failure, c.lastFailed = errors.Unwrap(err), now
+}
+
+// failing returns for how long readers have been unable to reach the archive, and why.
+func (c *blockCache) failing() (time.Duration, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failure == nil || time.Since(c.lastFailed) > blockIdle {
+		return 0, nil
+	}
+	return c.lastFailed.Sub(c.firstFailed), c.failure
+}
+
+// victim prefers blocks that have been read. Otherwise a fast reader would displace what was fetched for a slow one.
+func (c *blockCache) victim() *cachedBlock {
+	for e := c.order.Front(); e != nil; e = e.Next() {
+		if b := e.Value.(*cachedBlock); !b.unread {
+			return b
+		}
+	}
+	return c.order.Front().Value.(*cachedBlock)
+}
+
+func (c *blockCache) drop(b *cachedBlock) {
+	c.markRead(b)
+	c.order.Remove(b.place)
+	c.bytes -= b.size
+	delete(c.blocks, b.id)
+}
+
+// expire drops the idle blocks, which frees the read-ahead of readers that have left.
+func (c *blockCache) expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for e := c.order.Front(); e != nil && time.Since(e.Value.(*cachedBlock).used) > blockIdle; e = c.order.Front() {
+		c.drop(e.Value.(*cachedBlock))
+	}
+}
+
+// close waits for the pending requests, which end with the host's context.
+func (c *blockCache) close() {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.fetches.Wait()
+}
+
+// fetchBlock reads and verifies one block, and records whether it is damaged. Errors have ReasonArchiveUnavailable or ReasonArchiveDamaged.
+func (t *Tier) fetchBlock(ctx context.Context, g *logformat.Segment, i int) (b *logformat.Block, err error) {
+	store := t.cfg.Store
+	if store == nil {
+		return nil, archiveUnavailable(errors.New("this node has no archive"))
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	stored := make([]byte, g.Blocks[i].Size)
+	t.counts.blocksFetched.Add(1)
+	if err = store.ReadAt(ctx, g.Name, stored, int64(g.Blocks[i].Position)); err == nil {
+		t.counts.bytesFetched.Add(int64(len(stored)))
+		b, err = logformat.DecodeBlock(g.Blocks[i], stored)
+	}
+	if err == nil {
+		t.damage.clear(blockID{g.Name, i})
+		return b, nil
+	}
+	t.counts.archiveErrors.Add(1)
+	if !isDamage(err) && !isCold(err) {
+		return nil, archiveUnavailable(err)
+	}
+	return nil, t.damage.report(damageOf(g, i, store, err))
+}
+
+// isDamage distinguishes what the archive contains from failures to read it.
+func isDamage(err error) bool {
+	return errors.Is(err, objstore.ErrMissing) || errors.Is(err, objstore.ErrShort) || fault.KindOf(err) == fault.Corrupted
+}

@@ -1,0 +1,62 @@
+package tiering
+
+import (
+	"context"
+	"io"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
+)
+
+// SegmentUse classifies an object of partition p. Only an established primary can find one unneeded.
+//
+// The answer is final, even on a primary that has been deposed without knowing it. An object enters the log only in the term that uploaded it. The log of
+// an established primary has every entry of earlier terms that can ever be committed, and objects of later terms count as needed.
+func (t *Tier) SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, error) {
+	n, ok := logformat.ParseSegmentName(name)
+	if _, uploading := t.uploading.Load(name); !ok || n.Partition != p || uploading {
+		return replica.SegmentNeeded, nil
+	}
+	l, err := t.logOf(p, n.Stream)
+	if err != nil || !l.Established {
+		return replica.SegmentNeeded, nil
+	}
+	var entry *logformat.Segment
+	if !l.Catalog.Dropped(n.Stream) {
+		if entry, err = t.SegmentAt(p, n.Stream, n.End-1); err != nil {
+			return replica.SegmentNeeded, err
+		}
+	}
+	if now, err := t.logOf(p, n.Stream); err != nil || !now.Established || now.Term != l.Term {
+		return replica.SegmentNeeded, nil // the entry may have been read from a log that was being replaced
+	}
+	return l.UseOf(n, entry), nil
+}
+
+// SegmentFile identifies the content of a segment.
+type SegmentFile struct {
+	Name   string
+	Size   int64
+	SHA256 []byte
+}
+
+// CopySegment writes a segment of partition p to w. The caller must verify its hash.
+func (t *Tier) CopySegment(ctx context.Context, p ids.PartitionID, name string, w io.Writer) error {
+	if n, ok := logformat.ParseSegmentName(name); !ok || n.Partition != p || t.cfg.Store == nil {
+		return fault.New(fault.Invalid, "%q is not a segment of partition %d", name, p)
+	}
+	r, err := t.cfg.Store.Open(ctx, name)
+	if err == nil {
+		defer r.Close()
+		_, err = io.CopyBuffer(w, struct{ io.Reader }{r}, make([]byte, logformat.BlockBytes))
+	}
+	switch {
+	case err == nil:
+		return nil
+	case isDamage(err):
+		return fault.Wrap(fault.Corrupted, err, "%s", t.cfg.Store.URL(name)).WithReason(ReasonArchiveDamaged)
+	}
+	return archiveUnavailable(err)
+}
