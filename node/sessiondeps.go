@@ -27,13 +27,13 @@ import (
 	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/plancache"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // sessionConfig connects the sessions to the other components.
 func (n *Node) sessionConfig() session.Config {
-	statements := sql.NewKept()
+	statements := plancache.New()
 	engine := txn.NewEngine(txn.Config{
 		Limits: txn.Limits{
 			MaxRecordBytes: n.cfg.MaxRecordBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -159,7 +159,7 @@ func (s *Session) Notifications() []channels.Notification { return s.listener.No
 func (s *Session) Listens() bool { return s.listener.Listens() }
 
 // Describe returns a statement's parameters and result columns.
-func (s *Session) Describe(ctx context.Context, st syntax.Statement, given []record.Type) (*sql.Description, error) {
+func (s *Session) Describe(ctx context.Context, st syntax.Statement, given []record.Type) (*compile.Description, error) {
 	d, err := s.prepare(ctx, st, given)
 	s.refused(st, err)
 	return d, err

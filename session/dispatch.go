@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/views"
 )
@@ -88,7 +89,7 @@ func statementTimeout(cause error) error {
 }
 
 // prepare returns a statement's parameters and columns. The columns are nil if it returns no rows.
-func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []record.Type) (*sql.Description, error) {
+func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []record.Type) (*compile.Description, error) {
 	if err := s.catalog.CatchUp(ctx, s.reader.Seen); err != nil {
 		return nil, err
 	}
@@ -99,7 +100,7 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 	if err := s.auth.Authorize(ctx, st); err != nil {
 		return nil, err
 	}
-	d, err := resolve.Plan(ctx, s.names, func(c sql.Catalog) (*sql.Description, error) { return s.srv.cfg.Statements.Prepare(st, given, c) })
+	d, err := resolve.Plan(ctx, s.names, func(c sql.Catalog) (*compile.Description, error) { return s.srv.cfg.Statements.Prepare(st, given, c) })
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -49,10 +50,10 @@ func createInternal(name string) (*internalv1.Command, error) {
 		return nil, err
 	}
 	if table, ok := parsed[0].(*syntax.CreateTable); ok {
-		def.Stream, err = sql.TableOf(table)
+		def.Stream, err = define.TableOf(table)
 		return &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: def, IfNotExists: true}}}, err
 	}
-	def.Stream, err = sql.StreamOf(parsed[0].(*syntax.CreateStream))
+	def.Stream, err = define.StreamOf(parsed[0].(*syntax.CreateStream))
 	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def, IfNotExists: true}}}, err
 }
 
@@ -65,7 +66,7 @@ func (srv *Server) OwnSQL(ctx context.Context, text string, row func(d *record.D
 	if len(parsed) != 1 {
 		return "", fault.New(fault.Internal, "expected one statement, got %d", len(parsed))
 	}
-	return Own(srv).Do(authz.AsCluster(ctx), sql.Bind(parsed[0], values), result.Rows(func(d *record.Delta) {
+	return Own(srv).Do(authz.AsCluster(ctx), compile.WithValues(parsed[0], values), result.Rows(func(d *record.Delta) {
 		for i := 0; row != nil && i < d.N; i++ {
 			row(d, i)
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/plancache"
 )
 
 // withSystem adds pg_catalog to a catalog, for callers without a session.
@@ -68,7 +69,7 @@ type Config struct {
 
 	Log        *slog.Logger
 	Catalog    *catalogcache.Applied
-	Statements *sql.Kept // caches syntax trees and plans
+	Statements *plancache.Cache // caches syntax trees and plans
 	Follower   reading.Follower
 	Fanout     *fanout.Hub
 	Lifetime   Lifetime

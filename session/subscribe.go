@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -67,7 +68,7 @@ func (sub *Subscription) Run(ctx context.Context, to fanout.Subscriber) error {
 }
 
 func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscription, error) {
-	planned, uses, err := resolve.PlanUses(ctx, s.names, func(c sql.Catalog) (*sql.Subscription, error) { return sql.PlanSubscribe(st, c) })
+	planned, uses, err := resolve.PlanUses(ctx, s.names, func(c sql.Catalog) (*compile.Subscription, error) { return compile.PlanSubscribe(st, c) })
 	if err != nil {
 		return nil, err
 	}

@@ -1,15 +1,9 @@
 package sql
 
 import (
-	"cmp"
-	"slices"
-	"strings"
-
-	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/sql/tree"
 )
 
 // Catalog is what the planner knows of streams and views. It doesn't change during a call.
@@ -24,145 +18,120 @@ type SinkCatalog interface {
 	RefusedBy(sink string) *Object
 }
 
-// Object is a stream, a view or a table. The planner changes nothing in it.
-type Object struct {
-	Kind    syntax.ObjectKind
-	ID      uint64 // of a table: its rows', which are scanned like a view
-	Name    string
-	Schema  string             // the one that Name begins with; empty: public
-	Columns record.Schema      // declared or output columns, without hidden ones
-	Key     []int              // view: plan.Plan's Key; table: the primary key that it was made with, or what stands for one
-	KeyName string             // of a table's Key; empty: as PostgreSQL names it
-	Stream  *millracev1.Stream // stream: its definition; table: its log's
-	Topic   string             // stream: the one whose records it reads; empty: it has its own
-	Plan    *plan.Plan         // view and table: its plan; may be nil
-	Width   int                // view: its number of partitions; 0 if unknown
-
-	// Narrower is the view that this one was widened from, for as long as that has history. It has the ticks before WidenedAt.
-	Narrower  *Object
-	WidenedAt uint64
-
-	Configs map[string]string // stream: its topic configs
-
-	Connector *syntax.Connected // stream and table: where its records are read; nil: clients write them
-
-	Indexes []tree.Index // of a view and table
-
-	Changelog string // view and table: the stream that records its changes; empty if there is none
-
-	Uniques    []Unique    // of a table
-	References []Reference // of a table: to other rows
-
-	// Of a relation of PostgreSQL's catalog: the columns that * leaves out, and whether it never has rows.
-	Hidden record.Schema
-	Empty  bool
-	// Text is the statement that made a view, for late_records and plain views; From is the tick up to which records count for nothing
-	// (start = 'now'), 0: all count.
-	Text string
-	From uint64
-	// Alert is set for an alert, whose Kind is ObjectAlert and which is read as a view is.
-	Alert *syntax.AlertSettings
-	// Reads is what names in Text mean that mean something else by now, as what they named was renamed or got more columns; nil: none.
-	Reads map[string]Former
-	// Calls has the functions that Text calls and that its names don't mean any more, by these; nil: there are none.
-	Calls map[string][]*syntax.Function
-	// Functions are those that the expressions of a table or stream may call.
-	Functions *syntax.Functions
-	// LaterFunctions has the IDs of the functions that those expressions must not call, by the expression's text.
-	LaterFunctions map[string][]uint64
-	// DependsOn has the IDs of the objects that a view used when it was defined. Text calls no other user-defined functions.
-	DependsOn []uint64
-
-	added int // trailing columns of a materialized view that the text being planned cannot see, because they were added later
-}
-
-// Bare is the object's name within its schema, which names of constraints begin with.
-func (o *Object) Bare() string {
-	if o.Schema == "" {
-		return o.Name
-	}
-	return strings.TrimPrefix(o.Name, o.Schema+".")
-}
-
-// hiddenColumns of every stream, usable when named.
-var hiddenColumns = record.Schema{
-	{Name: plan.ColPartition, Type: record.BigInt},
-	{Name: plan.ColOffset, Type: record.BigInt},
-	{Name: plan.ColTick, Type: record.BigInt},
-	{Name: plan.ColTime, Type: record.TimestampTZ},
-	{Name: plan.ColKey, Type: record.Text},
-	{Name: plan.ColTimestamp, Type: record.TimestampTZ},
-	{Name: plan.ColHeaders, Type: record.JSONB},
-}
-
-// hiddenBeside returns the hidden columns of a stream with these columns: one of its own hides one of the same name.
-func hiddenBeside(columns record.Schema) record.Schema {
-	return slices.DeleteFunc(slices.Clone(hiddenColumns), func(f record.Field) bool { return columns.Index(f.Name) >= 0 })
-}
-
-// deadColumns of dead_letters('stream').
-var deadColumns = record.Schema{
-	{Name: plan.DeadPartition, Type: record.BigInt},
-	{Name: plan.DeadOffset, Type: record.BigInt},
-	{Name: plan.DeadError, Type: record.Text},
-	{Name: plan.DeadRaw, Type: record.Text},
-}
-
-// PrimaryKey returns the columns and the name of a table's primary key; nil: it has none.
-func (o *Object) PrimaryKey() (columns []int, name string) {
-	for i := range o.Uniques {
-		if o.Uniques[i].Primary {
-			return o.Uniques[i].Columns, o.Uniques[i].Name
-		}
-	}
-	if o.Kind != syntax.ObjectTable || len(o.Key) == 0 || o.Hides(o.Key[0]) {
-		return nil, ""
-	}
-	return o.Key, o.OwnKeyName()
-}
-
-// OwnKeyName is what the key is called that a table was made with.
-func (o *Object) OwnKeyName() string { return cmp.Or(o.KeyName, syntax.KeyName(o.Bare())) }
-
-// laterKey tells whether a table's primary key was added to it, so that its rows have another one besides.
-func (o *Object) laterKey() bool {
-	return slices.ContainsFunc(o.Uniques, func(u Unique) bool { return u.Primary })
-}
-
-// Hides tells whether * leaves out column i.
-func (o *Object) Hides(i int) bool {
-	return o.Kind == syntax.ObjectTable && syntax.IsHidden(o.Columns[i].Name)
-}
-
-// visible returns the positions of the columns that * means.
-func (o *Object) visible() []int {
-	var out []int
-	for i := range o.Columns {
-		if !o.Hides(i) {
-			out = append(out, i)
-		}
-	}
-	return out
-}
-
-// scanned is what planning needs to know of o.
-func (o *Object) scanned() *tree.Scanned {
-	topic := o.Stream.GetTopic()
-	primary, _ := o.PrimaryKey()
-	return &tree.Scanned{Primary: primary, ID: o.ID, Name: o.Name, Table: o.Kind == syntax.ObjectTable, Columns: o.Columns, Key: o.Key, Plan: o.Plan, Indexes: o.Indexes,
-		Partitions: topic.GetPartitions(), Lanes: topic.GetLanes()}
-}
-
-// At returns the object that has o's rows as of a tick. The tick 0 means the present.
-func (o *Object) At(tick uint64) *Object {
-	for o.Narrower != nil && tick != 0 && tick < o.WidenedAt {
-		o = o.Narrower
-	}
-	return o
-}
-
 // UpgradeCatalog is a Catalog that knows about rolling upgrades.
 type UpgradeCatalog interface {
 	// Upgrading reports whether a plan may have to run on a node of the previous release.
 	Upgrading() bool
+}
+
+// Guard is a Catalog that checks the privileges of the session's role.
+type Guard interface {
+	// Allow returns an error unless the role has all the privileges on a relation. through is the plain view that names the relation, and
+	// whose owner's privileges count. It is nil if the statement itself names the relation.
+	Allow(o *Object, want access.Privilege, through *Object) error
+}
+
+// Allow calls Guard.Allow. A catalog that is not a Guard allows everything.
+func Allow(c Catalog, o *Object, want access.Privilege, through *Object) error {
+	if then, old := c.(PinnedCatalog); old {
+		c = then.Catalog
+	}
+	if g, ok := c.(Guard); ok {
+		return g.Allow(o, want, through)
+	}
+	return nil
+}
+
+// Localized is a Catalog with the session's time zone and date style. Stored texts, such as views, defaults and constraints, always use the standard
+// locale.
+type Localized interface {
+	Locale() *record.Locale // nil: the standard one
+}
+
+// LocaleOf returns the locale of a Localized catalog, and otherwise nil.
+func LocaleOf(c Catalog) *record.Locale {
+	if l, ok := c.(Localized); ok {
+		return l.Locale()
+	}
+	return nil
+}
+
+// FindRelation looks up the relation that is named at a position. It tries the full name before the truncated one.
+func FindRelation(s *syntax.Source, c Catalog, pos int, name string) (*Object, bool) {
+	if l := s.LongAt(pos, name); l != nil {
+		if o, ok := c.Lookup(l.Name); ok {
+			return o, true
+		}
+	}
+	return c.Lookup(name)
+}
+
+// FindWritableTable is FindRelation for the target of UPDATE, DELETE or TRUNCATE. It rejects all but tables without a connector.
+func FindWritableTable(s *syntax.Source, c Catalog, name string, pos int) (*Object, error) {
+	obj, ok := FindRelation(s, c, pos, name)
+	switch {
+	case !ok:
+		return nil, s.Fail(pos, syntax.StateNoRelation, syntax.Suggest(name, c.Names()), "unknown table %q", name)
+	case obj.Kind == syntax.ObjectStream:
+		return nil, s.Fail(pos, syntax.StateWrongObject, "only rows of tables can be changed; use TRUNCATE or a retention period to remove a stream's records", "%q is %s", name, obj.Kind.One())
+	case obj.Kind != syntax.ObjectTable:
+		return nil, s.Fail(pos, syntax.StateWrongObject, "only rows of tables can be changed", "%q is %s", name, obj.Kind.One())
+	case obj.Connector != nil:
+		return nil, ReadOnlyError(s, pos, obj)
+	}
+	return obj, nil
+}
+
+// ReadOnlyError returns the error for writing to a table that a connector fills.
+func ReadOnlyError(s *syntax.Source, pos int, o *Object) error {
+	return s.Fail(pos, syntax.StateWrongObject, "change the rows in the external system, or copy them: CREATE TABLE ... AS SELECT * FROM "+syntax.NameText(o.Name),
+		"table %q is read-only because it is filled by its %s connector", o.Name, o.Connector.Type)
+}
+
+// FunctionCatalog is a Catalog that has user-defined functions.
+type FunctionCatalog interface {
+	// MadeFunctions returns those of a stored name, which differ in their arguments.
+	MadeFunctions(name string) []*syntax.Function
+	// NamesOf returns what names in a function's body mean that mean something else by now, as Object.Reads has it.
+	NamesOf(function uint64) map[string]Former
+}
+
+// SystemCatalog is a Catalog that has PostgreSQL's: relations whose rows lie in memory at the node that was asked, and functions that know
+// what only that node does. Statements read them as they read any other relation; a materialized view can't, since they differ from one
+// session to the next.
+type SystemCatalog interface {
+	// SystemRelation returns a relation of a schema, of pg_catalog without one; nil: there is none. What a function gives is a
+	// relation called name().
+	SystemRelation(schema, name string) *Object
+	// SystemFunction returns a function, or nil. Functions of package plan go before those of the same name.
+	SystemFunction(name string) *SystemFunction
+}
+
+// SystemFunction is a function that runs at the node that was asked.
+type SystemFunction struct {
+	Name string
+	// Args are the types of the arguments; one of type Unknown takes any. Where a number of a relation, type or role is asked for, its name will do.
+	Args     []record.Field
+	Least    int // arguments that must be there
+	Result   record.Field
+	Nulls    bool // is called with NULLs; else NULL gives NULL
+	Volatile bool // is called for each row, and not while the statement is planned
+	Call     func(args []record.Value) (record.Value, error)
+}
+
+// TypeCatalog is a Catalog that has user-defined types.
+type TypeCatalog interface {
+	// UserType returns a type by its name as a statement has it; nil: there is none.
+	UserType(name string) *syntax.UserType
+}
+
+// FindType returns the user-defined type with a name, or nil.
+func FindType(c Catalog, name string) *syntax.UserType {
+	if then, old := c.(PinnedCatalog); old {
+		c = then.Catalog
+	}
+	if types, ok := c.(TypeCatalog); ok {
+		return types.UserType(name)
+	}
+	return nil
 }

@@ -1,11 +1,8 @@
-// Package sql turns statements into plans and definitions. It binds: names, types and rights are checked against a catalog, and a query becomes the tree
-// of package tree, of which package planner makes a plan. Package syntax parses texts, and package explain writes plans as text.
+// Package sql defines the catalog that the SQL front end works against: Object, and Catalog with its optional extensions. Its subpackages turn
+// statements into plans and definitions. Most callers start at packages parser, compile, dml and define.
 //
-// Every error is a fault.Error with PostgreSQL's SQLSTATE and the place in the text.
+// The front end does no I/O and executes nothing. It never plans something that means less than the statement: it rejects an unsupported feature by
+// name, with SQLSTATE 0A000. Every error is a fault.Error with PostgreSQL's SQLSTATE and the position in the text.
 //
-// The package is pure: it does no I/O, keeps no state, reads no clock, and evaluates no expression (a literal of a
-// known type is parsed; the rest is package dataflow's). What it can't plan it refuses by name with SQLSTATE 0A000;
-// it never plans something that means less than what was asked.
-//
-// DESIGN.md says which file belongs to which phase, and follows a query through them.
+// DESIGN.md describes the phases, and follows a query through them.
 package sql

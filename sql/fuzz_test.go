@@ -1,4 +1,4 @@
-package sql
+package sql_test
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -211,7 +212,7 @@ func BenchmarkPlanSelect(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if _, err := PlanSelect(stmts[0].(*syntax.Select), m); err != nil {
+		if _, err := compile.PlanSelect(stmts[0].(*syntax.Select), m); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -1,4 +1,4 @@
-package sql
+package sql_test
 
 import (
 	"slices"
@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -16,7 +19,7 @@ type asked struct {
 	needs []string
 }
 
-func (a *asked) Allow(o *Object, want access.Privilege, through *Object) error {
+func (a *asked) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
 	need := o.Name + ": " + want.String()
 	if through != nil {
 		need += " by " + through.Name
@@ -64,9 +67,9 @@ func TestPrivileges(t *testing.T) {
 		}
 		a := &asked{memory: m}
 		if s, query := parsed[0].(*syntax.Select); query {
-			_, err = PlanSelect(s, a)
+			_, err = compile.PlanSelect(s, a)
 		} else {
-			_, err = PlanChange(parsed[0], a)
+			_, err = dml.PlanChange(parsed[0], a)
 		}
 		if got := strings.Join(a.needs, "; "); err != nil || got != c.needs {
 			t.Errorf("%s needs %q, not %q (%v)", c.statement, got, c.needs, err)

@@ -1,4 +1,4 @@
-package sql
+package sql_test
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/sqltest"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -193,28 +194,6 @@ func TestSizeLimits(t *testing.T) {
 	}
 }
 
-func TestTextOfStatements(t *testing.T) {
-	stmts, err := parser.Parse("  SELECT 1 -- one\n;;CREATE MATERIALIZED VIEW v AS SELECT ';' FROM s ; EXPLAIN SELECT 2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"SELECT 1", "CREATE MATERIALIZED VIEW v AS SELECT ';' FROM s", "EXPLAIN SELECT 2"}
-	if len(stmts) != len(want) {
-		t.Fatalf("%d statements", len(stmts))
-	}
-	for i, s := range stmts {
-		if s.Text() != want[i] {
-			t.Errorf("statement %d is %q", i, s.Text())
-		}
-	}
-	if got := stmts[2].(*syntax.ExplainStatement).Statement.Text(); got != "SELECT 2" {
-		t.Errorf("explained statement is %q", got)
-	}
-	if stmts, err := parser.Parse(" -- nothing\n ; ; /* none */"); err != nil || len(stmts) != 0 {
-		t.Errorf("%v %v", stmts, err)
-	}
-}
-
 // TestLongNames holds that what is too long of a name doesn't count, without half a character, and that the caller hears of it.
 func TestLongNames(t *testing.T) {
 	long := strings.Repeat("é", 32)
@@ -276,7 +255,7 @@ func TestDatabaseNames(t *testing.T) {
 // TestUnquotedNames holds that a topic's name without the quotes that it needs is told with them.
 func TestUnquotedNames(t *testing.T) {
 	known := []string{"orders.v1", "a.b.c.d", "web-clicks", "2024_log", "Orders"}
-	p := parser.Parser{Known: func(name string) bool { return slices.Contains(known, name) }, Names: &testNames{path: []string{"public"}, relations: known}}
+	p := parser.Parser{Known: func(name string) bool { return slices.Contains(known, name) }, Names: &sqltest.Names{Path: []string{"public"}, Relations: known}}
 	for text, want := range map[string]string{
 		"SELECT * FROM orders.v1":             `write "orders.v1", in double quotes`,
 		"SELECT * FROM a.b.c.d WHERE true":    `write "a.b.c.d", in double quotes`,

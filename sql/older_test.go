@@ -1,10 +1,11 @@
-package sql
+package sql_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -66,7 +67,7 @@ func TestPlansDuringUpgrade(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p, _, err := PlanView(statements[0].(*syntax.CreateView), upgrading{m}); err != nil {
+		if p, _, err := compile.PlanView(statements[0].(*syntax.CreateView), upgrading{m}); err != nil {
 			t.Errorf("%s: %v", rest, err)
 		} else if feature := p.NewFeature(); feature != "" {
 			t.Errorf("%s: the plan uses %s", rest, feature)

@@ -1,4 +1,4 @@
-package sql
+package sql_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/explain"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -52,7 +53,7 @@ func TestPrepare(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", c.text, err)
 		}
-		d, err := Prepare(stmts[0], nil, m)
+		d, err := compile.Prepare(stmts[0], nil, m)
 		if err != nil {
 			t.Errorf("%s: %v", c.text, err)
 			continue
@@ -79,7 +80,7 @@ func TestPrepareWidths(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d, err := Prepare(stmts[0], nil, m)
+		d, err := compile.Prepare(stmts[0], nil, m)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,7 +101,7 @@ func TestPrepareErrors(t *testing.T) {
 	} {
 		stmts, err := parser.Parse(text)
 		if err == nil {
-			_, err = Prepare(stmts[0], nil, m)
+			_, err = compile.Prepare(stmts[0], nil, m)
 		}
 		if got := stateOf(err); got != state {
 			t.Errorf("%s: %s, want %s (%v)", text, got, state, err)
@@ -128,18 +129,18 @@ func TestBind(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := PlanSelect(Bind(bound[0], c.values).(*syntax.Select), m)
+		got, err := compile.PlanSelect(compile.WithValues(bound[0], c.values).(*syntax.Select), m)
 		if err != nil {
 			t.Fatalf("%s: %v", c.text, err)
 		}
-		want, err := PlanSelect(plain[0].(*syntax.Select), m)
+		want, err := compile.PlanSelect(plain[0].(*syntax.Select), m)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !reflect.DeepEqual(explain.Plan(got), explain.Plan(want)) {
 			t.Errorf("%s:\n%v\nwant\n%v", c.text, explain.Plan(got), explain.Plan(want))
 		}
-		if _, err := PlanSelect(bound[0].(*syntax.Select), m); stateOf(err) != syntax.StateNoParameter {
+		if _, err := compile.PlanSelect(bound[0].(*syntax.Select), m); stateOf(err) != syntax.StateNoParameter {
 			t.Errorf("%s without values: %v", c.text, err)
 		}
 	}
@@ -147,7 +148,7 @@ func TestBind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := PlanSelect(Bind(stmts[0], []record.Value{text("five")}).(*syntax.Select), m); stateOf(err) != "22P02" {
+	if _, err := compile.PlanSelect(compile.WithValues(stmts[0], []record.Value{text("five")}).(*syntax.Select), m); stateOf(err) != "22P02" {
 		t.Error(fmt.Sprint(err))
 	}
 }

@@ -1,4 +1,4 @@
-package sql
+package sql_test
 
 import (
 	"bytes"
@@ -21,6 +21,12 @@ import (
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
+	"github.com/millrace/millrace/sql/deparse"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/explain"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/parser/ddl"
@@ -29,9 +35,9 @@ import (
 )
 
 // memory is a catalog that statements fill.
-type memory map[string]*Object
+type memory map[string]*sql.Object
 
-func (m memory) Lookup(name string) (*Object, bool) { o, ok := m[name]; return o, ok }
+func (m memory) Lookup(name string) (*sql.Object, bool) { o, ok := m[name]; return o, ok }
 
 func (m memory) Names() []string {
 	var out []string
@@ -57,7 +63,7 @@ func (m memory) MadeFunctions(name string) []*syntax.Function {
 }
 
 // NamesOf implements FunctionCatalog.
-func (m memory) NamesOf(uint64) map[string]Former { return nil }
+func (m memory) NamesOf(uint64) map[string]sql.Former { return nil }
 
 // Fold computes a constant as a node does.
 func (m memory) Fold(e *plan.Expr) (record.Value, error) { return compiled.Evaluate(e) }
@@ -96,7 +102,7 @@ func columnsOf(def *millracev1.Stream) (out record.Schema) {
 }
 
 // alert finds an alert by name.
-func (m memory) alert(src *syntax.Source, name string) (*Object, error) {
+func (m memory) alert(src *syntax.Source, name string) (*sql.Object, error) {
 	if o := m[name]; o != nil && o.Alert != nil {
 		return o, nil
 	}
@@ -106,12 +112,12 @@ func (m memory) alert(src *syntax.Source, name string) (*Object, error) {
 func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 	switch s := s.(type) {
 	case *syntax.CreateStream:
-		def, err := StreamOf(s)
+		def, err := define.StreamOf(s)
 		if err != nil {
 			return err
 		}
 		def.Id = uint64(len(m) + 1)
-		if err := ReadTopic(s, def, m); err != nil {
+		if err := define.ReadTopic(s, def, m); err != nil {
 			return err
 		}
 		if t := def.Topic; t != nil { // in a cluster of four partitions
@@ -119,7 +125,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 				t.Lanes = append(t.Lanes, 100*def.Id+uint64(lane))
 			}
 		}
-		obj := &Object{Kind: syntax.ObjectStream, ID: def.Id, Name: s.Name, Stream: def, Columns: columnsOf(def), Topic: s.Topic()}
+		obj := &sql.Object{Kind: syntax.ObjectStream, ID: def.Id, Name: s.Name, Stream: def, Columns: columnsOf(def), Topic: s.Topic()}
 		m[s.Name] = obj
 		var line bytes.Buffer // protojson puts spaces at random
 		if err := json.Compact(&line, []byte(protojson.Format(withoutDefaults(def)))); err != nil {
@@ -130,29 +136,29 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 			fmt.Fprintf(out, "from %s\n", strings.Join((&syntax.Connected{Type: k.Type, Connection: k.Connection, Options: k.Options, Secrets: k.Secrets}).Items(), ", "))
 		}
 	case *syntax.CreateTable:
-		s, err := ExpandLike(s, m)
+		s, err := define.ExpandLike(s, m)
 		if err != nil {
 			return err
 		}
-		def, err := TableOf(s)
+		def, err := define.TableOf(s)
 		if err != nil {
 			return err
 		}
 		def.Id = uint64(len(m) + 1)
-		obj := &Object{Kind: syntax.ObjectTable, ID: def.Id, Name: s.Name, Stream: def, Columns: columnsOf(def), Text: s.Text()}
+		obj := &sql.Object{Kind: syntax.ObjectTable, ID: def.Id, Name: s.Name, Stream: def, Columns: columnsOf(def), Text: s.Text()}
 		for i, c := range def.Columns {
 			if slices.Contains(def.PrimaryKey, c.Name) {
 				obj.Key = append(obj.Key, i)
 			}
 		}
 		obj.Plan = plan.TableRows(def.Id, s.Name, obj.Columns, obj.Key)
-		keys, err := TableKeys(s, s.Name, m)
+		keys, err := define.TableKeys(s, s.Name, m)
 		if err != nil {
 			return err
 		}
 		obj.Uniques, obj.References = keys.Uniques, keys.References
 		m[s.Name] = obj
-		defer keys.tell(out, obj)
+		defer printKeys(keys, out, obj)
 		var line bytes.Buffer // protojson puts spaces at random
 		if err := json.Compact(&line, []byte(protojson.Format(withoutDefaults(def)))); err != nil {
 			return err
@@ -162,16 +168,16 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 			fmt.Fprintf(out, "from %s\n", strings.Join((&syntax.Connected{Type: k.Type, Connection: k.Connection, Options: k.Options, Secrets: k.Secrets}).Items(), ", "))
 		}
 	case *syntax.CreateFunction:
-		uses, err := CheckFunction(s, m)
+		uses, err := bind.CheckFunction(s, m)
 		if err != nil {
 			return err
 		}
-		fn, err := MadeFunction(uint64(len(m)+1), s.Signature(), s.Text(), s.Body.Text(), func(string) *syntax.UserType { return nil })
+		fn, err := bind.StoredFunction(uint64(len(m)+1), s.Signature(), s.Text(), s.Body.Text(), func(string) *syntax.UserType { return nil })
 		if err != nil {
 			return err
 		}
 		if m[madeFunctions] == nil {
-			m[madeFunctions] = &Object{}
+			m[madeFunctions] = &sql.Object{}
 		}
 		m[madeFunctions].Functions = m[madeFunctions].Functions.With(fn)
 		fmt.Fprintf(out, "function %s uses %v replace=%v\n", fn.Signature(), uses, s.Replace)
@@ -184,18 +190,18 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 	case *syntax.CommentFunction:
 		fmt.Fprintf(out, "comment on function %s: %q\n", s.Function.Signature(), s.Remark)
 	case *syntax.CreatePlainView:
-		columns, uses, err := CheckPlainView(s, m)
+		columns, uses, err := compile.CheckPlainView(s, m)
 		if err != nil {
 			return err
 		}
-		m[s.Name] = &Object{Kind: syntax.ObjectPlainView, ID: uint64(len(m) + 1), Name: s.Name, Columns: columns, Text: s.Text()}
+		m[s.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: uint64(len(m) + 1), Name: s.Name, Columns: columns, Text: s.Text()}
 		fmt.Fprintf(out, "plain view %s (%s) uses %v replace=%v\n", s.Name, explain.Fields(columns), uses, s.Replace)
 	case *syntax.CreateView:
-		p, uses, err := PlanView(s, m)
+		p, uses, err := compile.PlanView(s, m)
 		if err != nil {
 			return err
 		}
-		m[s.Name] = &Object{Kind: syntax.ObjectView, ID: uint64(len(m) + 1), Name: s.Name, Columns: p.Output, Key: p.Key, Plan: p, Text: s.Text()}
+		m[s.Name] = &sql.Object{Kind: syntax.ObjectView, ID: uint64(len(m) + 1), Name: s.Name, Columns: p.Output, Key: p.Key, Plan: p, Text: s.Text()}
 		if s.StartNow {
 			m[s.Name].From = 1000
 		}
@@ -205,17 +211,17 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		}
 		return m.explain(out, p)
 	case *syntax.Select:
-		p, err := PlanSelect(s, m)
+		p, err := compile.PlanSelect(s, m)
 		if err != nil {
 			return err
 		}
 		return m.explain(out, p)
 	case *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Insert:
-		ch, err := PlanChange(s, m)
+		ch, err := dml.PlanChange(s, m)
 		if err != nil {
 			return err
 		}
-		into := map[ChangeKind]string{ChangeInsert: "into "}[ch.Kind]
+		into := map[dml.ChangeKind]string{dml.ChangeInsert: "into "}[ch.Kind]
 		fmt.Fprintf(out, "%s %s%s\n", syntax.LowerASCII(string(ch.Kind)), into, ch.Table.Name)
 		if ch.Conflict != nil {
 			fmt.Fprintf(out, "conflict %s\n", explain.Fields(ch.Conflict.Output))
@@ -225,7 +231,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		}
 		fmt.Fprintf(out, "returns %s\n", explain.Fields(ch.Returned))
 	case *syntax.ExplainStatement:
-		p, err := PlanExplain(s, m)
+		p, err := compile.PlanExplain(s, m)
 		if err != nil {
 			return err
 		}
@@ -242,17 +248,17 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 	case *syntax.RenameConstraint:
 		fmt.Fprintf(out, "rename constraint %s of %s to %s if_exists=%v\n", s.Name, s.Table, s.To, s.IfExists)
 	case *syntax.CreateTableAs:
-		def, fill, err := PlanTableAs(s, m)
+		def, fill, err := define.PlanTableAs(s, m)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(out, "table as %s key=%v no_data=%v: %s\n", s.Name, def.PrimaryKey, s.NoData, fill)
 	case *syntax.AlterColumns:
-		s, keys, err := SplitKeys(s, s.Name, m)
+		s, keys, err := define.SplitKeys(s, s.Name, m)
 		if err != nil {
 			return err
 		}
-		_, changes, err := PlanAlter(s, m)
+		_, changes, err := define.PlanAlter(s, m)
 		if err != nil {
 			return err
 		}
@@ -263,19 +269,19 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		if keys.Declared != "" {
 			fmt.Fprintf(out, "the key is called %s\n", keys.Declared)
 		}
-		if keys.Adds() {
-			fmt.Fprintf(out, "add %d UNIQUE, %d foreign keys\n", len(keys.uniques), len(keys.references))
+		if uniques, references := keys.Counts(); keys.Adds() {
+			fmt.Fprintf(out, "add %d UNIQUE, %d foreign keys\n", uniques, references)
 		}
 		for _, ch := range changes {
 			b, _ := json.Marshal(ch)
 			fmt.Fprintf(out, "%s\n", b)
 		}
 	case *syntax.CreateAlert:
-		p, uses, err := PlanAlert(s, m)
+		p, uses, err := compile.PlanAlert(s, m)
 		if err != nil {
 			return err
 		}
-		m[s.Name] = &Object{Kind: syntax.ObjectAlert, ID: uint64(len(m) + 1), Name: s.Name, Columns: p.Output, Key: p.Key, Plan: p, Text: s.Text(), Alert: &s.AlertSettings}
+		m[s.Name] = &sql.Object{Kind: syntax.ObjectAlert, ID: uint64(len(m) + 1), Name: s.Name, Columns: p.Output, Key: p.Key, Plan: p, Text: s.Text(), Alert: &s.AlertSettings}
 		fmt.Fprintf(out, "alert %s uses %v if_not_exists=%v replace=%v labels=%q for=%d keep=%d %+v\n", s.Name, uses, s.IfNotExists, s.Replace, s.Labels, s.For, s.Keep, s.AlertSettings)
 		return m.explain(out, p)
 	case *syntax.AlterAlert:
@@ -288,7 +294,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 			return err
 		}
 		o.Alert = &next
-		text, err := Definition(o)
+		text, err := deparse.Definition(o)
 		if err != nil {
 			return err
 		}
@@ -299,7 +305,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		k := s.Connector
 		fmt.Fprintf(out, "if_not_exists=%v replace=%v %s\n", s.IfNotExists, s.Replace, syntax.ConnectionDefinition(s.Name, k.Type, k.Options, k.Secrets))
 	case *syntax.CreateSink:
-		o, err := SinkReads(s, m)
+		o, err := compile.PlanSink(s, m)
 		if err != nil {
 			return err
 		}
@@ -322,10 +328,10 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		if err != nil {
 			return err
 		}
-		if _, err := CheckSilence(s, o.Columns); err != nil {
+		if _, err := define.CheckSilence(s, o.Columns); err != nil {
 			return err
 		}
-		e, err := SilenceCondition(s.Condition, o.Columns)
+		e, err := define.SilenceCondition(s.Condition, o.Columns)
 		if err != nil {
 			return err
 		}
@@ -341,7 +347,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		}
 		fmt.Fprintln(out)
 	case *syntax.CreateIndex:
-		s, made, err := IndexExpressions(s, m)
+		s, made, err := define.IndexExpressions(s, m)
 		if err != nil {
 			return err
 		}
@@ -353,7 +359,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 			m[s.On] = &of
 			fmt.Fprintf(out, "computed %s %s: %s\n", c.Name, c.Type, c.Generated)
 		}
-		o, err := IndexedObject(s, m)
+		o, err := define.IndexedObject(s, m)
 		if err != nil {
 			return err
 		}
@@ -362,7 +368,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 			ix.Columns = append(ix.Columns, o.Columns.Index(name))
 		}
 		if s.Unique {
-			if _, err := UniqueIndex(s, s.Name, o, m); err != nil {
+			if _, err := define.UniqueIndex(s, s.Name, o, m); err != nil {
 				return err
 			}
 		}
@@ -411,14 +417,14 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		}
 		fmt.Fprintf(out, "%T %s%s\n", s, unset.ReplaceAllString(string(b), ""), said)
 	case *syntax.CreateSequence:
-		q, err := SequenceOf(s.Src, &s.SequenceOptions, nil)
+		q, err := define.SequenceOf(s.Src, &s.SequenceOptions, nil)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(out, "sequence %s %+v owned by %q.%q if_not_exists=%v\n", s.Name, q, s.OwnedBy.Relation, s.OwnedBy.Column, s.IfNotExists)
 	case *syntax.AlterSequence:
-		was := &Sequence{Type: "integer", Start: 1, Increment: 1, Min: 1, Max: math.MaxInt32}
-		q, err := SequenceOf(s.Src, &s.SequenceOptions, was)
+		was := &define.Sequence{Type: "integer", Start: 1, Increment: 1, Min: 1, Max: math.MaxInt32}
+		q, err := define.SequenceOf(s.Src, &s.SequenceOptions, was)
 		if err != nil {
 			return err
 		}
@@ -435,13 +441,13 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 	return nil
 }
 
-// tell writes constraints as SQL has them.
-func (k *DeclaredKeys) tell(out *strings.Builder, o *Object) {
+// printKeys writes constraints as SQL has them.
+func printKeys(k *define.DeclaredKeys, out *strings.Builder, o *sql.Object) {
 	for _, u := range k.Uniques {
-		fmt.Fprintf(out, "  %s %s\n", u.Name, UniqueText(o, &u))
+		fmt.Fprintf(out, "  %s %s\n", u.Name, deparse.UniqueText(o, &u))
 	}
 	for _, r := range k.References {
-		fmt.Fprintf(out, "  %s %s\n", r.Name, ReferenceText(o, &r))
+		fmt.Fprintf(out, "  %s %s\n", r.Name, deparse.ReferenceText(o, &r))
 	}
 }
 

@@ -22,6 +22,8 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/storage"
@@ -53,7 +55,7 @@ func newNexmarkCatalog(t testing.TB) nexmarkCatalog {
 	c := nexmarkCatalog{}
 	for i, s := range stmts {
 		create := s.(*syntax.CreateStream)
-		def, err := sql.StreamOf(create)
+		def, err := define.StreamOf(create)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -143,7 +145,7 @@ func newNexmarkRun(t testing.TB, q nexmarkQuery, parts int, rate int64, cfg Conf
 	if err != nil {
 		t.Fatalf("%s: %v", q.name, err)
 	}
-	p, _, err := sql.PlanView(stmts[0].(*syntax.CreateView), catalog)
+	p, _, err := compile.PlanView(stmts[0].(*syntax.CreateView), catalog)
 	if err != nil {
 		t.Fatalf("%s: %v", q.name, err)
 	}

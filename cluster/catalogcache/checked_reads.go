@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -41,7 +42,7 @@ func (c *Snapshot) ReadsPlainView(dependsOn []uint64) bool {
 func (c *Snapshot) deriveReads(v *internalv1.ViewDef) []*internalv1.CheckedRead {
 	var r ReadRecorder
 	// If the text can no longer be planned, the reads up to the error are checked in addition to the dependencies.
-	_, _, _ = sql.Replan(c.Objects[ids.StreamID(v.Id)], struct {
+	_, _, _ = compile.Replan(c.Objects[ids.StreamID(v.Id)], struct {
 		*Snapshot
 		*ReadRecorder
 	}{c, &r})

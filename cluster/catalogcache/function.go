@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -43,13 +44,13 @@ func (c *Snapshot) setFunctions(prev *Snapshot) {
 	c.functions = next
 	for _, f := range aggregates {
 		// On an error the result type stays that of the state. It is only displayed, and a call reports the error.
-		_ = sql.ResolveAggregate(f, c)
+		_ = bind.ResolveAggregate(f, c)
 	}
 }
 
 func (c *Snapshot) parseFunction(def *internalv1.FunctionDef) *syntax.Function {
 	schema := c.schema(def.Name)
-	f, err := sql.MadeFunction(def.Id, def.Name, def.Sql, def.Body, func(name string) *syntax.UserType {
+	f, err := bind.StoredFunction(def.Id, def.Name, def.Sql, def.Body, func(name string) *syntax.UserType {
 		t := cmp.Or(c.Types[name], c.Types[syntax.StoredName(schema, name)])
 		if _, builtIn := syntax.TypeNames[name]; builtIn && t != nil && t.ID > def.Id { // the function was defined with the built-in type
 			return nil

@@ -8,6 +8,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 )
 
 // Referrer is a foreign key, from the side of the table that it refers to.
@@ -64,7 +65,7 @@ func PlacesOf(o *sql.Object, def *internalv1.StreamDef, names []string) []int {
 }
 
 // KeyDefs returns the constraints as the catalog takes them.
-func KeyDefs(d *sql.DeclaredKeys, columns []*millracev1.Column) (uniques []*internalv1.UniqueDef, references []*internalv1.ForeignKeyDef) {
+func KeyDefs(d *define.DeclaredKeys, columns []*millracev1.Column) (uniques []*internalv1.UniqueDef, references []*internalv1.ForeignKeyDef) {
 	names := func(at []int) []string {
 		out := make([]string, len(at))
 		for i, c := range at {

@@ -11,6 +11,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -186,9 +187,9 @@ func (c *Snapshot) queryOf(name, stored string) func() string {
 	return func() string {
 		text := stored
 		if o := c.ByName[name]; o != nil && len(o.Reads) > 0 {
-			text = o.CurrentText()
+			text = deparse.CurrentText(o)
 		}
-		query, err := sql.QueryOf(text)
+		query, err := deparse.QueryOf(text)
 		if err != nil {
 			return text // of an older version, whose grammar may have been another
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -178,7 +178,7 @@ func (f *Function) specificName() string { return f.Name + "_" + strconv.FormatI
 // addMadeFunctions adds what describes functions that somebody has made.
 func addMadeFunctions(f map[string]function) {
 	for name, get := range map[string]func(f *Function) Value{
-		"pg_get_functiondef": func(f *Function) Value { return sql.FunctionDefinition(f.relation().schema(), f.Name, f.Is) },
+		"pg_get_functiondef": func(f *Function) Value { return deparse.FunctionDefinition(f.relation().schema(), f.Name, f.Is) },
 		"pg_get_function_sqlbody": func(f *Function) Value {
 			if f.Is.Atomic {
 				return f.Is.Written

@@ -8,8 +8,9 @@ import (
 	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/typing"
 )
 
 // typeFunctions are the numbers of a type's functions in PostgreSQL: input, output, receive, send; 0: none. Drivers tell
@@ -114,7 +115,7 @@ var procedures = sync.OnceValue(func() []procedure {
 		out = append(out, p)
 	}
 	for _, f := range plan.Functions() {
-		if !sql.Callable(f.Name) {
+		if !typing.Callable(f.Name) {
 			continue
 		}
 		p := procedure{name: f.Name, kind: "f", result: oidOf(f.Result), variadic: f.Variadic, strict: !f.NullCall}
@@ -129,7 +130,7 @@ var procedures = sync.OnceValue(func() []procedure {
 
 // addAggregates adds the aggregates of one argument, and the window functions.
 func addAggregates(add func(procedure)) {
-	for name, fn := range sql.Aggregates() {
+	for name, fn := range typing.Aggregates() {
 		if fn.Pair() {
 			add(procedure{name: name, kind: "a", args: []uint32{pgtype.Float8OID, pgtype.Float8OID}, result: pgtype.Float8OID})
 			continue
@@ -200,7 +201,7 @@ func addProcedures(f map[string]function) {
 			return nil, nil
 		}}
 	}
-	f["pg_get_function_arguments"] = describe((*procedure).signature, func(f *syntax.Function) string { return sql.FunctionArguments(f, true) })
-	f["pg_get_function_identity_arguments"] = describe((*procedure).signature, func(f *syntax.Function) string { return sql.FunctionArguments(f, false) })
-	f["pg_get_function_result"] = describe(func(p *procedure) string { return formatType(int64(p.result), -1) }, sql.FunctionResult)
+	f["pg_get_function_arguments"] = describe((*procedure).signature, func(f *syntax.Function) string { return deparse.FunctionArguments(f, true) })
+	f["pg_get_function_identity_arguments"] = describe((*procedure).signature, func(f *syntax.Function) string { return deparse.FunctionArguments(f, false) })
+	f["pg_get_function_result"] = describe(func(p *procedure) string { return formatType(int64(p.result), -1) }, deparse.FunctionResult)
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/plancache"
 )
 
 // BenchmarkTools asks all that tools ask: each question for the first time, as the first connection of a tool does, and again.
@@ -22,7 +22,7 @@ func BenchmarkTools(b *testing.B) {
 		}
 	}
 	src := newTestSource()
-	run := func(b *testing.B, keptOf func() *sql.Kept) {
+	run := func(b *testing.B, keptOf func() *plancache.Cache) {
 		b.ReportAllocs()
 		asked := 0
 		for b.Loop() {
@@ -36,7 +36,7 @@ func BenchmarkTools(b *testing.B) {
 		}
 		b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(asked), "µs/question")
 	}
-	b.Run("first", func(b *testing.B) { run(b, sql.NewKept) })
-	all := sql.NewKept()
-	b.Run("again", func(b *testing.B) { run(b, func() *sql.Kept { return all }) })
+	b.Run("first", func(b *testing.B) { run(b, plancache.New) })
+	all := plancache.New()
+	b.Run("again", func(b *testing.B) { run(b, func() *plancache.Cache { return all }) })
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/plancache"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -113,7 +114,7 @@ func TestTools(t *testing.T) {
 
 // ask answers one statement, as a node does who hears it for the first time.
 func ask(text string, src Source) (string, error) {
-	kept := sql.NewKept()
+	kept := plancache.New()
 	list, err := kept.Parse(&parser.Parser{Database: "flights"}, text)
 	if err != nil {
 		return "", err
@@ -140,7 +141,7 @@ func ask(text string, src Source) (string, error) {
 }
 
 // answer is what a node does for a text that comes as a simple query.
-func answer(kept *sql.Kept, text string, src Source) (*plan.Plan, *record.Delta, error) {
+func answer(kept *plancache.Cache, text string, src Source) (*plan.Plan, *record.Delta, error) {
 	list, err := kept.Parse(&parser.Parser{Database: "flights"}, text)
 	if err != nil {
 		return nil, nil, err
@@ -186,7 +187,7 @@ func lines(d *record.Delta) string {
 
 // TestTogether: connections ask the same at once, of what is kept for all of them.
 func TestTogether(t *testing.T) {
-	kept := sql.NewKept()
+	kept := plancache.New()
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/typing"
 )
 
 func TestBuiltinFunctions(t *testing.T) {
@@ -20,7 +20,7 @@ func TestBuiltinFunctions(t *testing.T) {
 		}
 	}
 	want := []string{"coalesce", "now", "row_number", "generate_series", "date_trunc"}
-	for name := range sql.Aggregates() {
+	for name := range typing.Aggregates() {
 		want = append(want, name)
 	}
 	if missing := slices.DeleteFunc(want, func(name string) bool { return byName[name].Name != "" }); len(missing) > 0 {

@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -62,14 +63,14 @@ func (f *fakeNode) Execute(_ context.Context, statement string) error {
 	}
 	switch st := parsed[0].(type) {
 	case *syntax.CreateStream:
-		def, err := sql.StreamOf(st)
+		def, err := define.StreamOf(st)
 		if err != nil {
 			return err
 		}
 		f.objects[def.Name] = &sql.Object{Name: def.Name, Kind: syntax.ObjectStream, Stream: def}
 		return nil
 	case *syntax.AlterColumns:
-		o, changes, err := sql.PlanAlter(st, f)
+		o, changes, err := define.PlanAlter(st, f)
 		if err != nil {
 			return err
 		}

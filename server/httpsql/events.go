@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/session"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/views"
 )
@@ -164,7 +164,7 @@ func (s *Server) plan(r *http.Request, req *subscribeRequest) (*session.Subscrip
 	if err != nil {
 		return nil, withoutPlace(err)
 	}
-	sub, err := session.Subscribe(r.Context(), sess, sql.Bind(parsed[0], req.values).(*syntax.Subscribe))
+	sub, err := session.Subscribe(r.Context(), sess, compile.WithValues(parsed[0], req.values).(*syntax.Subscribe))
 	return sub, withoutPlace(err)
 }
 

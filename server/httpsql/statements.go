@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -243,7 +243,7 @@ func bind(ctx context.Context, sess *session.Session, st syntax.Statement, param
 			return nil, fmt.Errorf("parameter $%d: %w", i+1, err)
 		}
 	}
-	return sql.Bind(st, values), nil
+	return compile.WithValues(st, values), nil
 }
 
 // response collects the JSON of a request's results. It implements result.Output.

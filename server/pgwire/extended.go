@@ -8,8 +8,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/typing"
 )
 
 var emptyQuery = &pgproto3.EmptyQueryResponse{}
@@ -30,8 +30,8 @@ func (c *conn) parse(m *pgproto3.Parse) error {
 	if len(statements) == 1 {
 		st = statements[0]
 	}
-	if len(m.ParameterOIDs) > sql.MaxParameters {
-		return fault.SQL(fault.TooLarge, "54000", "a statement cannot have more than %d parameters", sql.MaxParameters)
+	if len(m.ParameterOIDs) > typing.MaxParameters {
+		return fault.SQL(fault.TooLarge, "54000", "a statement cannot have more than %d parameters", typing.MaxParameters)
 	}
 	ctx, done := c.statement()
 	defer done()

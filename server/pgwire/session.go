@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -49,7 +49,7 @@ type Notification struct {
 type Session interface {
 	State
 	// Describe tells a statement's parameters, and its columns: nil for a statement without rows.
-	Describe(ctx context.Context, st syntax.Statement, given []record.Type) (*sql.Description, error)
+	Describe(ctx context.Context, st syntax.Statement, given []record.Type) (*compile.Description, error)
 	// Execute runs a statement whose parameters are bound, and returns its tag.
 	Execute(ctx context.Context, st syntax.Statement, out Output) (tag string, err error)
 	// Followed says that other statements follow the next one before the client waits for the end. They may be one transaction then, until Settle;

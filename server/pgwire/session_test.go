@@ -20,6 +20,8 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -78,11 +80,11 @@ var clicks = &sql.Object{
 func (s *memorySession) Lookup(name string) (*sql.Object, bool) { return clicks, name == "clicks" }
 func (s *memorySession) Names() []string                        { return []string{"clicks"} }
 
-func (s *memorySession) Describe(_ context.Context, st syntax.Statement, given []record.Type) (*sql.Description, error) {
+func (s *memorySession) Describe(_ context.Context, st syntax.Statement, given []record.Type) (*compile.Description, error) {
 	if _, ok := st.(*syntax.Subscribe); ok {
-		return &sql.Description{Output: clicks.Columns}, nil
+		return &compile.Description{Output: clicks.Columns}, nil
 	}
-	return sql.Prepare(st, given, s)
+	return compile.Prepare(st, given, s)
 }
 
 func (s *memorySession) Followed() {}
@@ -104,7 +106,7 @@ func (s *memorySession) Execute(ctx context.Context, st syntax.Statement, out Ou
 		}
 		return run(ctx, out)
 	case *syntax.Insert:
-		if _, err := sql.PlanInsert(st, s); err != nil {
+		if _, err := dml.PlanInsert(st, s); err != nil {
 			return "", err
 		}
 		return "INSERT 0 1", out.Notice("01000", "nobody keeps it")
@@ -131,7 +133,7 @@ func (s *memorySession) Open(_ context.Context, st syntax.Statement) (Run, error
 			return "", context.Cause(ctx)
 		}, nil
 	}
-	p, err := sql.PlanSelect(sel, s)
+	p, err := compile.PlanSelect(sel, s)
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -138,7 +138,7 @@ func (b *binding) bound() syntax.Statement {
 	if len(b.args) == 0 {
 		return b.st
 	}
-	return sql.Bind(b.st, b.args)
+	return compile.WithValues(b.st, b.args)
 }
 
 // run runs a statement to its end and returns its tag. tell says whether the client is to be told the columns.

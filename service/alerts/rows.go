@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -157,7 +158,7 @@ func newAlertFollower(r *alertRows, def alertDefinition, keep alertKeeper, rest 
 	}
 	for _, s := range def.silences {
 		silence := alertSilence{until: time.UnixMicro(s.UntilUs)}
-		cond, err := sql.SilenceCondition(s.Condition, columns)
+		cond, err := define.SilenceCondition(s.Condition, columns)
 		if err == nil && cond != nil {
 			silence.holds, err = expr.NewPredicate(cond, columns)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/views"
 )
@@ -61,7 +61,7 @@ func (w *changelogWriter) sendDifference(stream, relation string, tick ids.Tick)
 	}
 	queries := []string{
 		fmt.Sprintf("SELECT %s1 FROM %s AS OF TICK %d", &columns, quoted(relation), tick),
-		fmt.Sprintf("SELECT %sCASE WHEN %s IN (%d, %d) THEN -1 ELSE 1 END FROM %s AS OF TICK %d", &columns, sql.ChangelogOp, opInsert, opUpdateInsert, quoted(stream), w.source.committed),
+		fmt.Sprintf("SELECT %sCASE WHEN %s IN (%d, %d) THEN -1 ELSE 1 END FROM %s AS OF TICK %d", &columns, define.ChangelogOp, opInsert, opUpdateInsert, quoted(stream), w.source.committed),
 	}
 	key := w.key()
 	for todo := []share{{0, 1}}; len(todo) > 0; todo = todo[1:] {

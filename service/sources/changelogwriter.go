@@ -12,6 +12,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 )
 
 // The values of the column changelog_op, as in RisingWave.
@@ -49,7 +50,7 @@ type rowChange struct {
 
 func newChangelogWriter(ctx context.Context, s changelogSource, def *internalv1.StreamDef, view *sql.Object, at changelogPosition, to connect.Intake) *changelogWriter {
 	all := catalogcache.SchemaOf(def.Stream.Columns)
-	w := &changelogWriter{ctx: ctx, source: s, to: to, columns: all[:all.Index(sql.ChangelogOp)], snapshot: at.tick == 0, at: at, byRow: map[string]int{}}
+	w := &changelogWriter{ctx: ctx, source: s, to: to, columns: all[:all.Index(define.ChangelogOp)], snapshot: at.tick == 0, at: at, byRow: map[string]int{}}
 	for _, f := range w.columns {
 		name := record.AppendJSONValue([]byte{','}, textValue(f.Name))
 		w.members, w.picked = append(w.members, append(name, ':')), append(w.picked, view.Columns.Index(f.Name))
@@ -181,9 +182,9 @@ func (w *changelogWriter) send(tick ids.Tick, c *rowChange, op int) error {
 	}
 	w.at.rows++
 	at := time.UnixMicro(int64(tick)).UTC()
-	value := strconv.AppendInt([]byte(`{"`+sql.ChangelogOp+`":`), int64(op), 10)
-	value = at.AppendFormat(append(value, `,"`+sql.ChangelogTime+`":"`...), time.RFC3339Nano)
-	value = strconv.AppendUint(append(value, `","`+sql.ChangelogRowID+`":`...), w.at.rows, 10)
+	value := strconv.AppendInt([]byte(`{"`+define.ChangelogOp+`":`), int64(op), 10)
+	value = at.AppendFormat(append(value, `,"`+define.ChangelogTime+`":"`...), time.RFC3339Nano)
+	value = strconv.AppendUint(append(value, `","`+define.ChangelogRowID+`":`...), w.at.rows, 10)
 	r := connect.Record{Value: slices.Concat(value, []byte(c.row), []byte{'}'}), Time: at}
 	if c.key != "" {
 		r.Key = []byte(c.key)

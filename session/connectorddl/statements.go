@@ -22,6 +22,8 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -167,7 +169,7 @@ func (ex *Executor) ConnectStream(ctx context.Context, st *syntax.CreateStream, 
 		return st, nil, nil
 	}
 	if st.Declared() { // report local errors before contacting the other system
-		if _, err := sql.StreamOf(st); err != nil {
+		if _, err := define.StreamOf(st); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -240,7 +242,7 @@ func (ex *Executor) CreateSink(ctx context.Context, st *syntax.CreateSink, out r
 
 // checkSink completes the definition of a new sink, and lets its connector check that the target accepts the rows.
 func (ex *Executor) checkSink(ctx context.Context, st *syntax.CreateSink, def *internalv1.SinkDef, out result.Output) error {
-	in, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*sql.SinkInput, error) { return sql.SinkReads(st, c) })
+	in, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*compile.SinkInput, error) { return compile.PlanSink(st, c) })
 	if err != nil {
 		return err
 	}

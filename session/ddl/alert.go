@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	ddlparser "github.com/millrace/millrace/sql/parser/ddl"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -30,7 +31,7 @@ func (ex *Executor) CreateAlert(ctx context.Context, st *syntax.CreateAlert, out
 	}
 	old := ex.catalog.Snapshot().ByName[st.Name]
 	res, err := ex.proposeView(ctx, &st.CreateView, def, out, func(c sql.Catalog) (viewPlan, error) {
-		p, depends, err := sql.PlanAlert(st, c)
+		p, depends, err := compile.PlanAlert(st, c)
 		return viewPlan{p, depends}, err
 	})
 	if err != nil {

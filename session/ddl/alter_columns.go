@@ -22,6 +22,8 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -40,10 +42,10 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 	}
 	type split struct {
 		rest *syntax.AlterColumns
-		keys *sql.KeyChange
+		keys *define.KeyChange
 	}
 	parts, err := resolve.Plan(ctx, al.names, func(c sql.Catalog) (split, error) {
-		rest, keys, err := sql.SplitKeys(st, al.catalog.Snapshot().ShortName(st.Name), c)
+		rest, keys, err := define.SplitKeys(st, al.catalog.Snapshot().ShortName(st.Name), c)
 		return split{rest, keys}, err
 	})
 	if err != nil {
@@ -75,13 +77,13 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 // changeColumns plans and applies changes of columns. It calls first after validating them and before applying them.
 func (al *Alterer) changeColumns(ctx context.Context, st *syntax.AlterColumns, cmd *internalv1.AlterColumns, first func() error, out result.Output) error {
 	var def *millracev1.Stream
-	changes, err := resolve.Plan(ctx, al.names, func(c sql.Catalog) ([]sql.ColumnChange, error) {
-		o, changes, err := sql.PlanAlter(st, c)
+	changes, err := resolve.Plan(ctx, al.names, func(c sql.Catalog) ([]define.ColumnChange, error) {
+		o, changes, err := define.PlanAlter(st, c)
 		if o != nil {
 			def = o.Stream
 		}
 		if err == nil {
-			cmd.Reading, err = sql.ChangedReading(st, o)
+			cmd.Reading, err = define.ChangedReading(st, o)
 		}
 		return changes, err
 	})
@@ -106,7 +108,7 @@ func (al *Alterer) changeColumns(ctx context.Context, st *syntax.AlterColumns, c
 	if err := first(); err != nil {
 		return err
 	}
-	made := sql.Converted(changes)
+	made := define.Converted(changes)
 	if err := al.convert(ctx, st.Name, def, made, changes); err != nil {
 		return cmp.Or(al.dropHelperColumns(ctx, st.Name, made), err)
 	}
@@ -117,7 +119,7 @@ func (al *Alterer) changeColumns(ctx context.Context, st *syntax.AlterColumns, c
 }
 
 // applyColumns applies the changes together, if the existing rows satisfy them. readers are the dependents that CASCADE drops.
-func (al *Alterer) applyColumns(ctx context.Context, table string, def *millracev1.Stream, changes []sql.ColumnChange, cmd *internalv1.AlterColumns, readers []string, out result.Output) error {
+func (al *Alterer) applyColumns(ctx context.Context, table string, def *millracev1.Stream, changes []define.ColumnChange, cmd *internalv1.AlterColumns, readers []string, out result.Output) error {
 	later := backfilledColumns(def, changes)
 	promises, err := al.checkExistingRows(ctx, table, def, changes, cmd)
 	if err != nil {
@@ -155,7 +157,7 @@ func (al *Alterer) applyColumns(ctx context.Context, table string, def *millrace
 }
 
 // backfilledColumns returns the new columns that need a separate value in each existing row. They are added as nullable; backfill sets NOT NULL.
-func backfilledColumns(def *millracev1.Stream, changes []sql.ColumnChange) (out []*millracev1.Column) {
+func backfilledColumns(def *millracev1.Stream, changes []define.ColumnChange) (out []*millracev1.Column) {
 	for i, ch := range changes {
 		if !ch.Later || catalogcache.SchemaOf(def.Columns).Index(ch.Column) >= 0 && !dropped(changes, ch.Column) {
 			continue
@@ -181,7 +183,7 @@ func (al *Alterer) backfill(ctx context.Context, table string, col *millracev1.C
 		return err
 	}
 	yes := true
-	p, _ := conditionOf(table, sql.ColumnChange{Column: col.Name, NotNull: &yes})
+	p, _ := conditionOf(table, define.ColumnChange{Column: col.Name, NotNull: &yes})
 	if _, err := al.alter(ctx, &internalv1.AlterColumns{Name: table, Changes: []*internalv1.ColumnChange{{Column: col.Name, What: &internalv1.ColumnChange_SetNotNull{SetNotNull: true}}}}); err != nil {
 		return err
 	}
@@ -189,7 +191,7 @@ func (al *Alterer) backfill(ctx context.Context, table string, col *millracev1.C
 }
 
 // checkExistingRows adds the changes to cmd, checks the conditions that they impose on existing rows, and returns those conditions.
-func (al *Alterer) checkExistingRows(ctx context.Context, name string, def *millracev1.Stream, changes []sql.ColumnChange, cmd *internalv1.AlterColumns) (promises []rowCondition, err error) {
+func (al *Alterer) checkExistingRows(ctx context.Context, name string, def *millracev1.Stream, changes []define.ColumnChange, cmd *internalv1.AlterColumns) (promises []rowCondition, err error) {
 	var added []*millracev1.Column
 	for _, ch := range changes {
 		change, err := al.columnChange(ctx, def, ch)
@@ -226,7 +228,7 @@ type rowCondition struct {
 	undo     *internalv1.ColumnChange
 }
 
-func conditionOf(table string, ch sql.ColumnChange) (p rowCondition, ok bool) {
+func conditionOf(table string, ch define.ColumnChange) (p rowCondition, ok bool) {
 	null := fault.SQL(fault.Invalid, "23502", "column %q of relation %q contains null values", ch.Column, table)
 	drop := &internalv1.ColumnChange{Column: ch.Column, What: &internalv1.ColumnChange_Drop{Drop: true}}
 	switch {
@@ -245,13 +247,13 @@ func conditionOf(table string, ch sql.ColumnChange) (p rowCondition, ok bool) {
 }
 
 // dropped reports whether the changes drop a column.
-func dropped(changes []sql.ColumnChange, column string) bool {
-	return slices.ContainsFunc(changes, func(ch sql.ColumnChange) bool { return ch.Drop && ch.Column == column })
+func dropped(changes []define.ColumnChange, column string) bool {
+	return slices.ContainsFunc(changes, func(ch define.ColumnChange) bool { return ch.Drop && ch.Column == column })
 }
 
 // withColumns returns a FROM item for the table as it will be, with the added columns that a change refers to. These have the same value in all
 // existing rows.
-func withColumns(table string, def *millracev1.Stream, ch sql.ColumnChange, added []*millracev1.Column) string {
+func withColumns(table string, def *millracev1.Stream, ch define.ColumnChange, added []*millracev1.Column) string {
 	about := append([]string{ch.Column}, ch.AddCheck.GetColumns()...)
 	var list []string
 	for _, c := range added {
@@ -285,7 +287,7 @@ func (al *Alterer) verifyRows(ctx context.Context, from string, p rowCondition) 
 	if err != nil {
 		return err
 	}
-	plan, l, err := al.reader.PlanRead(ctx, false, func(c sql.Catalog) (*plan.Plan, error) { return sql.PlanSelect(statements[0].(*syntax.Select), c) })
+	plan, l, err := al.reader.PlanRead(ctx, false, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(statements[0].(*syntax.Select), c) })
 	if err != nil {
 		return err
 	}
@@ -301,7 +303,7 @@ func (al *Alterer) verifyRows(ctx context.Context, from string, p rowCondition) 
 }
 
 // columnChange converts a change to its catalog form. The DEFAULT of a new column is evaluated once, for all existing records.
-func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch sql.ColumnChange) (*internalv1.ColumnChange, error) {
+func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch define.ColumnChange) (*internalv1.ColumnChange, error) {
 	out := &internalv1.ColumnChange{Column: ch.Column, Lenient: ch.Lenient}
 	switch {
 	case ch.Add != nil:

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -26,7 +27,7 @@ func (al *Alterer) changeKeys(ctx context.Context, c *internalv1.ChangeConstrain
 }
 
 // dropKeys drops constraints. It must run before their columns change.
-func (al *Alterer) dropKeys(ctx context.Context, st *syntax.AlterColumns, k *sql.KeyChange) error {
+func (al *Alterer) dropKeys(ctx context.Context, st *syntax.AlterColumns, k *define.KeyChange) error {
 	if len(k.Drop) == 0 {
 		return nil
 	}
@@ -38,10 +39,10 @@ func (al *Alterer) dropKeys(ctx context.Context, st *syntax.AlterColumns, k *sql
 }
 
 // addKeys adds constraints, and runs VALIDATE CONSTRAINT.
-func (al *Alterer) addKeys(ctx context.Context, st *syntax.AlterColumns, k *sql.KeyChange) error {
+func (al *Alterer) addKeys(ctx context.Context, st *syntax.AlterColumns, k *define.KeyChange) error {
 	type added struct {
 		o    *sql.Object
-		keys *sql.DeclaredKeys
+		keys *define.DeclaredKeys
 	}
 	if k.Declared != "" { // naming the existing primary key needs no check
 		o, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (*sql.Object, error) { return resolve.Table(c, st.Name) })
@@ -100,7 +101,7 @@ func (al *Alterer) undoNotNull(ctx context.Context, table string, columns []stri
 }
 
 // addConstraints adds constraints that the table's rows satisfy.
-func (al *Alterer) addConstraints(ctx context.Context, o *sql.Object, keys *sql.DeclaredKeys) error {
+func (al *Alterer) addConstraints(ctx context.Context, o *sql.Object, keys *define.DeclaredKeys) error {
 	if err := al.temp.checkForeignKeys(o.Name, al.temp.onCommit[o.Name], keys); err != nil {
 		return err
 	}
@@ -133,7 +134,7 @@ func (al *Alterer) addConstraints(ctx context.Context, o *sql.Object, keys *sql.
 }
 
 // validateKeys returns an error if a row violates one of the constraints.
-func (al *Alterer) validateKeys(ctx context.Context, o *sql.Object, keys *sql.DeclaredKeys) error {
+func (al *Alterer) validateKeys(ctx context.Context, o *sql.Object, keys *define.DeclaredKeys) error {
 	for i := range keys.Uniques {
 		if err := al.validateUnique(ctx, o, &keys.Uniques[i]); err != nil {
 			return err
@@ -218,8 +219,8 @@ func (al *Alterer) firstRow(ctx context.Context, query string) (row *record.Delt
 
 // createUniqueIndex is CREATE UNIQUE INDEX.
 func (al *Alterer) createUniqueIndex(ctx context.Context, st *syntax.CreateIndex, o *sql.Object) error {
-	keys, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (*sql.DeclaredKeys, error) {
-		return sql.UniqueIndex(st, al.catalog.Snapshot().ShortName(st.Name), o, c)
+	keys, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (*define.DeclaredKeys, error) {
+		return define.UniqueIndex(st, al.catalog.Snapshot().ShortName(st.Name), o, c)
 	})
 	if err != nil {
 		return err

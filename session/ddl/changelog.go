@@ -13,6 +13,8 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -23,7 +25,7 @@ func (ex *Executor) createReader(ctx context.Context, text string, out result.Ou
 	err := ex.retryWhileReplaced(ctx, text, func(ctx context.Context) error {
 		for {
 			err := create(ctx)
-			var missing *sql.NoChangelogError
+			var missing *bind.NoChangelogError
 			if !errors.As(err, &missing) {
 				return err
 			}
@@ -67,7 +69,7 @@ func (ex *Executor) createChangelog(ctx context.Context, of *sql.Object) (string
 	if ex.auth.Owns(of.Name) != nil && c.Policy.MayCreate(ex.auth.Current(), name) != nil {
 		return "", fault.New(fault.Denied, "permission denied to start recording the changes of %q; its owner, or a role with CREATE on its schema, must create the first view with CHANGELOG FROM", of.Name)
 	}
-	stream, err := sql.ChangelogStream(name, c.Objects[ids.StreamID(of.ID)], def.Columns)
+	stream, err := define.ChangelogStream(name, c.Objects[ids.StreamID(of.ID)], def.Columns)
 	if err == nil {
 		err = ex.tx.CommitBeforeDDL(ctx)
 	}

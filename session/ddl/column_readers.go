@@ -14,6 +14,8 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 )
 
 // A column can be dropped or renamed while views read other columns of its relation. The catalog does not record which columns a view reads, so the
@@ -41,7 +43,7 @@ func (al *Alterer) unaffectedBy(c *catalogcache.Snapshot, r catalogcache.Reader,
 	if r.View == nil {
 		return false
 	}
-	now, err := sql.Meaning(r.View, al.node.Names(c))
+	now, err := compile.Fingerprint(r.View, al.node.Names(c))
 	if err != nil {
 		return false
 	}
@@ -50,7 +52,7 @@ func (al *Alterer) unaffectedBy(c *catalogcache.Snapshot, r catalogcache.Reader,
 	if view == nil || view.ID != r.ID {
 		view = after.Objects[ids.StreamID(r.ID)]
 	}
-	then, err := sql.Meaning(view, al.node.Names(after))
+	then, err := compile.Fingerprint(view, al.node.Names(after))
 	return err == nil && bytes.Equal(now, then)
 }
 
@@ -71,7 +73,7 @@ func (al *Alterer) unaffected(c *catalogcache.Snapshot, relation string, changes
 }
 
 // readersOfColumns returns the dependents of the columns that changes drop with CASCADE. Without CASCADE, a dependent is an error (2BP01).
-func (al *Alterer) readersOfColumns(c *catalogcache.Snapshot, relation string, changes []sql.ColumnChange) (gone []string, err error) {
+func (al *Alterer) readersOfColumns(c *catalogcache.Snapshot, relation string, changes []define.ColumnChange) (gone []string, err error) {
 	of, ok := c.Lookup(relation)
 	if !ok {
 		return nil, nil

@@ -8,12 +8,13 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 )
 
-// A type change that converts values adds a helper column, computes it from the old column, and then swaps the two. See sql/alter_type.go.
+// A type change that converts values adds a helper column, computes it from the old column, and then swaps the two. See sql/define/alter_type.go.
 
 // convert adds the helper columns and computes them in the existing rows.
-func (al *Alterer) convert(ctx context.Context, table string, def *millracev1.Stream, made []*millracev1.Column, changes []sql.ColumnChange) error {
+func (al *Alterer) convert(ctx context.Context, table string, def *millracev1.Stream, made []*millracev1.Column, changes []define.ColumnChange) error {
 	if len(made) == 0 {
 		return nil
 	}
@@ -46,7 +47,7 @@ func (al *Alterer) addComputed(ctx context.Context, table string, made []*millra
 	}
 	add := &internalv1.AlterColumns{Name: table}
 	for _, c := range made {
-		change, err := al.columnChange(ctx, o.Stream, sql.ColumnChange{Column: c.Name, Add: c})
+		change, err := al.columnChange(ctx, o.Stream, define.ColumnChange{Column: c.Name, Add: c})
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -41,7 +42,7 @@ func (ex *Executor) CreateStream(ctx context.Context, st *syntax.CreateStream, o
 	if err != nil {
 		return "", err
 	}
-	def, err := sql.StreamOf(st)
+	def, err := define.StreamOf(st)
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +60,7 @@ func (ex *Executor) CreateStream(ctx context.Context, st *syntax.CreateStream, o
 		if err := ex.auth.CheckNotInternal(ctx, st.Topic()); err != nil { // the stream would allow writes to the topic
 			return "", err
 		}
-		if _, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*millracev1.Stream, error) { return def, sql.ReadTopic(st, def, c) }); err != nil {
+		if _, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*millracev1.Stream, error) { return def, define.ReadTopic(st, def, c) }); err != nil {
 			return "", err
 		}
 	}
@@ -89,8 +90,8 @@ func (ex *Executor) CreateTable(ctx context.Context, st *syntax.CreateTable, out
 	var indexes []string
 	like := st
 	st, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*syntax.CreateTable, error) {
-		indexes = sql.LikeIndexes(st, resolve.Quote(st.Name), c)
-		return sql.ExpandLike(st, c)
+		indexes = define.LikeIndexes(st, resolve.Quote(st.Name), c)
+		return define.ExpandLike(st, c)
 	})
 	if err != nil {
 		return "", err
@@ -106,7 +107,7 @@ func (ex *Executor) CreateTable(ctx context.Context, st *syntax.CreateTable, out
 	if err := ex.useTypes(ctx, st.Src, st.Columns); err != nil {
 		return "", err
 	}
-	def, err := sql.TableOf(st)
+	def, err := define.TableOf(st)
 	if err != nil {
 		return "", err
 	}
@@ -117,8 +118,8 @@ func (ex *Executor) CreateTable(ctx context.Context, st *syntax.CreateTable, out
 	if err := ex.names.QualifySequences(ctx, def.Columns...); err != nil {
 		return "", err
 	}
-	keys, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*sql.DeclaredKeys, error) {
-		return sql.TableKeys(st, ex.catalog.Snapshot().ShortName(st.Name), c)
+	keys, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*define.DeclaredKeys, error) {
+		return define.TableKeys(st, ex.catalog.Snapshot().ShortName(st.Name), c)
 	})
 	if err != nil {
 		return "", err
@@ -167,7 +168,7 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 	}
 	var fill string
 	def, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (def *millracev1.Stream, err error) {
-		def, fill, err = sql.PlanTableAs(st, c)
+		def, fill, err = define.PlanTableAs(st, c)
 		return def, err
 	})
 	if err != nil {

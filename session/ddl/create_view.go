@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/explain"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -55,9 +56,9 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 	var planned viewPlan
 	res, err := ex.proposeView(ctx, st, nil, out, func(c sql.Catalog) (_ viewPlan, err error) {
 		if old, ok := c.Lookup(st.Name); ok && st.Replace && old.Kind == syntax.ObjectView && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
-			planned.plan, planned.depends, err = sql.PlanReplacement(st, old, c)
+			planned.plan, planned.depends, err = compile.PlanReplacement(st, old, c)
 		} else {
-			planned.plan, planned.depends, err = sql.PlanView(st, c)
+			planned.plan, planned.depends, err = compile.PlanView(st, c)
 		}
 		return planned, err
 	})
@@ -202,8 +203,8 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	}
 	err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (checkedView, error) {
-			columns, depends, err := sql.CheckPlainView(st, c)
-			return checkedView{columns, sql.ReportedByView(st, c), depends}, err
+			columns, depends, err := compile.CheckPlainView(st, c)
+			return checkedView{columns, compile.ReportedByView(st, c), depends}, err
 		})
 		if err != nil {
 			return err

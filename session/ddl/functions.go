@@ -14,6 +14,8 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
+	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -27,7 +29,7 @@ func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunctio
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}
-	depends, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) ([]uint64, error) { return sql.CheckFunction(st, c) })
+	depends, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) ([]uint64, error) { return bind.CheckFunction(st, c) })
 	if err != nil {
 		return "", err
 	}
@@ -52,7 +54,7 @@ func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunctio
 		return "", err
 	}
 	schema, name := before.Split(st.Name)
-	if sql.BuiltIn(name) || st.Aggregate != nil && sql.IsBuiltInName(name) {
+	if bind.IsReservedFunction(name) || st.Aggregate != nil && bind.IsBuiltInName(name) {
 		if err := out.Notice("00000", fmt.Sprintf("%s is also a built-in function; call the new function with its schema: %s.%s(...)", name, syntax.NameText(schema), syntax.NameText(name))); err != nil {
 			return "", err
 		}
@@ -80,7 +82,7 @@ func sameShape(was, is *syntax.Function) error {
 	if was == nil || was.Broken != nil {
 		return nil
 	}
-	if sql.FunctionResult(was) != sql.FunctionResult(is) {
+	if deparse.FunctionResult(was) != deparse.FunctionResult(is) {
 		return fault.SQL(fault.Invalid, "42P13", "cannot change return type of existing function; use DROP FUNCTION %s first", is.Signature())
 	}
 	for i, a := range was.Args {

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -48,7 +49,7 @@ func (al *Alterer) computeIndexed(ctx context.Context, st *syntax.CreateIndex) (
 	}
 	var made []*millracev1.Column
 	named, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (named *syntax.CreateIndex, err error) {
-		named, made, err = sql.IndexExpressions(st, c)
+		named, made, err = define.IndexExpressions(st, c)
 		return named, err
 	})
 	if err == nil && len(made) > 0 {
@@ -75,7 +76,7 @@ func (al *Alterer) computeIndexed(ctx context.Context, st *syntax.CreateIndex) (
 
 // indexColumns creates an index on columns.
 func (al *Alterer) indexColumns(ctx context.Context, st *syntax.CreateIndex, out result.Output) (string, error) {
-	o, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (*sql.Object, error) { return sql.IndexedObject(st, c) })
+	o, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (*sql.Object, error) { return define.IndexedObject(st, c) })
 	if err != nil {
 		return "", err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -46,7 +47,7 @@ func (ex *Executor) Silence(ctx context.Context, st *syntax.Silence, out result.
 		if !ok || o.Kind != syntax.ObjectAlert {
 			return struct{}{}, resolve.Exists(c, syntax.ObjectAlert, st.Alert)
 		}
-		_, err := sql.CheckSilence(st, o.Columns)
+		_, err := define.CheckSilence(st, o.Columns)
 		return struct{}{}, err
 	})
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -77,7 +78,7 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 
 // replan plans a materialized view or alert again, with its owner's privileges.
 func (ex *Executor) replan(c *catalogcache.Snapshot, view *sql.Object) (*internalv1.RebuiltView, error) {
-	p, depends, err := sql.Replan(view, ex.names.AsOwner(c, view))
+	p, depends, err := compile.Replan(view, ex.names.AsOwner(c, view))
 	if err != nil {
 		return nil, err
 	}
@@ -113,8 +114,8 @@ func (ex *Executor) checkReaders(name string, before, after *catalogcache.Snapsh
 		if v == before.State.PlainViews[i] {
 			continue
 		}
-		if _, _, err := sql.Replan(after.ByName[v.Name], ex.alter.node.Names(after)); err != nil {
-			if _, _, broken := sql.Replan(before.ByName[v.Name], ex.alter.node.Names(before)); broken == nil {
+		if _, _, err := compile.Replan(after.ByName[v.Name], ex.alter.node.Names(after)); err != nil {
+			if _, _, broken := compile.Replan(before.ByName[v.Name], ex.alter.node.Names(before)); broken == nil {
 				return errBreaksDependent(name, after.ByName[v.Name], err)
 			}
 		}

@@ -10,10 +10,12 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-func sequenceDef(name string, q sql.Sequence) *internalv1.SequenceDef {
+func sequenceDef(name string, q define.Sequence) *internalv1.SequenceDef {
 	return &internalv1.SequenceDef{Name: name, Type: q.Type, Start: q.Start, Next: q.Start, Increment: q.Increment, Min: q.Min, Max: q.Max, Cycle: q.Cycle}
 }
 
@@ -22,7 +24,7 @@ func (ex *Executor) CreateSequence(ctx context.Context, st *syntax.CreateSequenc
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}
-	q, err := sql.SequenceOf(st.Src, &st.SequenceOptions, nil)
+	q, err := define.SequenceOf(st.Src, &st.SequenceOptions, nil)
 	if err != nil {
 		return "", err
 	}
@@ -82,8 +84,8 @@ func (ex *Executor) AlterSequence(ctx context.Context, st *syntax.AlterSequence,
 	}
 	cmd := &internalv1.AlterSequence{Name: st.Name, IfExists: st.IfExists, Restart: st.Restart}
 	if was := ex.catalog.Snapshot().Sequences[st.Name]; was != nil {
-		old := &sql.Sequence{Type: was.Type, Start: was.Start, Increment: was.Increment, Min: was.Min, Max: was.Max, Cycle: was.Cycle}
-		q, err := sql.SequenceOf(st.Src, &st.SequenceOptions, old)
+		old := &define.Sequence{Type: was.Type, Start: was.Start, Increment: was.Increment, Min: was.Min, Max: was.Max, Cycle: was.Cycle}
+		q, err := define.SequenceOf(st.Src, &st.SequenceOptions, old)
 		if err != nil {
 			return "", err
 		}
@@ -116,7 +118,7 @@ func (ex *Executor) numberedBy(name string) (*sql.Object, string) {
 		if o.Kind != syntax.ObjectTable {
 			continue
 		}
-		for _, at := range sql.NumberedColumns(o) {
+		for _, at := range dml.NumberedColumns(o) {
 			if column := o.Columns[at].Name; c.BesideTable(o.Name, column) == name {
 				return o, column
 			}
@@ -155,7 +157,7 @@ func (ex *Executor) dropSequences(ctx context.Context, st *syntax.Drop, out resu
 
 // columnSequences returns the sequences for a new table's columns that cannot use the table's own counter.
 func columnSequences(c *catalogcache.Snapshot, t *syntax.CreateTable) ([]*internalv1.SequenceDef, error) {
-	of, err := sql.ColumnSequences(t)
+	of, err := define.ColumnSequences(t)
 	var out []*internalv1.SequenceDef
 	for _, q := range of {
 		out = append(out, columnSequence(c, t.Name, &q))
@@ -163,7 +165,7 @@ func columnSequences(c *catalogcache.Snapshot, t *syntax.CreateTable) ([]*intern
 	return out, err
 }
 
-func columnSequence(c *catalogcache.Snapshot, table string, q *sql.ColumnSequence) *internalv1.SequenceDef {
+func columnSequence(c *catalogcache.Snapshot, table string, q *define.ColumnSequence) *internalv1.SequenceDef {
 	def := sequenceDef(cmp.Or(q.Name, c.BesideTable(table, q.Column)), q.Sequence)
 	def.OwnedColumn = q.Column
 	return def

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -53,7 +54,7 @@ func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, ou
 	topic := st.Name
 	if st.Topic() != "" {
 		def := &millracev1.Stream{}
-		if _, err := resolve.Plan(ctx, sb.names, func(c sql.Catalog) (*millracev1.Stream, error) { return def, sql.ReadTopic(st, def, c) }); err != nil {
+		if _, err := resolve.Plan(ctx, sb.names, func(c sql.Catalog) (*millracev1.Stream, error) { return def, define.ReadTopic(st, def, c) }); err != nil {
 			return nil, nil, err
 		}
 		topic = sb.catalog.Snapshot().NameOf(def.Log)

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -139,7 +139,7 @@ func (tm *Temporaries) rename(name, to string) {
 }
 
 // checkForeignKeys rejects a foreign key from a table that keeps its rows to a temporary table with ON COMMIT DELETE ROWS.
-func (tm *Temporaries) checkForeignKeys(table, onCommit string, keys *sql.DeclaredKeys) error {
+func (tm *Temporaries) checkForeignKeys(table, onCommit string, keys *define.DeclaredKeys) error {
 	for _, r := range keys.References {
 		if r.To != table && tm.onCommit[r.To] == syntax.OnCommitDelete && onCommit != syntax.OnCommitDelete {
 			c := tm.catalog.Snapshot()

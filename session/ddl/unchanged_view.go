@@ -14,6 +14,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -68,11 +69,11 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 	// An upgrade, a widening or a change of unused columns gives the same text another plan, so both texts are compared by their current plans.
 	view := c.Objects[ids.StreamID(old.Id)]
 	names := ex.alter.node.Names(c)
-	was, err := sql.Meaning(view, names)
+	was, err := compile.Fingerprint(view, names)
 	if err != nil {
 		return false
 	}
-	is, err := sql.Meaning(&sql.Object{Name: def.Name, Text: def.Sql, Columns: view.Columns, DependsOn: def.DependsOn}, names)
+	is, err := compile.Fingerprint(&sql.Object{Name: def.Name, Text: def.Sql, Columns: view.Columns, DependsOn: def.DependsOn}, names)
 	return err == nil && bytes.Equal(was, is)
 }
 

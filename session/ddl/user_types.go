@@ -9,6 +9,8 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -17,7 +19,7 @@ func (ex *Executor) CreateEnum(ctx context.Context, st *syntax.CreateEnum, out r
 }
 
 func (ex *Executor) CreateDomain(ctx context.Context, st *syntax.CreateDomain, out result.Output) (string, error) {
-	t, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*syntax.UserType, error) { return sql.DomainOf(st, c) })
+	t, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*syntax.UserType, error) { return define.DomainOf(st, c) })
 	if err != nil {
 		return "", err
 	}
@@ -80,6 +82,6 @@ func (ex *Executor) dropTypes(ctx context.Context, st *syntax.Drop, out result.O
 
 // useTypes resolves the enums and domains among the columns of a new table or stream.
 func (ex *Executor) useTypes(ctx context.Context, src *syntax.Source, columns []syntax.ColumnDef) error {
-	_, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (struct{}, error) { return struct{}{}, sql.UseTypes(src, columns, c) })
+	_, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (struct{}, error) { return struct{}{}, bind.ResolveTypes(src, columns, c) })
 	return err
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // planQuery plans a panel's query for a window.
 func planQuery(query *syntax.Select, w Window, c sql.Catalog) (*plan.Plan, error) {
-	bound := sql.Bind(query, []record.Value{{Type: record.TimestampTZ, Int: w.From}, {Type: record.TimestampTZ, Int: w.To}})
-	p, err := sql.PlanSelect(bound.(*syntax.Select), c)
+	bound := compile.WithValues(query, []record.Value{{Type: record.TimestampTZ, Int: w.From}, {Type: record.TimestampTZ, Int: w.To}})
+	p, err := compile.PlanSelect(bound.(*syntax.Select), c)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -100,7 +100,7 @@ func (nr *Resolver) Rebind(ctx context.Context, st syntax.Statement) (syntax.Sta
 	if err != nil || now == st {
 		return st, err
 	}
-	return sql.Bind(now, syntax.ValuesOf(st)), nil
+	return compile.WithValues(now, syntax.ValuesOf(st)), nil
 }
 
 // Function implements syntax.Names: the first schema of search_path with a function of the name decides.

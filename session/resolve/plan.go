@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -116,6 +117,6 @@ func (nr *Resolver) CheckedReads(c *catalogcache.Snapshot, view *sql.Object) ([]
 		return nil, nil
 	}
 	var r catalogcache.ReadRecorder
-	_, _, err := sql.Replan(view, recordingCatalog{guardedCatalog{c, pgcatalog.New(nr.System), nr, nil}, &r})
+	_, _, err := compile.Replan(view, recordingCatalog{guardedCatalog{c, pgcatalog.New(nr.System), nr, nil}, &r})
 	return r.Reads, err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -34,7 +35,7 @@ func (nr *Resolver) QualifySequences(ctx context.Context, columns ...*millracev1
 }
 
 // QualifyDefaults is QualifySequences for the changes of an ALTER.
-func (nr *Resolver) QualifyDefaults(ctx context.Context, changes []sql.ColumnChange) error {
+func (nr *Resolver) QualifyDefaults(ctx context.Context, changes []define.ColumnChange) error {
 	for i := range changes {
 		if add := changes[i].Add; add != nil {
 			if err := nr.QualifySequences(ctx, add); err != nil {

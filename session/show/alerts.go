@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -122,7 +123,7 @@ func (ex *Executor) countInstances(ctx context.Context, c *catalogcache.Snapshot
 		if q.Alert != a.def.Name {
 			continue
 		}
-		if _, err := sql.SilenceCondition(q.Condition, catalogcache.SchemaOf(a.def.Columns)); err != nil {
+		if _, err := define.SilenceCondition(q.Condition, catalogcache.SchemaOf(a.def.Columns)); err != nil {
 			continue // the silence is for an earlier definition with other columns
 		}
 		silenced += " OR (" + cmp.Or(q.Condition, "true") + "\n)" // the condition may end with a comment

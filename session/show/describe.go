@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -41,7 +42,7 @@ func (ex *Executor) Describe(ctx context.Context, st *syntax.Describe, out resul
 		return "", fault.SQL(fault.NotFound, "42P01", "unknown stream, table or view %q; SHOW STREAMS, SHOW TABLES and SHOW VIEWS list them", st.Name)
 	}
 	if st.Create {
-		text, err := sql.Definition(withWidth(ex.catalog.Snapshot(), o))
+		text, err := deparse.Definition(withWidth(ex.catalog.Snapshot(), o))
 		if err != nil {
 			return "", err
 		}
@@ -61,7 +62,7 @@ func (ex *Executor) Describe(ctx context.Context, st *syntax.Describe, out resul
 			if o.Stream != nil {
 				c = o.Stream.Columns[i]
 			}
-			t.Add(f.Name, sql.TypeText(c, f), columnNote(o, i))
+			t.Add(f.Name, deparse.TypeText(c, f), columnNote(o, i))
 		}
 	}
 	return "DESCRIBE", t.Write(out)
@@ -116,7 +117,7 @@ func (ex *Executor) showCreateFunction(ctx context.Context, st *syntax.Describe,
 	}
 	schema, bare := c.Split(f.Name)
 	t := result.NewTable(createFields...)
-	t.Add(name, strings.TrimSuffix(sql.FunctionDefinition(schema, bare, f), "\n"))
+	t.Add(name, strings.TrimSuffix(deparse.FunctionDefinition(schema, bare, f), "\n"))
 	return "SHOW", t.Write(out)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/explain"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -40,7 +41,7 @@ func (ex *Executor) explainJSON(ctx context.Context, st *syntax.ExplainStatement
 	var p *plan.Plan
 	if _, ok := st.Statement.(*syntax.Select); ok {
 		var err error
-		if p, err = resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return sql.PlanExplain(st, c) }); err != nil {
+		if p, err = resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanExplain(st, c) }); err != nil {
 			return "", err
 		}
 	}
@@ -59,7 +60,7 @@ func (ex *Executor) explainJSON(ctx context.Context, st *syntax.ExplainStatement
 
 func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) ([]string, error) {
 	if st.Analyze && st.Statement == nil {
-		o, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*sql.Object, error) { return sql.ExplainedObject(st, c) })
+		o, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*sql.Object, error) { return compile.ExplainedObject(st, c) })
 		if err != nil {
 			return nil, err
 		}
@@ -71,7 +72,7 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 	case *syntax.ExecutePrepared:
 		return nil, result.ErrNeedsConnection
 	}
-	p, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return sql.PlanExplain(st, c) })
+	p, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanExplain(st, c) })
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 func (ex *Executor) explainMerge(ctx context.Context, st *syntax.Merge) (lines []string, err error) {
 	for _, branch := range st.Branches {
 		p, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) {
-			return sql.PlanExplain(&syntax.ExplainStatement{Statement: branch}, c)
+			return compile.PlanExplain(&syntax.ExplainStatement{Statement: branch}, c)
 		})
 		if err != nil {
 			return nil, err

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 )
 
 // commitChanges commits the net changes of a transaction atomically, at one tick. It succeeds only if no other writer has changed the same rows
@@ -118,7 +118,7 @@ func (wr *Writer) newTableCommit(t *tableChanges, tick ids.Tick) (*tableCommit, 
 	case def.Stream.Schema != table.Stream.Schema || wr.catalog.Snapshot().Views[ids.StreamID(table.ID)] == nil:
 		return nil, fault.SQL(fault.Conflict, "40001", "the columns of table %q changed before the transaction committed; retry the transaction", table.Name)
 	}
-	c := &tableCommit{changer: newChanger(wr, &sql.Change{Table: table, Kind: sql.ChangeUpdate}), since: tick}
+	c := &tableCommit{changer: newChanger(wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate}), since: tick}
 	for _, r := range t.rows {
 		if r.value != nil || r.stored { // otherwise it was inserted and deleted again
 			c.rows = append(c.rows, r)

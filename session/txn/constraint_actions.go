@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -115,11 +116,11 @@ func (k *constraintChecker) actOn(ctx context.Context, child *keyRules, p parent
 	if err != nil || was.N == 0 {
 		return err
 	}
-	ch := &sql.Change{Table: child.table, Kind: sql.ChangeDelete}
+	ch := &dml.Change{Table: child.table, Kind: dml.ChangeDelete}
 	rows := &record.Delta{N: was.N, Cols: was.Cols}
 	// Only ON DELETE CASCADE deletes rows. All other actions update the referencing columns.
 	if action != syntax.ActionCascade || became != nil {
-		ch.Kind = sql.ChangeUpdate
+		ch.Kind = dml.ChangeUpdate
 		become := record.NewDelta(child.table.Columns, was.N)
 		for i := range was.N {
 			become.AppendRow(was, i, 1)
@@ -151,12 +152,12 @@ func (k *constraintChecker) actOn(ctx context.Context, child *keyRules, p parent
 }
 
 // change applies the change of a referential action.
-func (k *constraintChecker) change(ctx context.Context, rules *keyRules, ch *sql.Change, rows *record.Delta) error {
+func (k *constraintChecker) change(ctx context.Context, rules *keyRules, ch *dml.Change, rows *record.Delta) error {
 	c := newChanger(k.wr, ch)
 	if err := c.prepare(); err != nil {
 		return err
 	}
-	if n := len(rules.table.Columns); ch.Kind == sql.ChangeUpdate {
+	if n := len(rules.table.Columns); ch.Kind == dml.ChangeUpdate {
 		become, err := generate(c.generated, c.ch.Table.Name, &record.Delta{N: rows.N, Cols: rows.Cols[n:]})
 		if err != nil {
 			return err
@@ -188,7 +189,7 @@ func (r *keyRules) foreign(id uint64) int {
 
 // defaultOf evaluates the DEFAULT of a column.
 func (k *constraintChecker) defaultOf(ctx context.Context, table *sql.Object, column int) (*record.Column, error) {
-	p, err := sql.PlanDefaults(table, k.wr.names.Locale)
+	p, err := dml.PlanDefaults(table, k.wr.names.Locale)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -63,7 +64,7 @@ func (k *constraintChecker) reader(table *sql.Object) (*changer, error) {
 	if c := k.readers[table.ID]; c != nil {
 		return c, nil
 	}
-	c := newChanger(k.wr, &sql.Change{Table: table, Kind: sql.ChangeUpdate})
+	c := newChanger(k.wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate})
 	k.readers[table.ID] = c
 	return c, c.prepare()
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -57,7 +58,7 @@ func (t *CopyTarget) readDefaults(ctx context.Context) error {
 		if !ok {
 			return nil, fault.SQL(fault.NotFound, "42P01", "unknown stream or table %q", t.stream.Name)
 		}
-		return sql.PlanDefaults(o, t.wr.names.Locale)
+		return dml.PlanDefaults(o, t.wr.names.Locale)
 	})
 	if err != nil {
 		return err
@@ -87,7 +88,7 @@ func (t *CopyTarget) number(ctx context.Context, rows *record.Delta) error {
 				among = append(among, i)
 			}
 		}
-		p, at, err = sql.PlanNumbers(o, among, rows.N)
+		p, at, err = dml.PlanVolatileDefaults(o, among, rows.N)
 		return p, err
 	})
 	if err != nil || p == nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -28,7 +29,7 @@ import (
 func (wr *Writer) Change(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
 	memory := wr.engine.memory.Begin(ctx)
 	defer memory.End()
-	c, err := wr.runChange(ctx, func(c sql.Catalog) (*sql.Change, error) { return wr.engine.statements.PlanChange(st, c) }, nil, memory)
+	c, err := wr.runChange(ctx, func(c sql.Catalog) (*dml.Change, error) { return wr.engine.statements.PlanChange(st, c) }, nil, memory)
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +37,7 @@ func (wr *Writer) Change(ctx context.Context, st syntax.Statement, out result.Ou
 }
 
 // runChange executes a change over the rows of its plan, or over the given rows.
-func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*sql.Change, error), given *record.Delta, memory *reading.Holding) (*changer, error) {
+func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*dml.Change, error), given *record.Delta, memory *reading.Holding) (*changer, error) {
 	ch, err := resolve.Plan(ctx, wr.names, plan)
 	if err != nil {
 		return nil, err
@@ -66,7 +67,7 @@ func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*sql.Ch
 	return c, err
 }
 
-func newChanger(wr *Writer, ch *sql.Change) *changer {
+func newChanger(wr *Writer, ch *dml.Change) *changer {
 	return &changer{wr: wr, ch: ch, scratch: make([]byte, 0, 128), returned: returnedRows{ch: ch}, partitions: wr.catalog.Snapshot().PartitionsOf(ch.Table.Stream)}
 }
 
@@ -83,7 +84,7 @@ func (c *changer) takeTurn(ctx context.Context) (done func(), err error) {
 
 // insertRows inserts the rows of COPY into a table. number lists the identity columns that need values.
 func (wr *Writer) insertRows(ctx context.Context, table string, rows *record.Delta, number []int) error {
-	plan := func(c sql.Catalog) (*sql.Change, error) {
+	plan := func(c sql.Catalog) (*dml.Change, error) {
 		o, ok := c.Lookup(table)
 		if !ok || o.Kind != syntax.ObjectTable {
 			return nil, fault.SQL(fault.NotFound, "42P01", "unknown table %q", table)
@@ -91,11 +92,11 @@ func (wr *Writer) insertRows(ctx context.Context, table string, rows *record.Del
 		if err := wr.auth.Check(access.Insert, access.Object{Class: access.Relation, Name: table, Kind: string(o.Kind)}); err != nil {
 			return nil, err
 		}
-		p, err := sql.PlanDefaults(o, wr.names.Locale)
+		p, err := dml.PlanDefaults(o, wr.names.Locale)
 		if err == nil && len(o.Columns) != len(rows.Cols) {
 			err = fault.New(fault.Conflict, "the columns of table %q changed during COPY; retry", table)
 		}
-		ch := &sql.Change{Table: o, Plan: p, Kind: sql.ChangeInsert, Random: sql.Random(o), Numbered: number}
+		ch := &dml.Change{Table: o, Plan: p, Kind: dml.ChangeInsert, Random: dml.RandomColumns(o), Numbered: number}
 		return ch, err
 	}
 	memory := wr.engine.memory.Begin(ctx)
@@ -107,12 +108,12 @@ func (wr *Writer) insertRows(ctx context.Context, table string, rows *record.Del
 // changer executes one statement.
 type changer struct {
 	wr         *Writer
-	plan       func(sql.Catalog) (*sql.Change, error)
-	ch         *sql.Change
+	plan       func(sql.Catalog) (*dml.Change, error)
+	ch         *dml.Change
 	given      *record.Delta // rows to insert instead of the plan's; may be nil
 	returned   returnedRows
 	enc        *formats.Encoder
-	generated  *sql.Generated // the table's generated columns; may be nil
+	generated  *dml.Generated // the table's generated columns; may be nil
 	checks     []*rowCheck
 	key        []int // the primary key's columns in the order of the record's key
 	partitions int   // only groups the statement's writes; CommitSet places them
@@ -157,7 +158,7 @@ func (c *changer) prepare() (err error) {
 	if c.checks, err = rowChecks(c.ch.Table); err != nil {
 		return err
 	}
-	if c.generated, err = sql.PlanGenerated(c.ch.Table); err != nil {
+	if c.generated, err = dml.PlanGenerated(c.ch.Table); err != nil {
 		return err
 	}
 	c.enc, err = c.wr.encoder.of(c.ch.Table)
@@ -185,7 +186,7 @@ func (c *changer) tag() string {
 	switch {
 	case c.ch.Truncate:
 		return "TRUNCATE TABLE"
-	case c.ch.Kind == sql.ChangeInsert:
+	case c.ch.Kind == dml.ChangeInsert:
 		return fmt.Sprintf("INSERT 0 %d", c.changed)
 	}
 	return fmt.Sprintf("%s %d", c.ch.Kind, c.changed)
@@ -319,7 +320,7 @@ func (c *changer) confirms(writes map[ids.PartitionID]*write, err error) bool {
 		rows += w.rows
 	}
 	in := reading.InputsOf(c.ch.Plan)
-	if c.ch.Kind == sql.ChangeInsert {
+	if c.ch.Kind == dml.ChangeInsert {
 		return len(in) == 0 && rows == c.want
 	}
 	return len(in) == 1 && rows == 1 && c.fixesKey()
@@ -391,7 +392,7 @@ func (c *changer) evaluate(ctx context.Context, l *reading.Layout) (map[ids.Part
 	if err != nil {
 		return nil, err
 	}
-	if c.ch.Kind == sql.ChangeInsert {
+	if c.ch.Kind == dml.ChangeInsert {
 		c.want = int64(rows.N)
 		return c.inserts(ctx, l, rows)
 	}
@@ -424,7 +425,7 @@ func (c *changer) changes(ctx context.Context, l *reading.Layout, rows *record.D
 			appendOrdered(w.returned, int64(i), &returning, i)
 		}
 		was := &record.Delta{N: rows.N, Cols: rows.Cols[:n]}
-		if c.ch.Kind == sql.ChangeDelete {
+		if c.ch.Kind == dml.ChangeDelete {
 			c.own.note(was, i, nil, 0)
 			c.put(w, key, nil, was, i, nil, 0)
 			continue

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/views"
 )
 
@@ -42,7 +42,7 @@ var (
 // allowsBulk reports whether the statement can be evaluated in independent batches. A join could return a row in several of them.
 func (c *changer) allowsBulk() bool {
 	tc := c.wr.tc
-	if c.notBulk || c.ch.Kind == sql.ChangeInsert || c.ch.Returned != nil || tc.InBlock() || tc.DefaultIsolation == Serializable {
+	if c.notBulk || c.ch.Kind == dml.ChangeInsert || c.ch.Returned != nil || tc.InBlock() || tc.DefaultIsolation == Serializable {
 		return false
 	}
 	for _, stage := range c.ch.Plan.Stages {
@@ -121,7 +121,7 @@ func (c *changer) tryBulk(ctx context.Context) error {
 // bulkLocks returns the logs to lock. A DELETE also locks the referencing tables, so that no reference is added after it has looked for them.
 func (c *changer) bulkLocks() []ids.StreamID {
 	logs := []ids.StreamID{ids.StreamID(c.ch.Table.Stream.Id)}
-	if c.rules != nil && c.ch.Kind == sql.ChangeDelete {
+	if c.rules != nil && c.ch.Kind == dml.ChangeDelete {
 		for _, p := range c.rules.parents {
 			logs = append(logs, ids.StreamID(p.child))
 		}
@@ -196,7 +196,7 @@ func (w *bulkWriter) flush(ctx context.Context) error {
 
 // checkKeys rejects a change of the primary key, which could collide with a row of another batch.
 func (w *bulkWriter) checkKeys() error {
-	if w.c.ch.Kind != sql.ChangeUpdate {
+	if w.c.ch.Kind != dml.ChangeUpdate {
 		return nil
 	}
 	n := len(w.c.ch.Table.Columns)
@@ -215,7 +215,7 @@ func (w *bulkWriter) checkConstraints(ctx context.Context) error {
 	if c.rules == nil {
 		return nil
 	}
-	if c.ch.Kind == sql.ChangeUpdate {
+	if c.ch.Kind == dml.ChangeUpdate {
 		if slices.ContainsFunc(c.own.rows, func(r *changedRow) bool { return !slices.Equal(r.had, r.has) }) {
 			return errNotBulk
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/plancache"
 )
 
 // Limits bound statements and transactions.
@@ -67,7 +67,7 @@ type Auditor interface {
 type Config struct {
 	Limits     Limits
 	Catalog    *catalogcache.Applied
-	Statements *sql.Kept // caches plans
+	Statements *plancache.Cache // caches plans
 	Gateway    reading.Gateway
 	Memory     *reading.Memory
 	Written    *Written
@@ -82,7 +82,7 @@ type Config struct {
 type Engine struct {
 	limits     Limits
 	catalog    *catalogcache.Applied
-	statements *sql.Kept
+	statements *plancache.Cache
 	gateway    reading.Gateway
 	memory     *reading.Memory
 	written    *Written

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 )
 
 // FindKey looks up primary keys in a table, and returns the tick of the read and one key that exists, or nil.
@@ -26,7 +26,7 @@ func (wr *Writer) findKeyOnce(ctx context.Context, log *millracev1.Stream, keys 
 	if err != nil {
 		return 0, nil, err
 	}
-	c := newChanger(wr, &sql.Change{Table: table})
+	c := newChanger(wr, &dml.Change{Table: table})
 	rows := &record.Delta{N: keys.N, Cols: make([]record.Column, len(table.Columns))}
 	for k, name := range table.Stream.PrimaryKey {
 		c.key = append(c.key, table.Columns.Index(name))

@@ -3,11 +3,11 @@ package txn
 import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 )
 
 // generate computes the generated columns of rows that are to be inserted.
-func generate(g *sql.Generated, relation string, rows *record.Delta) (*record.Delta, error) {
+func generate(g *dml.Generated, relation string, rows *record.Delta) (*record.Delta, error) {
 	if g == nil || rows.N == 0 {
 		return rows, nil
 	}

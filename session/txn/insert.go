@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -22,7 +23,7 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	if err := wr.tc.Writable("INSERT"); err != nil {
 		return "", err
 	}
-	ch, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*sql.Change, error) { return sql.PlanInsert(st, c) })
+	ch, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*dml.Change, error) { return dml.PlanInsert(st, c) })
 	if err != nil {
 		return "", err
 	}
@@ -40,7 +41,7 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	if err != nil {
 		return "", err
 	}
-	generated, err := sql.PlanGenerated(ch.Table) // not stored, but checked and returned
+	generated, err := dml.PlanGenerated(ch.Table) // not stored, but checked and returned
 	if err != nil {
 		return "", err
 	}
@@ -84,7 +85,7 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 }
 
 // withReturning returns a plan with the statement's inputs and the expressions of its RETURNING.
-func withReturning(ch *sql.Change) *plan.Plan {
+func withReturning(ch *dml.Change) *plan.Plan {
 	if ch.Returning == nil {
 		return ch.Plan
 	}

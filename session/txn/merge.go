@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -22,8 +23,8 @@ func (wr *Writer) Merge(ctx context.Context, st *syntax.Merge, out result.Output
 		total, returned = 0, nil
 		changed := map[string]*changedRow{} // by the earlier branches
 		for _, branch := range st.Branches {
-			plan := func(c sql.Catalog) (*sql.Change, error) {
-				ch, err := sql.PlanChange(branch, c)
+			plan := func(c sql.Catalog) (*dml.Change, error) {
+				ch, err := dml.PlanChange(branch, c)
 				if err == nil {
 					ch.Once = true
 				}
@@ -40,7 +41,7 @@ func (wr *Writer) Merge(ctx context.Context, st *syntax.Merge, out result.Output
 			}
 			returned = append(returned, held)
 			for _, r := range c.own.rows {
-				if changed[r.key] != nil && c.ch.Kind != sql.ChangeInsert {
+				if changed[r.key] != nil && c.ch.Kind != dml.ChangeInsert {
 					return errTwice
 				}
 				changed[r.key] = r

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/plancache"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -22,7 +23,7 @@ func (rd *Reader) queryPoint(ctx context.Context, st *syntax.Select, out result.
 		return "", nil
 	}
 	// This checks the catalog and the privileges, so it must precede the cache on every execution. Planning reports a denial.
-	t, _ := resolve.Plan(ctx, rd.names, func(c sql.Catalog) (*sql.Template, error) { return rd.engine.statements.TemplateOf(st, c), nil })
+	t, _ := resolve.Plan(ctx, rd.names, func(c sql.Catalog) (*plancache.Template, error) { return rd.engine.statements.TemplateOf(st, c), nil })
 	if t == nil {
 		return "", nil
 	}
@@ -30,7 +31,7 @@ func (rd *Reader) queryPoint(ctx context.Context, st *syntax.Select, out result.
 	read, known := rd.points[t]
 	if !known {
 		if rd.points == nil || len(rd.points) == maxPointReads {
-			rd.points = map[*sql.Template]*reading.PointRead{}
+			rd.points = map[*plancache.Template]*reading.PointRead{}
 		}
 		read = reading.NewPointRead(rd.catalog.Snapshot(), p)
 		rd.points[t] = read

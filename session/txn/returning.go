@@ -9,12 +9,13 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
+	"github.com/millrace/millrace/sql/dml"
 )
 
 // returnedRows holds the rows of RETURNING until the statement has committed.
 type returnedRows struct {
-	ch     *sql.Change
+	ch     *dml.Change
 	tick   ids.Tick
 	memory *reading.Holding
 	rows   []returnedRow
@@ -92,7 +93,7 @@ func (r *returnedRows) send(out result.Output) error {
 }
 
 // compute evaluates r over rows. The result is nil if it is empty.
-func compute(r *sql.RowExprs, rows *record.Delta, tick ids.Tick) (*record.Delta, error) {
+func compute(r *bind.RowExprs, rows *record.Delta, tick ids.Tick) (*record.Delta, error) {
 	frag, err := dataflow.New(r.Ops(), operator.Env{Mode: dataflow.AdHoc, NowTick: tick})
 	if err != nil {
 		return nil, err

@@ -10,6 +10,8 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -29,9 +31,9 @@ func (wr *Writer) LockingQuery(ctx context.Context, st *syntax.Select, out resul
 // lockRows implements LockingQuery. With now, a lookup by primary key may use an already closed tick, and can fail with reading.NotAsNow before any
 // output.
 func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Output, now bool) (string, error) {
-	var tables []sql.LockedTable
+	var tables []compile.LockedTable
 	p, l, err := wr.reader.PlanRead(ctx, now, func(c sql.Catalog) (p *plan.Plan, err error) {
-		p, tables, err = sql.PlanLocked(st, c)
+		p, tables, err = compile.PlanLocked(st, c)
 		return p, err
 	})
 	if err != nil {
@@ -109,8 +111,8 @@ type rowLocks struct {
 	size   int
 }
 
-func (wr *Writer) newRowLocks(t sql.LockedTable, shared bool) (*rowLocks, error) {
-	r := &rowLocks{changer: newChanger(wr, &sql.Change{Table: t.Table, Kind: sql.ChangeUpdate}), at: t.At, shared: shared, seen: map[string]bool{}}
+func (wr *Writer) newRowLocks(t compile.LockedTable, shared bool) (*rowLocks, error) {
+	r := &rowLocks{changer: newChanger(wr, &dml.Change{Table: t.Table, Kind: dml.ChangeUpdate}), at: t.At, shared: shared, seen: map[string]bool{}}
 	r.own = &ownWrites{of: wr.tc.tx.changes.of(t.Table.ID), rules: rulesOf(wr.catalog.Snapshot(), t.Table)}
 	return r, r.prepare()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 )
 
 // lastNumbers holds the values for currval() and lastval(), by sequence ID or table log. It has a mutex because cursors call nextval()
@@ -145,7 +146,7 @@ func (wr *Writer) restartNumbers(ctx context.Context, table string) error {
 	if o == nil {
 		return nil
 	}
-	for _, at := range sql.NumberedColumns(o) {
+	for _, at := range dml.NumberedColumns(o) {
 		if err := wr.RestartColumn(ctx, o, o.Columns[at].Name, nil); err != nil {
 			return err
 		}

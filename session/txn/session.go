@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/plancache"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -63,7 +63,7 @@ type Reader struct {
 	FromZone     bool            // the setting read_from is 'zone'
 	calling      context.Context // of the running query over pg_catalog, whose functions may wait; nil if there is none
 
-	points map[*sql.Template]*reading.PointRead // nil for a template of another kind of query
+	points map[*plancache.Template]*reading.PointRead // nil for a template of another kind of query
 
 	engine  *Engine
 	catalog *catalogcache.Applied

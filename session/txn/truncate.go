@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -30,7 +31,7 @@ func (wr *Writer) Truncate(ctx context.Context, st *syntax.Truncate, out result.
 			streams = append(streams, stream)
 			continue
 		}
-		ch, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*sql.Change, error) { return sql.PlanChange(t, c) })
+		ch, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*dml.Change, error) { return dml.PlanChange(t, c) })
 		if err != nil {
 			return "", err
 		}
@@ -127,7 +128,7 @@ func (wr *Writer) namesStream(st *syntax.Truncate) bool {
 
 // streamToTruncate checks one name of a TRUNCATE. It returns nil if that is not a stream.
 func (wr *Writer) streamToTruncate(ctx context.Context, t *syntax.Truncate) (*sql.Object, error) {
-	o, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*sql.Object, error) { return sql.TruncatedStream(t, c) })
+	o, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*sql.Object, error) { return dml.TruncatedStream(t, c) })
 	if err != nil || o == nil {
 		return nil, err
 	}

@@ -143,3 +143,18 @@ func ReplaceWord(text, word, with string) string {
 	}
 	return out.String() + text[at:]
 }
+
+// StoredView parses the stored definition of a view or alert. The text must be such a statement.
+func StoredView(text string) (*syntax.CreateView, error) {
+	all, err := Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	switch v := all[0].(type) {
+	case *syntax.CreatePlainView:
+		return &v.CreateView, nil
+	case *syntax.CreateAlert:
+		return &v.CreateView, nil
+	}
+	return all[0].(*syntax.CreateView), nil
+}

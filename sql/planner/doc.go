@@ -4,5 +4,5 @@
 // move, so that those that an operator has to see together meet in one partition. It asks no catalog: a scan has what there is to know of its table.
 //
 // Errors are fault.Errors with the SQLSTATEs 54001 (too many stages or operators), 0A000 (now() where a view can't have it) and, of an alert, those of
-// sql.PlanAlert.
+// compile.PlanAlert.
 package planner

@@ -16,7 +16,7 @@ type Statement interface {
 type Base struct {
 	Src      *Source
 	From, To int            // bytes of src.text
-	Params   []record.Value // values of $1, $2, ...; see Bind
+	Params   []record.Value // values of $1, $2, ...; see compile.WithValues
 	Bound    *Bound         // where these came from; nil: they have none
 }
 
@@ -494,4 +494,29 @@ type Locking struct {
 	At
 	Of     []string // empty: all tables of FROM
 	Shared bool     // FOR SHARE or FOR KEY SHARE: others may lock the same rows so
+}
+
+// SourceOf returns the source of a query, a DML statement, SUBSCRIBE or EXPLAIN, and an empty source for other statements.
+func SourceOf(s Statement) *Source {
+	switch s := s.(type) {
+	case *Select:
+		return s.Src
+	case *Insert:
+		return s.Src
+	case *Update:
+		return s.Src
+	case *Delete:
+		return s.Src
+	case *Truncate:
+		return s.Src
+	case *Subscribe:
+		return s.Src
+	case *Merge:
+		return s.Src
+	case *WithChanges:
+		return s.Src
+	case *ExplainStatement:
+		return s.Src
+	}
+	return &Source{}
 }

@@ -44,8 +44,6 @@ func Populates(name string) string {
 	return ""
 }
 
-// What statements over PostgreSQL's catalog have that others don't.
-
 // SessionValues are the functions that are written without parentheses, and who or where the session is.
 var SessionValues = []string{"current_user", "current_role", "user", "session_user", "current_catalog", "current_schema"}
 

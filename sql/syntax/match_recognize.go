@@ -6,10 +6,6 @@ import (
 	"github.com/millrace/millrace/plan"
 )
 
-// PostgreSQL's grammar lacks MATCH_RECOGNIZE. The clause is replaced with a cross join of the same length, so that the
-// grammar finds the relation before it and the alias after it. The converter recognizes that join by its position, and
-// parses the clause's tokens then.
-
 // MatchRecognize is the clause MATCH_RECOGNIZE (...) after a relation.
 type MatchRecognize struct {
 	Keys      []Expr

@@ -117,7 +117,7 @@ type ColumnDef struct {
 	GeneratedAt int
 
 	Of   *TypeName // the name of a type that somebody has made; nil: it is one of ours
-	User *UserType // that type, once it is found; see sql.UseTypes
+	User *UserType // that type, once it is found; see bind.ResolveTypes
 
 	Identity millracev1.Identity
 	Start    int64            // of identity; 0: 1

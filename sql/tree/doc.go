@@ -1,4 +1,4 @@
-// Package tree is the checked query: a tree of relations (Rel) whose expressions (Node) are over numbered columns. Package sql makes it of a syntax tree,
+// Package tree is the checked query: a tree of relations (Rel) whose expressions (Node) are over numbered columns. Package bind makes it of a syntax tree,
 // package planner makes a plan of it.
 //
 // Names are resolved and types are known: a column keeps its number wherever it goes, so that an expression means the same at any height. Subqueries and

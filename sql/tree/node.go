@@ -309,3 +309,13 @@ func CanFail(n *Node) bool {
 	})
 	return found
 }
+
+// Contains reports whether the predicate holds for any node of an expression.
+func Contains(n *Node, predicate func(*Node) bool) bool {
+	found := false
+	n.Walk(func(n *Node) bool {
+		found = found || predicate(n)
+		return !found
+	})
+	return found
+}

@@ -23,6 +23,8 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/views"
@@ -123,9 +125,9 @@ func (m *memory) create(o *Object) error {
 	var def *millracev1.Stream
 	switch st := statements[0].(type) {
 	case *syntax.CreateStream:
-		def, err = sql.StreamOf(st)
+		def, err = define.StreamOf(st)
 	case *syntax.CreateTable:
-		def, err = sql.TableOf(st)
+		def, err = define.TableOf(st)
 	default:
 		err = fmt.Errorf("neither a stream nor a table")
 	}
@@ -174,7 +176,7 @@ func (m *memory) createView(v *View, step int) (*shape, error) {
 	if !ok {
 		return nil, fmt.Errorf("not a view")
 	}
-	p, depends, err := sql.PlanView(create, folding{m.names, m.cover})
+	p, depends, err := compile.PlanView(create, folding{m.names, m.cover})
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -254,9 +255,9 @@ func planOf(t *testing.T, text string) *plan.Plan {
 	var p *plan.Plan
 	switch st := statements[0].(type) {
 	case *syntax.CreateView:
-		p, _, err = sql.PlanView(st, folding{nowCatalog(), newCoverage()})
+		p, _, err = compile.PlanView(st, folding{nowCatalog(), newCoverage()})
 	case *syntax.Select:
-		p, err = sql.PlanSelect(st, nowCatalog())
+		p, err = compile.PlanSelect(st, nowCatalog())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/plan"
-	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/typing"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -74,12 +74,12 @@ func readReference(t *testing.T) (lines []string, entries []entry) {
 // knownFunctions returns the names in the function tables of the planner and the binder.
 // It lacks the functions that the binder handles only in a switch statement, such as pg_typeof.
 func knownFunctions(t *testing.T) []string {
-	names := slices.DeleteFunc(plan.FunctionNames(), func(name string) bool { return !sql.Callable(name) })
-	for name := range sql.Aggregates() {
+	names := slices.DeleteFunc(plan.FunctionNames(), func(name string) bool { return !typing.Callable(name) })
+	for name := range typing.Aggregates() {
 		names = append(names, name)
 	}
 	return slices.Concat(names, syntax.TableFunctions,
-		mapKeys(t, "sql/over.go", "windowOnly"), mapKeys(t, "sql/resolve.go", "functionAliases"), mapKeys(t, "sql/resolve.go", "functionsOfOperators"))
+		mapKeys(t, "sql/bind/over.go", "windowOnly"), mapKeys(t, "sql/typing/names.go", "functionAliases"), mapKeys(t, "sql/bind/operator.go", "functionsOfOperators"))
 }
 
 // mapKeys reads the keys of an unexported map from its declaration.

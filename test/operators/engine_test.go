@@ -18,6 +18,8 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/test/systems"
@@ -42,7 +44,7 @@ func must[T any](v T, err error) T {
 func newCatalog(ddl string) catalog {
 	c := catalog{}
 	for i, st := range must(parser.Parse(ddl)) {
-		def := must(sql.StreamOf(st.(*syntax.CreateStream)))
+		def := must(define.StreamOf(st.(*syntax.CreateStream)))
 		o := &sql.Object{Kind: syntax.ObjectStream, ID: uint64(i + 1), Name: def.Name, Stream: def}
 		for _, col := range def.Columns {
 			t, _ := record.ParseType(col.Type)
@@ -209,7 +211,7 @@ func (c catalog) tryView(query string) (*engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, _, err := sql.PlanView(statements[0].(*syntax.CreateView), c)
+	p, _, err := compile.PlanView(statements[0].(*syntax.CreateView), c)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +232,7 @@ func (c catalog) tryQuery(query string, in input) (bag, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := sql.PlanSelect(statements[0].(*syntax.Select), c)
+	p, err := compile.PlanSelect(statements[0].(*syntax.Select), c)
 	if err != nil {
 		return nil, err
 	}

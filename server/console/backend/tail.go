@@ -29,6 +29,7 @@ import (
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -109,7 +110,7 @@ func tailPlan(def *millracev1.Stream, where string) (*plan.Plan, error) {
 	if !ok || len(all) > 1 {
 		return nil, fault.SQL(fault.Invalid, "42601", "a filter is one condition, such as: ms > 10 AND page LIKE '/help%%'")
 	}
-	p, err := sql.PlanSelect(query, onlyStream{&sql.Object{Kind: syntax.ObjectStream, ID: def.Id, Name: "records", Columns: catalogcache.SchemaOf(def.Columns), Stream: def}})
+	p, err := compile.PlanSelect(query, onlyStream{&sql.Object{Kind: syntax.ObjectStream, ID: def.Id, Name: "records", Columns: catalogcache.SchemaOf(def.Columns), Stream: def}})
 	if err != nil {
 		return nil, placeless(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -92,7 +93,7 @@ func (b *Backend) Reads(st *syntax.Select) (views []string, streams bool, err er
 	if c == nil {
 		return nil, false, catalogcache.NotReady()
 	}
-	p, err := sql.PlanSelect(st, b.SQL.Names(c))
+	p, err := compile.PlanSelect(st, b.SQL.Names(c))
 	if err != nil {
 		return nil, false, err
 	}

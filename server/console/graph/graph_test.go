@@ -15,6 +15,8 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -48,10 +50,10 @@ func planned(t testing.TB, text string) (string, *plan.Plan) {
 		switch s := s.(type) {
 		case *syntax.CreateStream:
 			o.Kind, o.Name = syntax.ObjectStream, s.Name
-			o.Stream, err = sql.StreamOf(s)
+			o.Stream, err = define.StreamOf(s)
 		case *syntax.CreateView:
 			o.Kind, o.Name = syntax.ObjectView, s.Name
-			if o.Plan, _, err = sql.PlanView(s, c); err == nil {
+			if o.Plan, _, err = compile.PlanView(s, c); err == nil {
 				o.Columns, o.Key = o.Plan.Output, o.Plan.Key
 			}
 		default:

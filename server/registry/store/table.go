@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/server/registry"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 )
 
@@ -44,7 +44,7 @@ func (t *Table) Load(ctx context.Context, after int64, fresh bool, entry func(in
 		}
 	}
 	var bad error
-	_, err = reader.Do(session.AsCluster(ctx), sql.Bind(parsed[0], []record.Value{systable.BigInt(after)}), result.Rows(func(d *record.Delta) {
+	_, err = reader.Do(session.AsCluster(ctx), compile.WithValues(parsed[0], []record.Value{systable.BigInt(after)}), result.Rows(func(d *record.Delta) {
 		for i := 0; i < d.N && bad == nil; i++ {
 			bad = entry(d.Cols[0].Ints[i], record.AppendText(nil, &d.Cols[1], i))
 		}

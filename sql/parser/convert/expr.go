@@ -599,26 +599,6 @@ func (c *converter) subLink(s *pgquery.SubLink) (syntax.Expr, error) {
 	return out, err
 }
 
-// A comparison of two rows that are written as such, (a, b) or ROW(a, b), is rewritten into those of their columns, which has the same
-// result for all NULLs (the manual's section 9.24.5). Other values of rows are compared as records are (section 9.24.6).
-
-// rowSides tells whether an operator compares such rows, or one of them with a subquery's.
-func rowSides(a *pgquery.A_Expr) bool {
-	written := func(n *pgquery.Node) bool { return n.GetRowExpr() != nil }
-	switch {
-	case !written(a.Lexpr):
-		return false
-	case a.Kind == pgquery.A_Expr_Kind_AEXPR_OP:
-		_, ok := syntax.Quantifiers[LastName(a.Name)]
-		return ok && (written(a.Rexpr) || a.Rexpr.GetSubLink().GetSubLinkType() == pgquery.SubLinkType_EXPR_SUBLINK)
-	case a.Kind == pgquery.A_Expr_Kind_AEXPR_DISTINCT, a.Kind == pgquery.A_Expr_Kind_AEXPR_NOT_DISTINCT:
-		return written(a.Rexpr)
-	case a.Kind == pgquery.A_Expr_Kind_AEXPR_IN:
-		return !slices.ContainsFunc(a.Rexpr.GetList().GetItems(), func(n *pgquery.Node) bool { return !written(n) })
-	}
-	return false
-}
-
 // namesIn takes '{int,int8}'::regtype[] apart, whose elements are names; nil: it is something else.
 func namesIn(n syntax.TypeName, arg syntax.Expr) syntax.Expr {
 	text, ok := arg.(*syntax.Constant)
@@ -637,13 +617,4 @@ func namesIn(n syntax.TypeName, arg syntax.Expr) syntax.Expr {
 		out.Elems = append(out.Elems, &syntax.CastTo{At: text.At, Arg: name, Name: n.Name, Type: of.Type, Catalog: of.Kind})
 	}
 	return out
-}
-
-// Flink's older SQL has windows in GROUP BY: SELECT TUMBLE_START(t, INTERVAL '1' HOUR), count(*) FROM x GROUP BY TUMBLE(t, INTERVAL '1' HOUR). That
-// is GROUP BY window_start, window_end FROM TUMBLE(x, t, INTERVAL '1 hour').
-
-// windowBoundOf maps Flink's TUMBLE_START etc. to window_start and window_end.
-var windowBoundOf = map[string]string{
-	"tumble_start": "window_start", "hop_start": "window_start", "session_start": "window_start",
-	"tumble_end": "window_end", "hop_end": "window_end", "session_end": "window_end",
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
+// Flink's older SQL has windows in GROUP BY: SELECT TUMBLE_START(t, INTERVAL '1' HOUR), count(*) FROM x GROUP BY TUMBLE(t, INTERVAL '1' HOUR). That
+// is GROUP BY window_start, window_end FROM TUMBLE(x, t, INTERVAL '1 hour').
+
 // groupWindow moves a window from GROUP BY to FROM.
 func (c *converter) groupWindow(s *syntax.Select) error {
 	for i, g := range s.GroupBy {
@@ -50,4 +53,10 @@ func (c *converter) windowArguments(name string, args []*pgquery.Node) ([]*pgque
 		return nil, c.src.Fail(c.at(args[0].GetNamedArgExpr().Location), syntax.StateSyntax, syntax.WindowUsage[name], "invalid arguments for %s", strings.ToUpper(name))
 	}
 	return out, nil
+}
+
+// windowBoundOf maps Flink's TUMBLE_START etc. to window_start and window_end.
+var windowBoundOf = map[string]string{
+	"tumble_start": "window_start", "hop_start": "window_start", "session_start": "window_start",
+	"tumble_end": "window_end", "hop_end": "window_end", "session_end": "window_end",
 }

@@ -13,6 +13,10 @@ import (
 	"github.com/millrace/millrace/sql/token"
 )
 
+// PostgreSQL's grammar lacks MATCH_RECOGNIZE. The clause is replaced with a cross join of the same length, so that the
+// grammar finds the relation before it and the alias after it. The converter recognizes that join by its position, and
+// parses the clause's tokens then.
+
 const (
 	matchJoin  = "CROSS JOIN "
 	matchUsage = "write relation MATCH_RECOGNIZE (PARTITION BY key ORDER BY time MEASURES value AS name PATTERN (a b+) DEFINE b AS condition)"

@@ -1,10 +1,15 @@
 package convert
 
 import (
+	"slices"
+
 	pgquery "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/millrace/millrace/sql/syntax"
 )
+
+// A comparison of two rows that are written as such, (a, b) or ROW(a, b), is rewritten into those of their columns, which has the same
+// result for all NULLs (the manual's section 9.24.5). Other values of rows are compared as records are (section 9.24.6).
 
 // rowOperator converts a comparison of rows, and IN over a list of them.
 func (c *converter) rowOperator(a *pgquery.A_Expr, pos syntax.At, op string) (syntax.Expr, error) {
@@ -113,4 +118,21 @@ func (c *converter) compareRows(pos syntax.At, op string, left, right []syntax.E
 		return out, nil
 	}
 	return nil, c.src.Unsupported(pos.Pos(), "compare rows with =, <>, <, <=, >, >=, IN or IS DISTINCT FROM", "operator %s over row values is not supported", op)
+}
+
+// rowSides tells whether an operator compares such rows, or one of them with a subquery's.
+func rowSides(a *pgquery.A_Expr) bool {
+	written := func(n *pgquery.Node) bool { return n.GetRowExpr() != nil }
+	switch {
+	case !written(a.Lexpr):
+		return false
+	case a.Kind == pgquery.A_Expr_Kind_AEXPR_OP:
+		_, ok := syntax.Quantifiers[LastName(a.Name)]
+		return ok && (written(a.Rexpr) || a.Rexpr.GetSubLink().GetSubLinkType() == pgquery.SubLinkType_EXPR_SUBLINK)
+	case a.Kind == pgquery.A_Expr_Kind_AEXPR_DISTINCT, a.Kind == pgquery.A_Expr_Kind_AEXPR_NOT_DISTINCT:
+		return written(a.Rexpr)
+	case a.Kind == pgquery.A_Expr_Kind_AEXPR_IN:
+		return !slices.ContainsFunc(a.Rexpr.GetList().GetItems(), func(n *pgquery.Node) bool { return !written(n) })
+	}
+	return false
 }

@@ -1,0 +1,72 @@
+package compile
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
+	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/typing"
+)
+
+// LockedTable is a table whose rows FOR UPDATE locks. Its columns begin at column At of the plan's output, and are NULL if an outer join found no row.
+type LockedTable struct {
+	Table *sql.Object
+	At    int
+}
+
+// PlanLocked is PlanSelect for a query that locks rows. Its own result is the columns before those of the first table.
+func PlanLocked(s *syntax.Select, c sql.Catalog) (*plan.Plan, []LockedTable, error) {
+	if s.Set != nil || s.Values != nil || s.Distinct || len(s.On) > 0 || len(s.GroupBy) > 0 || s.Having != nil {
+		return nil, nil, s.Src.Unsupported(s.Lock.Pos(), "", "FOR UPDATE with UNION, INTERSECT, EXCEPT, VALUES, DISTINCT, GROUP BY or HAVING is not supported")
+	}
+	objects, names, missing := map[string]*sql.Object{}, []string(nil), slices.Clone(s.Lock.Of)
+	var walk func(f *syntax.FromItem)
+	walk = func(f *syntax.FromItem) {
+		if f.Kind == syntax.FromJoin {
+			walk(f.Left)
+			walk(f.Right)
+			return
+		}
+		name := f.Alias
+		if name == "" {
+			name = f.Name
+		}
+		missing = slices.DeleteFunc(missing, func(of string) bool { return of == name })
+		if f.Kind != syntax.FromRelation || f.Past != nil || f.AsOf != nil || len(s.Lock.Of) > 0 && !slices.Contains(s.Lock.Of, name) ||
+			!f.Schema && slices.ContainsFunc(s.With, func(d *syntax.CteDef) bool { return d.Name == f.Name }) {
+			return
+		}
+		if o, ok := sql.FindRelation(s.Src, c, f.NameAt, f.Name); ok && o.Kind == syntax.ObjectTable && o.Connector == nil {
+			objects[name], names = o, append(names, name)
+		}
+	}
+	for _, f := range s.From {
+		walk(f)
+	}
+	if len(missing) > 0 {
+		return nil, nil, s.Src.Fail(s.Lock.Pos(), syntax.StateNoRelation, "", "relation %q in FOR UPDATE clause not found in FROM clause", missing[0])
+	}
+	for _, name := range names { // at COMMIT its rows are written again
+		if err := sql.Allow(c, objects[name], access.Update, nil); err != nil {
+			return nil, nil, err
+		}
+	}
+	a := bind.NewAnalyzer(s.Src, c, typing.ParametersOf(s.Base))
+	a.Shows = true
+	a.LockRows(s, names)
+	p, err := planAdHoc(a, s)
+	if err != nil {
+		return nil, nil, err
+	}
+	// The tables' columns stand last, in the order of names: counted from the end, whatever the query itself gives.
+	out, at := make([]LockedTable, len(names)), len(p.Output)
+	for i := len(out) - 1; i >= 0; i-- {
+		o := objects[names[i]]
+		at -= len(o.Columns)
+		out[i] = LockedTable{Table: o, At: at}
+	}
+	return p, out, nil
+}

@@ -1,0 +1,48 @@
+package compile
+
+import (
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/bind"
+	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/planner"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// Fingerprint returns the encoded plan of a view's stored text in a catalog. If a change to a column leaves it the same, the view does not read that
+// column.
+func Fingerprint(view *sql.Object, c sql.Catalog) ([]byte, error) {
+	p, _, err := Replan(view, c)
+	if err != nil {
+		return nil, err
+	}
+	return plan.Marshal(p)
+}
+
+// Replan plans the stored text of a view or alert again, and returns the IDs of the objects that it uses. Names keep the meaning that they had
+// when the view was created.
+func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, err error) {
+	statements, err := parser.Parse(view.Text)
+	if err != nil {
+		return nil, nil, err
+	}
+	c = view.PinCatalog(c)
+	switch st := statements[0].(type) {
+	case *syntax.CreateView:
+		view.PinSource(st.Src)
+		return planView(st, c, view.Columns)
+	case *syntax.CreateAlert:
+		view.PinSource(st.Src)
+		return PlanAlert(st, c)
+	case *syntax.CreatePlainView:
+		a := bind.NewAnalyzer(view.PinSource(st.Src), c, nil)
+		q, err := a.Query(st.Query)
+		if err != nil {
+			return nil, nil, err
+		}
+		p, err = planner.Select(&a.Analysis, q)
+		return p, a.DependsOn(), err
+	}
+	return nil, nil, fault.New(fault.Corrupted, "the stored definition of view %q is not a CREATE VIEW statement", view.Name)
+}

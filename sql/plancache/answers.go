@@ -1,0 +1,167 @@
+package plancache
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/tree"
+)
+
+// sessionCatalog is a Catalog with all that it may be besides: that of a session. Whoever adds an interface that planning asks for adds it here, and to asking.
+type sessionCatalog interface {
+	sql.Catalog
+	sql.SystemCatalog
+	sql.SinkCatalog
+	sql.TypeCatalog
+	sql.FunctionCatalog
+	sql.Guard
+	sql.Localized
+	sql.UpgradeCatalog
+	tree.Folder // computes the same for everybody
+}
+
+// answers are what a catalog has said while something was planned.
+type answers struct {
+	objects   []nameOf[*sql.Object]
+	types     []nameOf[*syntax.UserType]
+	made      []nameOf[[]*syntax.Function]
+	allowed   []allowed
+	calls     []answeredCall
+	locale    *record.Locale
+	upgrading bool
+	others    bool // there were some that aren't kept
+}
+
+type nameOf[T any] struct {
+	name string
+	is   T
+}
+
+type allowed struct {
+	o, through *sql.Object
+	want       access.Privilege
+}
+
+// answeredCall is a function of PostgreSQL's catalog that was computed while a statement was planned.
+type answeredCall struct {
+	name   string
+	args   []record.Value
+	result record.Value
+}
+
+// hold tells whether c says the same now.
+func (a *answers) hold(c sessionCatalog) bool {
+	if now := c.Locale(); now != a.locale && (now == nil || a.locale == nil || *now != *a.locale) {
+		return false
+	}
+	if a.upgrading && !c.Upgrading() {
+		return false
+	}
+	for _, o := range a.objects {
+		if now, _ := c.Lookup(o.name); now != o.is { // objects never change, so that the same one says the same
+			return false
+		}
+	}
+	for _, t := range a.types {
+		if c.UserType(t.name) != t.is {
+			return false
+		}
+	}
+	for _, f := range a.made {
+		if !slices.Equal(c.MadeFunctions(f.name), f.is) {
+			return false
+		}
+	}
+	for _, r := range a.allowed {
+		if c.Allow(r.o, r.want, r.through) != nil {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(a.calls, func(call answeredCall) bool {
+		now, err := c.SystemFunction(call.name).Call(call.args)
+		return err != nil || !sameValue(now, call.result)
+	})
+}
+
+func sameValue(a, b record.Value) bool {
+	return a.Type == b.Type && a.Null == b.Null && a.Int == b.Int && math.Float64bits(a.Float) == math.Float64bits(b.Float) && bytes.Equal(a.Bytes, b.Bytes) && a.Interval == b.Interval
+}
+
+// asking is a catalog that notes its answers.
+type asking struct {
+	sessionCatalog
+	said *answers
+}
+
+// Lookup implements Catalog.
+func (a asking) Lookup(name string) (*sql.Object, bool) {
+	o, ok := a.sessionCatalog.Lookup(name)
+	a.said.objects = append(a.said.objects, nameOf[*sql.Object]{name, o})
+	return o, ok
+}
+
+// Names implements Catalog.
+func (a asking) Names() []string {
+	a.said.others = true
+	return a.sessionCatalog.Names()
+}
+
+// Upgrading implements UpgradeCatalog.
+func (a asking) Upgrading() bool {
+	a.said.upgrading = a.sessionCatalog.Upgrading()
+	return a.said.upgrading
+}
+
+// RefusedBy implements SinkCatalog.
+func (a asking) RefusedBy(sink string) *sql.Object {
+	a.said.others = true
+	return a.sessionCatalog.RefusedBy(sink)
+}
+
+// UserType implements TypeCatalog.
+func (a asking) UserType(name string) *syntax.UserType {
+	t := a.sessionCatalog.UserType(name)
+	a.said.types = append(a.said.types, nameOf[*syntax.UserType]{name, t})
+	return t
+}
+
+// MadeFunctions implements FunctionCatalog.
+func (a asking) MadeFunctions(name string) []*syntax.Function {
+	list := a.sessionCatalog.MadeFunctions(name)
+	a.said.made = append(a.said.made, nameOf[[]*syntax.Function]{name, list})
+	return list
+}
+
+// NamesOf implements FunctionCatalog.
+func (a asking) NamesOf(function uint64) map[string]sql.Former {
+	a.said.others = true
+	return a.sessionCatalog.NamesOf(function)
+}
+
+// Allow implements Guard.
+func (a asking) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
+	a.said.allowed = append(a.said.allowed, allowed{o, through, want})
+	return a.sessionCatalog.Allow(o, want, through)
+}
+
+// SystemFunction implements SystemCatalog.
+func (a asking) SystemFunction(name string) *sql.SystemFunction {
+	f := a.sessionCatalog.SystemFunction(name)
+	if f == nil {
+		return nil
+	}
+	noting := *f
+	noting.Call = func(args []record.Value) (record.Value, error) {
+		v, err := f.Call(args)
+		if err == nil { // else a row meets the error, and the plan doesn't depend on it
+			a.said.calls = append(a.said.calls, answeredCall{name, slices.Clone(args), v})
+		}
+		return v, err
+	}
+	return &noting
+}
