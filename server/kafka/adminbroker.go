@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/consumers"
+	"github.com/millrace/millrace/server/kafka/fetch"
 	"github.com/millrace/millrace/server/kafka/txn"
 )
 
@@ -218,7 +219,7 @@ func (s *Server) fixedSettings(all *topics) (out []setting) {
 	count(catalog.OriginalPartitions(all.state), "The number of partitions with which the cluster was created.", "offsets.topic.num.partitions", "transaction.state.log.num.partitions")
 	count(int(catalog.DefaultRetention/time.Hour.Microseconds()), "The default retention of a topic.", "log.retention.hours")
 	count(maxOffsetMetadata, "The size limit of the metadata of a committed offset.", "offset.metadata.max.bytes")
-	count(fetchAtMost, "The size limit of a Fetch response. A single batch may exceed it.", "fetch.max.bytes")
+	count(fetch.MaxResponseBytes, "The size limit of a Fetch response. A single batch may exceed it.", "fetch.max.bytes")
 	count(s.Config.MaxRequestBytes, "The size limit of a Produce request.", "socket.request.max.bytes")
 	count(s.Config.MaxConnections, "The limit of Kafka connections to one node.", "max.connections")
 	count(partitionsAtOnce, "The limit of partitions in one DescribeTopicPartitions response.", "max.request.partition.size.limit")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/server/kafka/fetch"
 )
 
 const (
@@ -63,9 +64,7 @@ type conn struct {
 	answers chan *answer
 	waiting atomic.Int32 // answers that aren't sent yet
 	served  bool         // see markServed; only the sending goroutine sets it
-	fetches fetchSessions
-
-	redirects redirects
+	fetches fetch.Conn
 
 	identity atomic.Pointer[identity]
 	widening atomic.Uint64 // the last widening of a table that the client was told about; see widenedError
@@ -121,7 +120,7 @@ func (c *conn) serve() {
 	defer time.AfterFunc(goneAfter, c.end).Stop()
 	c.complain(err, "id", c.who.id)
 	<-sent
-	c.fetches.closeAll()
+	c.fetches.Close()
 }
 
 // complain says why a connection had to be closed.
@@ -344,15 +343,15 @@ func (s *Server) defect(panicked any) error {
 
 // parted is an answer that isn't one piece of memory.
 type parted interface {
-	// appendParts returns the answer, which begins with dst, and what gives back the memory that it holds.
-	appendParts(dst []byte) (net.Buffers, func())
+	// AppendParts returns the answer, which begins with dst, and what gives back the memory that it holds.
+	AppendParts(dst []byte) (net.Buffers, func())
 }
 
 // encode returns an answer as it is sent.
 func encode(correlation int32, resp kmsg.Response) (parts net.Buffers, free func()) {
 	b := appendHead(nil, correlation, resp)
 	if p, ok := resp.(parted); ok {
-		parts, free = p.appendParts(b)
+		parts, free = p.AppendParts(b)
 	} else {
 		parts = net.Buffers{resp.AppendTo(b)}
 	}

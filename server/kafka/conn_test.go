@@ -255,35 +255,8 @@ func TestSilentClient(t *testing.T) {
 	if !strings.Contains(*k.lines.Load(), "did not read its response") {
 		t.Errorf("the log says %s", *k.lines.Load())
 	}
-	if k.srv.answers.free != k.srv.Config.AnswerBytes {
+	if k.srv.fetches.Stats().HeldBytes != 0 {
 		t.Error("its answers still hold memory")
-	}
-}
-
-// TestRoom: however much clients hold who take nothing, there is room for others, and a large batch that went out all the same counts.
-func TestRoom(t *testing.T) {
-	r := newRoom(16 << 20)
-	var held int64
-	for i := range 256 {
-		n := r.take(t.Context(), 16<<20, false)
-		if n < leastRoom || n > 1<<20 {
-			t.Fatalf("client %d gets %d bytes", i, n)
-		}
-		held += n
-	}
-	r.give(held)
-	if n := r.take(t.Context(), 100, false); n != 100 {
-		t.Errorf("%d bytes of 100", n)
-	}
-	r.give(100 - 17<<20)
-	if n := r.take(t.Context(), 1, false); n != 0 {
-		t.Errorf("%d bytes where there are none", n)
-	}
-	got := make(chan int64)
-	go func() { got <- r.take(t.Context(), 1, true) }()
-	r.give(17 << 20)
-	if n := <-got; n != 1 {
-		t.Errorf("who waits gets %d bytes", n)
 	}
 }
 

@@ -2,336 +2,62 @@ package kafka
 
 import (
 	"context"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/recordbatch"
-	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
-	"github.com/millrace/millrace/partition/replica"
-	"github.com/millrace/millrace/partition/tiering"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/server/kafka/fetch"
 )
 
-const (
-	// fetchIDs is the version of Fetch from which on topics are named by their ids.
-	fetchIDs = 13
-	// fetchAtMost bounds an answer, whatever the client takes: it is in memory until it is sent. One batch may be larger.
-	fetchAtMost = 16 << 20
-	// fetchWaitMost bounds how long a client may have its request wait.
-	fetchWaitMost = 5 * time.Minute
-	// settleCheck is how often a new leader is asked whether it knows by now where its log ends: that takes it some milliseconds.
-	settleCheck = 5 * time.Millisecond
-	// readCommitted is the isolation level of consumers that see no records of open and aborted transactions.
-	readCommitted = 1
-)
-
-// fetch answers with what the partitions have, and waits while that is less than the client wants.
-func (s *Server) fetch(ctx context.Context, c *client, req *kmsg.FetchRequest) *fetchAnswer {
-	a := &fetchAnswer{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}
-	session, code := c.fetches.open(s, req)
-	if code != 0 {
-		a.ErrorCode = code
-		return a
-	}
-	a.SessionID = session.id
-	f := &fetching{s: s, who: c, committed: req.IsolationLevel == readCommitted, ids: req.Version >= fetchIDs, left: fetchAtMost, bell: make(chan struct{}, 1)}
-	f.rack, f.near = req.Rack, req.Rack != "" && req.Rack == s.member().GetZone()
-	if req.MaxBytes > 0 {
-		f.left = min(f.left, int(req.MaxBytes))
-	}
-	f.parts = make([]fetched, len(session.parts))
-	for i, w := range session.parts {
-		f.parts[i] = fetched{wanted: w, end: -1, stable: -1, start: -1, next: w.from, leader: -1, leaderEpoch: -1, preferred: -1}
-	}
-	f.run(ctx, int(req.MinBytes), min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWaitMost))
-	f.finish()
-	f.count()
-	a.free, a.parts = func() {
-		for i := range f.parts {
-			f.parts[i].records.free()
-		}
-		s.answers.give(f.held)
-	}, session.told(f.parts)
-	known := leaders{s: s}
-	for i := range a.parts {
-		if p := a.parts[i]; p.code == kerr.NotLeaderForPartition.Code || p.code == kerr.FencedLeaderEpoch.Code {
-			p.leader, p.leaderEpoch = known.of(p.name, p.id, p.index)
-		}
-	}
-	a.brokers = known.brokers
-	return a
+func (s *Server) fetch(ctx context.Context, c *client, req *kmsg.FetchRequest) *fetch.Response {
+	return s.fetches.Fetch(ctx, &c.fetches, c, req)
 }
 
-// fetched is what an answer says of a partition.
-type fetched struct {
-	*wanted
-	code               int16
-	refused            bool  // the client may not read it
-	unsure             bool  // this node has just become the leader, and doesn't know yet where the records end
-	follower           bool  // this node is not the leader
-	lagging            bool  // this follower does not know yet that the client's position is committed
-	end, stable, start int64 // -1: not known
-	next               int64 // offset behind the records
-	records            segments
-	aborted            []partition.AbortedTransaction
-
-	leader, leaderEpoch int32 // where to ask instead; -1
-	preferred           int32 // the replica to fetch from instead; -1
+// MayRead implements fetch.Client.
+func (c *client) MayRead(name string, id topicID) bool {
+	return c.checkTopic(c.srv.topics().find(name, id), name) == nil
 }
 
-// fetching is a Fetch request under way. What it has read stays: after a wait it reads on from there.
-type fetching struct {
-	s         *Server
-	who       *client
-	policy    *access.Policy // that the partitions were checked by
-	committed bool           // nothing of open transactions
-	ids       bool           // topics are named by ids
-	rack      string         // the client's; may be empty
-	near      bool           // that is this node's zone, so its followers serve the client too
-	bell      chan struct{}  // a partition may have more records
-	parts     []fetched
-	size      int   // bytes of records
-	left      int   // that may be added
-	deposed   bool  // this node could not confirm that it still leads
-	full      bool  // there is more than fits
-	expired   bool  // the request has waited as long as it may
-	held      int64 // of what all answers may hold
+// fetchNode implements fetch.Node.
+type fetchNode struct{ s *Server }
+
+func (n fetchNode) Topic(name string, id topicID) fetch.Topic {
+	if t := n.s.topics().find(name, id); t != nil {
+		return fetchTopic{t}
+	}
+	return nil
 }
 
-// run reads until there are least bytes, a partition can't be read, or it has waited long enough.
-func (f *fetching) run(ctx context.Context, least int, wait time.Duration) {
-	if f.pass(ctx, least) {
-		return
+func (n fetchNode) OtherLeader(name string, id topicID, index int32) (leader kmsg.FetchResponseBroker, epoch int32, ok bool) {
+	found := leaders{s: n.s}
+	if _, epoch = found.of(name, id, index); len(found.brokers) == 0 {
+		return leader, epoch, false
 	}
-	if f.expired = wait <= 0; f.expired {
-		return
-	}
-	over := time.NewTimer(wait)
-	defer over.Stop()
-	for i := range f.parts {
-		p := &f.parts[i]
-		if t := f.s.topics().find(p.name, p.id); t != nil && t.has(p.index) {
-			at, stream := t.place(int(p.index))
-			defer f.s.Logs.Watch(at, stream, f.ring)()
-		}
-	}
-	for changed := f.s.Changed(); !f.pass(ctx, least); {
-		var again <-chan time.Time
-		if f.unsure() {
-			again = time.After(settleCheck)
-		} else if f.follows() {
-			again = time.After(followerCheck)
-		}
-		select {
-		case <-f.bell:
-		case <-changed: // the client may have lost its right
-			changed = f.s.Changed()
-		case <-again:
-		case <-over.C:
-			f.expired = true
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
+	b := found.brokers[0]
+	return kmsg.FetchResponseBroker{NodeID: b.id, Host: b.host, Port: b.port, Rack: b.rack}, epoch, true
 }
 
-func (f *fetching) ring() {
-	select {
-	case f.bell <- struct{}{}:
-	default:
-	}
+func (n fetchNode) Zone() string { return n.s.member().GetZone() }
+
+func (n fetchNode) ConfirmLeadership(ctx context.Context) bool { return n.s.confirmLeadership(ctx) }
+
+func (fetchNode) ReadErrorCode(err error) int16 { return readCode(err) }
+
+// fetchTopic implements fetch.Topic. It is a single pointer, so that converting it to the interface does not allocate.
+type fetchTopic struct{ t *topic }
+
+func (f fetchTopic) Has(index int32) bool { return f.t.has(index) }
+
+func (f fetchTopic) Place(index int32) (ids.PartitionID, ids.StreamID) { return f.t.place(int(index)) }
+
+func (f fetchTopic) Replicas(index int32) (*internalv1.PartitionConfig, map[ids.NodeID]*internalv1.Member) {
+	return f.t.config(int(index)), f.t.of.brokers
 }
 
-func (f *fetching) unsure() bool {
-	for i := range f.parts {
-		if f.parts[i].unsure {
-			return true
-		}
-	}
-	return false
-}
+func (f fetchTopic) HoldsOffsets() bool { return f.t.groupOffsets }
 
-// pass reads on in each partition, and tells whether that is enough for an answer.
-func (f *fetching) pass(ctx context.Context, least int) (enough bool) {
-	f.checkRights()
-	for i := range f.parts {
-		p := &f.parts[i]
-		p.unsure, p.lagging = false, false
-		if p.code = f.read(ctx, p); p.code != 0 || p.preferred >= 0 {
-			enough = true
-		}
-	}
-	return enough || f.full || f.left <= 0 || f.size >= least && (f.size > 0 || !f.unsure())
-}
-
-// checkRights finds out which partitions the client may read, once for each policy.
-func (f *fetching) checkRights() {
-	policy := f.s.Policy()
-	if policy == f.policy {
-		return
-	}
-	f.policy = policy
-	for i := range f.parts {
-		p := &f.parts[i]
-		if i > 0 && sameTopic(p, &f.parts[i-1]) {
-			p.refused = f.parts[i-1].refused
-		} else {
-			p.refused = f.who.checkTopic(f.s.topics().find(p.name, p.id), p.name) != nil
-		}
-	}
-}
-
-// read adds the records that a partition has beyond those that were read.
-func (f *fetching) read(ctx context.Context, p *fetched) int16 {
-	t := f.s.topics().find(p.name, p.id)
-	switch {
-	case p.refused:
-		p.records.free()
-		p.start, p.end, p.stable = -1, -1, -1
-		return kerr.TopicAuthorizationFailed.Code
-	case t == nil && f.ids:
-		return kerr.UnknownTopicID.Code
-	case t == nil || !t.has(p.index):
-		return kerr.UnknownTopicOrPartition.Code
-	}
-	at, stream := t.place(int(p.index))
-	log, err := f.s.Logs.End(at, stream)
-	if err == nil && log.Established && p.next > int64(log.End) {
-		if f.deposed = f.deposed || !f.s.confirmLeadership(ctx); f.deposed {
-			return kerr.NotLeaderForPartition.Code
-		}
-		log, err = f.s.Logs.End(at, stream)
-	}
-	if err != nil {
-		return readCode(err)
-	}
-	if p.follower = log.LeaderSince == 0 && f.near && !t.groupOffsets; p.follower {
-		if code := f.checkFollower(t, p, log); code != 0 {
-			return code
-		}
-	} else if code := fence(log, p.epoch); code != 0 {
-		return code
-	}
-	p.unsure = !log.Established && !p.follower
-	p.start, p.end, p.stable = int64(log.Start), int64(log.End), int64(log.Stable)
-	if t.groupOffsets && p.next >= 0 { // the journal loses its beginning only after it has repeated all that is still current
-		p.next = max(p.next, p.start)
-	}
-	to := p.end
-	if f.committed {
-		to = p.stable
-	}
-	switch {
-	case p.next < p.start && p.records.size == 0, p.next > p.end && log.Established:
-		p.start, p.end, p.stable = -1, -1, -1
-		return kerr.OffsetOutOfRange.Code
-	case f.redirect(t, p):
-		return 0
-	case p.next >= to || f.left <= 0 || p.records.size >= int(p.most) && p.records.size > 0:
-		return 0
-	}
-	return f.take(ctx, t, p, to)
-}
-
-// fence compares the epoch that a client takes for the partition's with this node's. A node that has led ever since an older one answers too:
-// epochs rise with every replica that comes or goes.
-func fence(log replica.LogEnd, epoch int32) int16 {
-	switch {
-	case log.LeaderSince == 0:
-		return kerr.NotLeaderForPartition.Code
-	case epoch < 0:
-		return 0
-	case int64(epoch) > int64(log.Epoch):
-		return kerr.UnknownLeaderEpoch.Code
-	case int64(epoch) < int64(log.LeaderSince):
-		return kerr.FencedLeaderEpoch.Code
-	}
-	return 0
-}
-
-// readCode is the code for a log that can't be read. Consumers of Java take others than these for a defect.
-func readCode(err error) int16 {
-	if code := errorCode(err); code == kerr.KafkaStorageError.Code {
-		return code
-	}
-	return kerr.NotLeaderForPartition.Code
-}
-
-// take reads a partition's records below an offset.
-func (f *fetching) take(ctx context.Context, t *topic, p *fetched, to int64) int16 {
-	// Only who has nothing yet waits for room: else two could wait for each other.
-	most := int(f.s.answers.take(ctx, int64(max(min(f.left, int(p.most)-p.records.size), 1)), f.size == 0))
-	if most == 0 {
-		f.full = true // what there is goes out, and the rest is for the next request
-		return 0
-	}
-	at, stream := t.place(int(p.index))
-	before := p.records.size
-	err := f.s.Logs.ReadReady(at, stream, ids.Offset(p.next), most, 0, f.ring, func(b *logformat.Batch) (bool, error) {
-		if int64(b.BaseOffset) >= to {
-			return false, nil
-		}
-		body, crc, kept, err := f.s.bodyOf(t, int(p.index), b)
-		if err != nil {
-			return false, err
-		}
-		read := p.records.size - before
-		// The first batch goes out however large it is: else its consumer would never come past it.
-		if f.size+read > 0 && read+recordbatch.FrameLen+len(body) > most {
-			if most == f.left {
-				f.left = 0 // the next partitions would read a batch each for nothing
-			}
-			return false, nil
-		}
-		p.records.batch(b, body, crc, kept)
-		p.next = int64(b.BaseOffset) + int64(b.Count)
-		return true, nil
-	})
-	read := p.records.size - before
-	f.size, f.left = f.size+read, max(f.left-read, 0)
-	if err == nil && p.next < to {
-		f.full = true
-	}
-	f.held += int64(read)
-	f.s.answers.give(int64(most - read))
-	switch {
-	case err == nil, p.records.size > 0:
-	case fault.ReasonOf(err) == tiering.ReasonArchiveDamaged:
-		return kerr.KafkaStorageError.Code // consumers retry, and never skip the records
-	case !tiering.IsArchiveError(err): // while the archive is slow or down, the partition only seems idle, and delays no other
-		return readCode(err)
-	}
-	return 0
-}
-
-// finish adds what consumers need to leave out the records of aborted transactions.
-func (f *fetching) finish() {
-	for i := range f.parts {
-		p := &f.parts[i]
-		if p.unsure && p.records.size == 0 && p.code == 0 {
-			p.code, p.end, p.stable, p.start = kerr.NotLeaderForPartition.Code, -1, -1, -1
-		}
-		if p.lagging && f.expired {
-			p.code = f.sendToLeader(f.s.topics().find(p.name, p.id), p)
-		}
-		if !f.committed || p.records.size == 0 {
-			continue
-		}
-		t := f.s.topics().find(p.name, p.id)
-		if t == nil {
-			continue
-		}
-		at, stream := t.place(int(p.index))
-		var err error
-		if p.aborted, err = f.s.Logs.Aborted(at, stream, ids.Offset(p.from), ids.Offset(p.next)); err != nil {
-			p.code = readCode(err)
-			p.records.free()
-		}
-	}
+func (f fetchTopic) Body(index int32, b *logformat.Batch) ([]byte, uint32, bool, error) {
+	return bodyOf(f.t, int(index), b)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/server/kafka/fetch"
 )
 
 // The times that ListOffsets has for places in the log.
@@ -37,10 +38,10 @@ func (s *Server) settled(ctx context.Context, t *topic, i int32, epoch int32) (r
 		if err != nil {
 			return log, readCode(err)
 		}
-		if code := fence(log, epoch); code != 0 || log.Established {
+		if code := fetch.CheckEpoch(log, epoch); code != 0 || log.Established {
 			return log, code
 		}
-		if retry.Pause(ctx, settleCheck) != nil {
+		if retry.Pause(ctx, fetch.NewLeaderPoll) != nil {
 			return log, kerr.OffsetNotAvailable.Code
 		}
 	}
@@ -71,7 +72,7 @@ func (s *Server) listOffsets(ctx context.Context, c *client, req *kmsg.ListOffse
 				out.Partitions = append(out.Partitions, r)
 				continue
 			}
-			out.Partitions = append(out.Partitions, s.listOffset(ctx, topic, &t.Partitions[i], req.IsolationLevel == readCommitted))
+			out.Partitions = append(out.Partitions, s.listOffset(ctx, topic, &t.Partitions[i], req.IsolationLevel == fetch.ReadCommitted))
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
@@ -203,4 +204,12 @@ func (s *Server) epochEnd(ctx context.Context, t *topic, i, current, epoch int32
 		return -1, -1, 0
 	}
 	return int32(e), int64(end), 0
+}
+
+// readCode is the code for a log that can't be read. Consumers of Java take others than these for a defect.
+func readCode(err error) int16 {
+	if code := errorCode(err); code == kerr.KafkaStorageError.Code {
+		return code
+	}
+	return kerr.NotLeaderForPartition.Code
 }

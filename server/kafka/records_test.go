@@ -274,15 +274,15 @@ func TestSessions(t *testing.T) {
 	if other := fetch(first.SessionID+1, 1); other.ErrorCode != kerr.FetchSessionIDNotFound.Code {
 		t.Errorf("a session that nobody began gives %d", other.ErrorCode)
 	}
-	if last := fetch(first.SessionID, -1, wants(0)); last.SessionID != 0 || k.srv.sessionParts.Load() != 0 {
-		t.Errorf("the session's end leaves %d partitions", k.srv.sessionParts.Load())
+	if last := fetch(first.SessionID, -1, wants(0)); last.SessionID != 0 || k.srv.fetches.Stats().SessionPartitions != 0 {
+		t.Errorf("the session's end leaves %d partitions", k.srv.fetches.Stats().SessionPartitions)
 	}
 }
 
 // TestOwnTransactions: what the cluster has written in a transaction of its own ends for Kafka's consumers with a marker, as their own do.
 func TestOwnTransactions(t *testing.T) {
 	for _, commits := range []bool{true, false} {
-		body, crc, _, err := (&Server{}).bodyOf(nil, 0, &logformat.Batch{Count: 1, ProducerID: 7, Transactional: true, Control: true, Committed: commits, Payload: []byte("x")})
+		body, crc, _, err := bodyOf(nil, 0, &logformat.Batch{Count: 1, ProducerID: 7, Transactional: true, Control: true, Committed: commits, Payload: []byte("x")})
 		if err != nil || crc != recordbatch.Checksum(body) {
 			t.Fatal(err)
 		}

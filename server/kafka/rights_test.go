@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/server/kafka/fetch"
 )
 
 // office is a closed cluster: ann owns the topic t, bob may read it, eve may do nothing, and meg watches. Passwords are the names.
@@ -230,7 +231,7 @@ func TestRules(t *testing.T) {
 			continue
 		}
 		version := k.srv.handlers[key].max
-		if names := map[string]int16{"Produce": produceIDs - 1, "Fetch": fetchIDs - 1, "OffsetCommit": 9, "OffsetFetch": 9}[name]; names > 0 {
+		if names := map[string]int16{"Produce": produceIDs - 1, "Fetch": fetch.TopicIDVersion - 1, "OffsetCommit": 9, "OffsetFetch": 9}[name]; names > 0 {
 			version = names // later ones have ids
 		}
 		resp := tellAs[kmsg.Response](t, k, "eve", version, all[name])

@@ -24,6 +24,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/server/kafka/consumers"
+	"github.com/millrace/millrace/server/kafka/fetch"
 	"github.com/millrace/millrace/server/kafka/group"
 	"github.com/millrace/millrace/server/kafka/txn"
 )
@@ -110,13 +111,12 @@ type Server struct {
 	ctx      context.Context // ends when the server stops
 	stop     context.CancelFunc
 	tasks    sync.WaitGroup
-	answers  *room         // of those to Fetch
+	fetches  *fetch.Service
 	checks   chan struct{} // a token for each batch that is being checked
 	complete atomic.Bool   // the other nodes had time to get their numbers
 
-	turns        atomic.Uint64 // of connections
-	dialed       atomic.Uint64 // connections without a socket
-	sessionParts atomic.Int64  // of Fetch, in all connections
+	turns  atomic.Uint64 // of connections
+	dialed atomic.Uint64 // connections without a socket
 
 	stats   stats
 	lines   rate.Sometimes // of the log, about clients
@@ -146,11 +146,12 @@ type Server struct {
 // New returns a server; Serve starts it.
 func New(d Deps) *Server {
 	s := &Server{
-		Deps: d, handlers: handlers(), conns: map[*conn]struct{}{}, wanted: make(chan struct{}, 1), answers: newRoom(d.Config.AnswerBytes),
+		Deps: d, handlers: handlers(), conns: map[*conn]struct{}{}, wanted: make(chan struct{}, 1),
 		checks: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))),
 		lines:  rate.Sometimes{First: 20, Interval: time.Second}, defects: rate.Sometimes{First: 5, Interval: time.Minute},
 		strangers: rate.Sometimes{First: 1, Interval: time.Minute},
 	}
+	s.fetches = fetch.New(fetch.Config{Node: fetchNode{s}, Logs: d.Logs, Policy: d.Policy, Changed: d.Changed, Fresh: d.Fresh, MemoryBytes: d.Config.AnswerBytes})
 	s.ctx, s.stop = context.WithCancel(access.WithNode(context.Background()))
 	s.offsets, s.groupConfig, s.consumersConfig = s, group.DefaultConfig(), consumers.DefaultConfig()
 	s.groupConfig.Time, s.consumersConfig.Time = d.Logs.Time, d.Logs.Time

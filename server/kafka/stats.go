@@ -13,8 +13,6 @@ type stats struct {
 	refused atomic.Uint64
 	broken  atomic.Uint64
 	in, out atomic.Uint64
-
-	fetchedSame, fetchedOther, fetchedUnknown atomic.Uint64
 }
 
 // Stats is what the server did since it began.
@@ -29,9 +27,10 @@ type Stats struct {
 
 // Stats returns the counts.
 func (s *Server) Stats() Stats {
+	fetched := s.fetches.Stats()
 	return Stats{
 		Connections: s.Connections(), Refused: s.stats.refused.Load(), Broken: s.stats.broken.Load(),
 		BytesIn: s.stats.in.Load(), BytesOut: s.stats.out.Load(),
-		FetchedSameZone: s.stats.fetchedSame.Load(), FetchedOtherZone: s.stats.fetchedOther.Load(), FetchedUnknownZone: s.stats.fetchedUnknown.Load(),
+		FetchedSameZone: fetched.SameZoneBytes, FetchedOtherZone: fetched.OtherZoneBytes, FetchedUnknownZone: fetched.UnknownZoneBytes,
 	}
 }

@@ -1,4 +1,4 @@
-package kafka
+package fetch
 
 import (
 	"context"
@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// leastRoom is what an answer gets at least, bytes; a batch that is larger goes out all the same.
-	leastRoom = 32 << 10
-	// roomWithin is how long a client waits while there is none. Then its answer is empty, and it asks again.
-	roomWithin = 5 * time.Second
+	// minGrant is what an answer gets at least, bytes; a batch that is larger goes out all the same.
+	minGrant = 32 << 10
+	// budgetWait is how long a client waits while there is none. Then its answer is empty, and it asks again.
+	budgetWait = 5 * time.Second
 )
 
-// room is the memory that answers to Fetch may hold until they are sent. Clients that ask for much and take nothing keep what they have got until their
-// connection is closed, so none gets much of what is left: of one half an eighth at a time, and of the other leastRoom.
-type room struct {
+// budget is the memory that answers to Fetch may hold until they are sent. Clients that ask for much and take nothing keep what they have got until their
+// connection is closed, so none gets much of what is left: of one half an eighth at a time, and of the other minGrant.
+type budget struct {
 	size int64
 
 	mu    sync.Mutex
@@ -23,11 +23,11 @@ type room struct {
 	freed chan struct{} // closed when some is given back; nil: nobody waits
 }
 
-func newRoom(size int64) *room { return &room{size: size, free: size} }
+func newBudget(size int64) *budget { return &budget{size: size, free: size} }
 
 // take returns how many bytes an answer may have, up to most; 0: none now. With wait it waits for some.
-func (r *room) take(ctx context.Context, most int64, wait bool) int64 {
-	least := min(leastRoom, r.size)
+func (r *budget) take(ctx context.Context, most int64, wait bool) int64 {
+	least := min(minGrant, r.size)
 	var over <-chan time.Time
 	for {
 		r.mu.Lock()
@@ -46,7 +46,7 @@ func (r *room) take(ctx context.Context, most int64, wait bool) int64 {
 			return 0
 		}
 		if over == nil {
-			timer := time.NewTimer(roomWithin)
+			timer := time.NewTimer(budgetWait)
 			defer timer.Stop()
 			over = timer.C
 		}
@@ -61,7 +61,7 @@ func (r *room) take(ctx context.Context, most int64, wait bool) int64 {
 }
 
 // give gives n bytes back; less than 0: an answer has so many more than it was given.
-func (r *room) give(n int64) {
+func (r *budget) give(n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.free += n
@@ -69,4 +69,11 @@ func (r *room) give(n int64) {
 		close(r.freed)
 		r.freed = nil
 	}
+}
+
+// used returns the bytes that responses hold.
+func (r *budget) used() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.size - r.free
 }

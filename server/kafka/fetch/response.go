@@ -1,8 +1,9 @@
-package kafka
+package fetch
 
 import (
 	"encoding/binary"
 	"net"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -17,17 +18,29 @@ const (
 	tagBrokers       = 0
 )
 
-// fetchAnswer is the answer to Fetch, whose records aren't copied into it.
-type fetchAnswer struct {
+// Response is a response to Fetch that refers to its records instead of copying them. Only AppendParts encodes it completely.
+type Response struct {
 	*kmsg.FetchResponse
 	parts   []*fetched
-	brokers []broker
+	brokers []kmsg.FetchResponseBroker
 	free    func() // may be nil
 }
 
-// appendParts implements parted.
-func (a *fetchAnswer) appendParts(dst []byte) (net.Buffers, func()) {
-	w := fetchWriter{version: a.Version, flexible: a.Version >= fetchHasTags, b: dst}
+// addLeader directs the client to a partition's leader, if that is another node.
+func (a *Response) addLeader(node Node, p *fetched) {
+	leader, epoch, ok := node.OtherLeader(p.name, p.id, p.index)
+	if !ok {
+		return
+	}
+	p.leader, p.leaderEpoch = leader.NodeID, epoch
+	if !slices.ContainsFunc(a.brokers, func(b kmsg.FetchResponseBroker) bool { return b.NodeID == leader.NodeID }) {
+		a.brokers = append(a.brokers, leader)
+	}
+}
+
+// AppendParts encodes the response after dst. The caller must call the returned function, unless it is nil, when it no longer needs the buffers.
+func (a *Response) AppendParts(dst []byte) (net.Buffers, func()) {
+	w := writer{version: a.Version, flexible: a.Version >= fetchHasTags, b: dst}
 	w.int32(a.ThrottleMillis)
 	if a.Version >= fetchHasSession {
 		w.int16(a.ErrorCode)
@@ -59,20 +72,22 @@ func (a *fetchAnswer) appendParts(dst []byte) (net.Buffers, func()) {
 
 func sameTopic(a, b *fetched) bool { return a.name == b.name && a.id == b.id }
 
-// fetchWriter writes the answer: b is what follows the pieces in out.
-type fetchWriter struct {
+// writer writes the answer: b is what follows the pieces in out.
+type writer struct {
 	version  int16
 	flexible bool
 	out      net.Buffers
 	b        []byte
 }
 
-func (w *fetchWriter) int16(v int16) { w.b = binary.BigEndian.AppendUint16(w.b, uint16(v)) }
-func (w *fetchWriter) int32(v int32) { w.b = binary.BigEndian.AppendUint32(w.b, uint32(v)) }
-func (w *fetchWriter) int64(v int64) { w.b = binary.BigEndian.AppendUint64(w.b, uint64(v)) }
+func (w *writer) int16(v int16) { w.b = binary.BigEndian.AppendUint16(w.b, uint16(v)) }
+
+func (w *writer) int32(v int32) { w.b = binary.BigEndian.AppendUint32(w.b, uint32(v)) }
+
+func (w *writer) int64(v int64) { w.b = binary.BigEndian.AppendUint64(w.b, uint64(v)) }
 
 // length writes how many elements of a list, or bytes, follow.
-func (w *fetchWriter) length(n int) {
+func (w *writer) length(n int) {
 	if w.flexible {
 		w.b = binary.AppendUvarint(w.b, uint64(n)+1)
 	} else {
@@ -80,7 +95,7 @@ func (w *fetchWriter) length(n int) {
 	}
 }
 
-func (w *fetchWriter) string(s string) {
+func (w *writer) string(s string) {
 	if w.flexible {
 		w.length(len(s))
 	} else {
@@ -89,14 +104,14 @@ func (w *fetchWriter) string(s string) {
 	w.b = append(w.b, s...)
 }
 
-func (w *fetchWriter) noTags() {
+func (w *writer) noTags() {
 	if w.flexible {
 		w.b = append(w.b, 0)
 	}
 }
 
-func (w *fetchWriter) topic(parts []*fetched) {
-	if w.version >= fetchIDs {
+func (w *writer) topic(parts []*fetched) {
+	if w.version >= TopicIDVersion {
 		w.b = append(w.b, parts[0].id[:]...)
 	} else {
 		w.string(parts[0].name)
@@ -108,7 +123,7 @@ func (w *fetchWriter) topic(parts []*fetched) {
 	w.noTags()
 }
 
-func (w *fetchWriter) partition(p *fetched) {
+func (w *writer) partition(p *fetched) {
 	w.int32(p.index)
 	w.int16(p.code)
 	w.int64(p.end)
@@ -145,21 +160,21 @@ func (w *fetchWriter) partition(p *fetched) {
 }
 
 // leaders writes the addresses of the brokers that partitions are to be asked for.
-func (w *fetchWriter) leaders(brokers []broker) {
+func (w *writer) leaders(brokers []kmsg.FetchResponseBroker) {
 	if len(brokers) == 0 {
 		w.noTags()
 		return
 	}
-	field := fetchWriter{version: w.version, flexible: true}
+	field := writer{version: w.version, flexible: true}
 	field.length(len(brokers))
 	for _, b := range brokers {
-		field.int32(b.id)
-		field.string(b.host)
-		field.int32(b.port)
-		if b.rack == nil {
+		field.int32(b.NodeID)
+		field.string(b.Host)
+		field.int32(b.Port)
+		if b.Rack == nil {
 			field.b = append(field.b, 0)
 		} else {
-			field.string(*b.rack)
+			field.string(*b.Rack)
 		}
 		field.noTags()
 	}

@@ -1,4 +1,4 @@
-package kafka
+package fetch
 
 import (
 	"math"
@@ -18,7 +18,7 @@ const (
 // wanted is a partition that a client reads, as its request or its session says.
 type wanted struct {
 	name  string
-	id    topicID
+	id    [16]byte
 	index int32
 	epoch int32 // of the leader, as the client knows it; -1: it doesn't
 	from  int64
@@ -31,7 +31,7 @@ func (w *wanted) key() wantedKey { return wantedKey{w.name, w.id, w.index} }
 
 type wantedKey struct {
 	name  string
-	id    topicID
+	id    [16]byte
 	index int32
 }
 
@@ -44,15 +44,15 @@ type fetchSession struct {
 	byKey   map[wantedKey]*wanted
 }
 
-// fetchSessions are those of a connection. A client that comes by another one begins anew.
+// fetchSessions are those of a connection. A client that comes by another one starts over.
 type fetchSessions struct {
-	srv  *Server
+	srv  *Service
 	byID map[int32]*fetchSession
 	last int32
 }
 
 // open returns the session that a request belongs to, as the request changes it, or Kafka's code for why there is none.
-func (f *fetchSessions) open(s *Server, req *kmsg.FetchRequest) (*fetchSession, int16) {
+func (f *fetchSessions) open(s *Service, req *kmsg.FetchRequest) (*fetchSession, int16) {
 	f.srv = s
 	if req.SessionEpoch > 0 {
 		session := f.byID[req.SessionID]
@@ -70,7 +70,7 @@ func (f *fetchSessions) open(s *Server, req *kmsg.FetchRequest) (*fetchSession, 
 		session.forget(req.ForgottenTopics)
 		session.add(req.Topics)
 		if f.srv.sessionParts.Add(int64(len(session.parts)-before)) > maxSessionParts {
-			f.close(req.SessionID) // the client begins anew, without one
+			f.close(req.SessionID) // the client starts over, without one
 			return nil, kerr.FetchSessionIDNotFound.Code
 		}
 		return session, 0

@@ -1,4 +1,4 @@
-package kafka
+package fetch
 
 import (
 	"slices"
@@ -29,18 +29,19 @@ const (
 )
 
 // redirect directs the client to a follower in its zone, if this node is the leader and there is one. The position must be in range.
-func (f *fetching) redirect(t *topic, p *fetched) bool {
-	if f.rack == "" || f.near || p.unsure || p.records.size > 0 || t.groupOffsets {
+func (f *request) redirect(t Topic, p *fetched) bool {
+	if f.rack == "" || f.near || p.unsure || p.records.size > 0 || t.HoldsOffsets() {
 		return false
 	}
-	at, _ := t.place(int(p.index))
-	inSync := t.config(int(p.index)).InSync
+	at, _ := t.Place(p.index)
+	config, brokers := t.Replicas(p.index)
+	inSync := config.InSync
 	for i := range inSync {
-		m := t.of.brokers[ids.NodeID(inSync[(i+int(p.index))%len(inSync)])] // spreads the partitions over several followers in one zone
-		if m.GetZone() != f.rack || m.State != internalv1.MemberState_MEMBER_STATE_ALIVE || !f.s.Logs.OfferReader(at, ids.NodeID(m.Id)) {
+		m := brokers[ids.NodeID(inSync[(i+int(p.index))%len(inSync)])] // spreads the partitions over several followers in one zone
+		if m.GetZone() != f.rack || m.State != internalv1.MemberState_MEMBER_STATE_ALIVE || !f.s.cfg.Logs.OfferReader(at, ids.NodeID(m.Id)) {
 			continue
 		}
-		if f.s.Fresh(cutOffAfter) != nil || !f.who.redirects.allow(p.key(), p.next, time.Now()) {
+		if f.s.cfg.Fresh(cutOffAfter) != nil || !f.conn.redirects.allow(p.key(), p.next, time.Now()) {
 			return false
 		}
 		p.preferred = m.Broker
@@ -50,7 +51,7 @@ func (f *fetching) redirect(t *topic, p *fetched) bool {
 }
 
 // checkFollower returns the error code with which a follower refuses to read from the client's position, or 0.
-func (f *fetching) checkFollower(t *topic, p *fetched, log replica.LogEnd) int16 {
+func (f *request) checkFollower(t Topic, p *fetched, log replica.LogEnd) int16 {
 	switch {
 	case p.records.size > 0: // the next request is checked again
 	case p.epoch >= 0 && int64(p.epoch) > int64(log.Epoch):
@@ -59,7 +60,7 @@ func (f *fetching) checkFollower(t *topic, p *fetched, log replica.LogEnd) int16
 		return kerr.FencedLeaderEpoch.Code
 	case p.next < int64(log.Start), p.next > int64(log.Received):
 		return f.sendToLeader(t, p)
-	case (p.next >= int64(log.End) || f.committed && p.next >= int64(log.Stable)) && f.s.Fresh(cutOffAfter) != nil:
+	case (p.next >= int64(log.End) || f.committed && p.next >= int64(log.Stable)) && f.s.cfg.Fresh(cutOffAfter) != nil:
 		return f.sendToLeader(t, p) // the partition would seem idle forever
 	default:
 		p.lagging = p.next > int64(log.End) // the commit is usually on its way
@@ -69,28 +70,32 @@ func (f *fetching) checkFollower(t *topic, p *fetched, log replica.LogEnd) int16
 
 // sendToLeader refuses a partition on a follower. It also names the leader as the preferred replica, because franz-go stays with a follower after
 // an error until the epoch changes. A node that is cut off may not know the leader, but its removal from the in-sync set changes the epoch.
-func (f *fetching) sendToLeader(t *topic, p *fetched) int16 {
+func (f *request) sendToLeader(t Topic, p *fetched) int16 {
 	p.start, p.end, p.stable = -1, -1, -1
-	if t != nil && f.s.Fresh(cutOffAfter) == nil {
-		p.preferred, _ = t.leader(int(p.index))
+	if t != nil && f.s.cfg.Fresh(cutOffAfter) == nil {
+		p.preferred = -1
+		config, brokers := t.Replicas(p.index)
+		if m := brokers[ids.NodeID(config.Primary)]; m != nil {
+			p.preferred = m.Broker
+		}
 	}
 	return kerr.OffsetNotAvailable.Code
 }
 
 // follows reports whether the request reads any follower.
-func (f *fetching) follows() bool {
+func (f *request) follows() bool {
 	return slices.ContainsFunc(f.parts, func(p fetched) bool { return p.follower })
 }
 
 // count adds the response's records to the metrics.
-func (f *fetching) count() {
-	switch stats := &f.s.stats; {
+func (f *request) count() {
+	switch {
 	case f.near:
-		stats.fetchedSame.Add(uint64(f.size))
-	case f.rack != "" && f.s.member().GetZone() != "":
-		stats.fetchedOther.Add(uint64(f.size))
+		f.s.sameZone.Add(uint64(f.size))
+	case f.rack != "" && f.s.cfg.Node.Zone() != "":
+		f.s.otherZone.Add(uint64(f.size))
 	default:
-		stats.fetchedUnknown.Add(uint64(f.size))
+		f.s.unknownZone.Add(uint64(f.size))
 	}
 }
 
