@@ -19,7 +19,7 @@ func (f *Fragment) beginEnd(tick ids.Tick) error {
 	return f.retain.Advance(tick)
 }
 
-// noteBacklog follows an operator's endTick. While it has a backlog, the operators after it have not seen all rows.
+// noteBacklog follows an operator's EndTick. While it has a backlog, the operators after it have not seen all rows.
 func (f *Fragment) noteBacklog(op operator.Operator) {
 	if f.current == operator.PhaseLast && operator.HasBacklog(op) {
 		f.current = operator.PhasePiece

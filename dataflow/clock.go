@@ -62,7 +62,7 @@ func (f *Fragment) marksOf(i int, tick ids.Tick, marks operator.Marks) operator.
 	return marks
 }
 
-// dueByTick wakes a holder whose watermark is now().
+// dueByTick wakes an operator whose watermark is now().
 type dueByTick struct{ operator.WatermarkDriven }
 
 func (d dueByTick) NextTick() (ids.Tick, bool) { return operator.TickOf(d.NextDue()) }

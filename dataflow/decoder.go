@@ -10,7 +10,7 @@ import (
 )
 
 // NewDecoder returns a decoder of a stream's records for which those that break a table's constraints are dead, and which
-// computes a generated event time: see record.NewDecoder.
+// computes a generated event time: see formats.NewDecoder.
 func NewDecoder(s *millracev1.Stream, columns []string) (*formats.Decoder, error) {
 	if formats.ComputedColumn(s) >= 0 {
 		return formats.NewComputingDecoder(s, columns, expr.NewComputation)

@@ -23,6 +23,10 @@ const (
 // Counts summarizes a fragment's failed calls and late rows.
 type Counts = kernel.Counts
 
+// pushedRows is how many rows of a larger delta go through the operators at a time: the columns that expressions fill for them then stay in
+// the processor's first cache, and thousands of views need little memory to work in. A multiple of 8 too.
+const pushedRows = 1024
+
 // Fragment executes one stage in one partition. It is not safe for concurrent use. After an error, every call returns that
 // error. A new Fragment over the same state resumes after the last completed tick.
 type Fragment struct {
@@ -170,7 +174,3 @@ func (f *Fragment) EndQuietly(tick ids.Tick, marks operator.Marks) (more int64, 
 	}
 	return more, true, err
 }
-
-// pushedRows is how many rows of a larger delta go through the operators at a time: the columns that expressions fill for them then stay in
-// the processor's first cache, and thousands of views need little memory to work in. A multiple of 8 too.
-const pushedRows = 1024

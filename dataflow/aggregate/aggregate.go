@@ -667,3 +667,10 @@ func (a *Operator) dropRows(n int) {
 	}
 	a.buf.N, a.buf.Weights = n, a.buf.Weights[:n]
 }
+
+// The fragment and other operators find these abilities by type assertions, which would fail silently.
+var (
+	_ operator.WatermarkDriven = (*Operator)(nil)
+	_ operator.Backlogged      = (*Operator)(nil)
+	_ operator.Forgetter       = (*Operator)(nil)
+)

@@ -1,6 +1,7 @@
 package aggregate_test
 
 import (
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -52,7 +53,7 @@ func TestApart(t *testing.T) {
 		got.Add(t, flowtest.EndTick(t, second, tick+1, operator.NoWatermark))
 		flowtest.Push(t, alone, 0, in)
 		want.Add(t, flowtest.EndTick(t, alone, tick+1, operator.NoWatermark))
-		if got.String() != want.String() {
+		if !maps.Equal(got, want) {
 			t.Fatalf("after tick %d both phases have %d rows, and one alone %d", tick+1, len(got), len(want))
 		}
 	}

@@ -2,6 +2,7 @@ package aggregate_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -64,7 +65,7 @@ func TestManyDistinctValues(t *testing.T) {
 			a.Aggs = append(a.Aggs, mode, last, distinct(plan.AggJSONBAgg, 3))
 		}
 		check := func(tick int, sum rowtest.ZSet) {
-			if want := modelGroups(w, a, w.Ticks[:tick+1]); sum.String() != want.String() {
+			if want := modelGroups(w, a, w.Ticks[:tick+1]); !maps.Equal(sum, want) {
 				t.Fatalf("%v, aggregates %v, after tick %d:\n%s\nwant:\n%s", s[1].Type, a.Aggs, tick, sum, want)
 			}
 		}

@@ -96,7 +96,10 @@ func newPaneGroups(a *Operator, b *operator.Builder) (*paneGroups, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &paneGroups{a: a, w: w, final: p.Panes.Final, expire: p.Expire != nil, byTime: p.Packed, nk: len(p.Keys) - 2, passed: operator.NoWatermark, horizon: operator.NoWatermark}
+	g := &paneGroups{
+		a: a, w: w, final: p.Panes.Final, expire: p.Expire != nil, byTime: p.Packed, nk: len(p.Keys) - 2,
+		passed: operator.NoWatermark, horizon: operator.NoWatermark,
+	}
 	n := w.Size() / w.Pane()
 	per := max(4, int64(math.Sqrt(float64(n))))
 	if p.Packed && !g.final { // a row changes windows of up to 2n-1 panes: the fewer blocks they are in the better

@@ -2,6 +2,7 @@ package aggregate_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -141,7 +142,7 @@ func (w *eventWorld) drive(reference, source, target []plan.Op, what any) *opsta
 			}
 			x.sum.Add(t, d)
 		}
-		if got.String() != want.String() {
+		if !maps.Equal(got, want) {
 			t.Fatalf("%+v\nafter tick %d, marks %v:\n%s\nwant:\n%s", what, i, w.marks[i], got, want)
 		}
 	}

@@ -1,6 +1,7 @@
 package aggregate_test
 
 import (
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -24,7 +25,7 @@ func TestAggregateMatchesModel(t *testing.T) {
 		ops := []plan.Op{flowtest.ScanOp(w.Schema), flowtest.AggOp(0, w.Schema, a)}
 		w.Drive(ops, w.Ticks, flowtest.NoWatermark, func(tick int, sum rowtest.ZSet) {
 			want := modelGroups(w, a, w.Ticks[:tick+1])
-			if sum.String() != want.String() {
+			if !maps.Equal(sum, want) {
 				t.Fatalf("keys %v, aggregates %v, after tick %d:\n%s\nwant:\n%s", a.Keys, a.Aggs, tick, sum, want)
 			}
 		})
@@ -88,7 +89,7 @@ func TestTwoPhases(t *testing.T) {
 			sum.Add(t, flowtest.EndTick(t, target, ids.Tick(i+1), operator.NoWatermark))
 			single := *a
 			single.Phase = plan.AggSingle
-			if want := modelGroups(w, &single, w.Ticks[:i+1]); sum.String() != want.String() {
+			if want := modelGroups(w, &single, w.Ticks[:i+1]); !maps.Equal(sum, want) {
 				t.Fatalf("keys %v, aggregates %v, after tick %d:\n%s\nwant:\n%s", a.Keys, a.Aggs, i, sum, want)
 			}
 		}
@@ -128,7 +129,7 @@ func TestEmitFinal(t *testing.T) {
 					want[rowtest.RowText(d, r)] += d.Weight(r)
 				}
 			}
-			if sum.String() != want.String() {
+			if !maps.Equal(sum, want) {
 				t.Fatalf("after tick %d (watermark %d):\n%s\nwant:\n%s", i, passed[i], sum, want)
 			}
 		})

@@ -3,6 +3,7 @@ package aggregate_test
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -99,7 +100,7 @@ func TestSessionKeys(t *testing.T) {
 			}
 			sum.Add(t, d)
 			want := modelSessions(t, w.ticks[:i+1], gap, partial.Aggs, func(end int64) bool { return !final.Session.Final || end <= w.marks[i].Watermark })
-			if sum.String() != want.String() {
+			if !maps.Equal(sum, want) {
 				t.Fatalf("gap %d, %+v\nafter tick %d, marks %v:\n%s\nwant:\n%s", gap, final, i, w.marks[i], sum, want)
 			}
 		}

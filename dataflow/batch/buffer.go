@@ -16,15 +16,15 @@ type Buffer struct {
 	need   []bool
 	peak   int   // rows of a usual tick
 	sizes  []int // bytes of the last tick's texts and the like, by column
-	room   *buffer.Pool
+	pool   *buffer.Pool
 }
 
 // Need reports for each column whether the buffer stores it.
 func (g *Buffer) Need() []bool { return g.need }
 
 // NewBuffer returns a buffer for the needed columns of s. The pool may be nil.
-func NewBuffer(room *buffer.Pool, s record.Schema, need []bool) *Buffer {
-	g := &Buffer{schema: s, need: need, sizes: make([]int, len(s)), room: room}
+func NewBuffer(pool *buffer.Pool, s record.Schema, need []bool) *Buffer {
+	g := &Buffer{schema: s, need: need, sizes: make([]int, len(s)), pool: pool}
 	g.Rows = *record.NewDelta(s, 0)
 	g.Rows.Weights = []int64{}
 	return g
@@ -47,7 +47,7 @@ func (g *Buffer) Push(in *record.Delta) error {
 	return nil
 }
 
-// GrowVarlen makes room for so many bytes more in column c, and for as many as the last tick had once a part of that is there: append
+// makeRoom makes room for so many bytes more in column c, and for as many as the last tick had once a part of that is there: append
 // alone would copy those of a large tick again and again.
 func (g *Buffer) makeRoom(c, more int) error {
 	to := &g.Rows.Cols[c]
@@ -61,7 +61,7 @@ func (g *Buffer) makeRoom(c, more int) error {
 	if n > g.sizes[c]/8 {
 		n = max(n, g.sizes[c]+g.sizes[c]/16)
 	}
-	to.Bytes = g.room.Room(to.Bytes, max(n, 2*len(to.Bytes))-len(to.Bytes))
+	to.Bytes = g.pool.Room(to.Bytes, max(n, 2*len(to.Bytes))-len(to.Bytes))
 	return nil
 }
 
@@ -117,13 +117,13 @@ func (g *Buffer) Reset() {
 		return
 	}
 	g.peak = max(n, g.peak-g.peak/8)
-	ResetRows(g.room, &g.Rows)
+	ResetRows(g.pool, &g.Rows)
 }
 
 // ResetRows empties d, and returns its large variable-length buffers to the pool. Without a pool, d keeps them unless they
 // were mostly unused.
-func ResetRows(room *buffer.Pool, d *record.Delta) {
-	FreeVarlen(room, d)
+func ResetRows(pool *buffer.Pool, d *record.Delta) {
+	FreeVarlen(pool, d)
 	for c := range d.Cols {
 		if col := &d.Cols[c]; cap(col.Bytes) > max(4*len(col.Bytes), buffer.KeptBytes) {
 			col.Bytes = nil
@@ -133,17 +133,17 @@ func ResetRows(room *buffer.Pool, d *record.Delta) {
 }
 
 // FreeVarlen returns the large variable-length buffers of d to the pool. Their values become invalid.
-func FreeVarlen(room *buffer.Pool, d *record.Delta) {
+func FreeVarlen(pool *buffer.Pool, d *record.Delta) {
 	for c := range d.Cols {
-		if room.Free(d.Cols[c].Bytes) {
+		if pool.Free(d.Cols[c].Bytes) {
 			d.Cols[c].Bytes = nil
 		}
 	}
 }
 
 // GrowVarlen reserves more bytes in a variable-length column, which must not share its memory.
-func GrowVarlen(room *buffer.Pool, c *record.Column, more int) {
+func GrowVarlen(pool *buffer.Pool, c *record.Column, more int) {
 	if len(c.Bytes)+more > cap(c.Bytes) {
-		c.Bytes = room.Room(c.Bytes, max(more, len(c.Bytes)))
+		c.Bytes = pool.Room(c.Bytes, max(more, len(c.Bytes)))
 	}
 }

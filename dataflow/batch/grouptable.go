@@ -303,7 +303,7 @@ func (t *GroupTable) AppendKeys(cols []record.Column, lo, hi int) {
 	}
 }
 
-// GrowVarlen grows the columns of variable width for slots [lo, hi) at once.
+// makeRoom grows the columns of variable width for slots [lo, hi) at once.
 func (t *GroupTable) makeRoom(cols []record.Column, lo, hi int) {
 	for k := range t.cols {
 		if !t.cols[k].typ.Varlen() {

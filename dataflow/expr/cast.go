@@ -66,18 +66,26 @@ var castImpls = map[[2]record.Type]kernel.Impl{
 	{record.TimestampTZ, record.Timestamp}: kernel.Pure(kernel.GetInt, kernel.SetInt, func(t int64) int64 { return t }),
 	{record.Timestamp, record.Date}:        kernel.Pure(kernel.GetInt, kernel.SetInt, number.DateOf),
 	{record.TimestampTZ, record.Date}:      kernel.Pure(kernel.GetInt, kernel.SetInt, number.DateOf),
-	{record.Timestamp, record.Time}:        kernel.NullIfInfinite(0, kernel.Pure(kernel.GetInt, kernel.SetInt, func(t int64) int64 { return number.FloorMod(t, number.MicrosPerDay) })),
-	{record.TimestampTZ, record.Time}:      kernel.NullIfInfinite(0, kernel.Pure(kernel.GetInt, kernel.SetInt, func(t int64) int64 { return number.FloorMod(t, number.MicrosPerDay) })),
-	{record.Time, record.IntervalT}:        kernel.Pure(kernel.GetInt, kernel.SetInterval, func(t int64) record.Interval { return record.Interval{Micros: t} }),
-	{record.IntervalT, record.Time}:        kernel.Pure(kernel.GetInterval, kernel.SetInt, func(v record.Interval) int64 { return number.FloorMod(v.Micros, number.MicrosPerDay) }),
-	{record.CIDR, record.Inet}:             kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, a...), nil }),
-	{record.Inet, record.CIDR}:             kernel.UnaryBytes(kernel.GetBytes, textfn.ToCIDR),
-	{record.Geometry, record.Bytea}:        geofn.ToBytea,
-	{record.Geometry, record.JSONB}:        jsonfn.ToJSONB(record.Geometry),
-	{record.Bytea, record.Geometry}:        kernel.UnaryBytes(kernel.GetBytes, geometry.AppendFromWKB),
-	{record.JSONB, record.Boolean}:         fromJSON(kernel.SetBool, record.Boolean, func(v []byte) (bool, error) { return v[0] == 't', nil }),
-	{record.JSONB, record.BigInt}:          fromJSON(kernel.SetInt, record.BigInt, mathfn.NumericToInt),
-	{record.JSONB, record.Double}:          fromJSON(kernel.SetFloat, record.Double, mathfn.NumericToDouble),
+	{record.Timestamp, record.Time}: kernel.NullIfInfinite(0, kernel.Pure(kernel.GetInt, kernel.SetInt, func(t int64) int64 {
+		return number.FloorMod(t, number.MicrosPerDay)
+	})),
+	{record.TimestampTZ, record.Time}: kernel.NullIfInfinite(0, kernel.Pure(kernel.GetInt, kernel.SetInt, func(t int64) int64 {
+		return number.FloorMod(t, number.MicrosPerDay)
+	})),
+	{record.Time, record.IntervalT}: kernel.Pure(kernel.GetInt, kernel.SetInterval, func(t int64) record.Interval {
+		return record.Interval{Micros: t}
+	}),
+	{record.IntervalT, record.Time}: kernel.Pure(kernel.GetInterval, kernel.SetInt, func(v record.Interval) int64 {
+		return number.FloorMod(v.Micros, number.MicrosPerDay)
+	}),
+	{record.CIDR, record.Inet}:      kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, a...), nil }),
+	{record.Inet, record.CIDR}:      kernel.UnaryBytes(kernel.GetBytes, textfn.ToCIDR),
+	{record.Geometry, record.Bytea}: geofn.ToBytea,
+	{record.Geometry, record.JSONB}: jsonfn.ToJSONB(record.Geometry),
+	{record.Bytea, record.Geometry}: kernel.UnaryBytes(kernel.GetBytes, geometry.AppendFromWKB),
+	{record.JSONB, record.Boolean}:  fromJSON(kernel.SetBool, record.Boolean, func(v []byte) (bool, error) { return v[0] == 't', nil }),
+	{record.JSONB, record.BigInt}:   fromJSON(kernel.SetInt, record.BigInt, mathfn.NumericToInt),
+	{record.JSONB, record.Double}:   fromJSON(kernel.SetFloat, record.Double, mathfn.NumericToDouble),
 	{record.JSONB, record.Numeric}: kernel.UnaryBytes(kernel.GetBytes, func(dst, v []byte) ([]byte, error) {
 		if err := checkJSONKind(v, record.Numeric); err != nil {
 			return dst, err

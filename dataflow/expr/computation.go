@@ -16,7 +16,7 @@ type computation struct {
 	errs    *kernel.Faults
 }
 
-// NewComputation implements record.Computes.
+// NewComputation implements formats.Computes.
 func NewComputation(c *millracev1.Column) (formats.Computation, error) {
 	p, err := plan.Unmarshal(c.Computed.Condition)
 	if err != nil || len(p.Stages) != 1 || len(p.Stages[0].Ops) != 1 {

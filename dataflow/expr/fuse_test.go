@@ -22,9 +22,9 @@ func TestTogether(t *testing.T) {
 		}
 		return s
 	}
-	for range 3000 {
+	for range 500 {
 		rows := record.NewDelta(schema, 0)
-		for range 8 {
+		for range 48 {
 			rows.N++
 			for c, v := range []record.Value{{Bytes: []byte(some(12))}, {Bytes: []byte(some(1))}, {Bytes: []byte(some(1))}, {Int: rng.Int64N(6) - 1}} {
 				v.Type, v.Null = schema[c].Type, rng.IntN(20) == 0

@@ -23,7 +23,7 @@ type Series struct {
 // bounds those that ROWS FROM puts side by side.
 const MaxElements = 1 << 20
 
-// NewSeries compiles the call of p over rows of schema in; see compile.
+// NewSeries compiles the call of p over rows of schema in; see Compile.
 func NewSeries(p *plan.Unnest, in record.Schema, of Statement, errs *kernel.Faults) (*Series, error) {
 	locale, err := timefn.ResolveLocale(p.Locale)
 	if err != nil {

@@ -89,7 +89,7 @@ func (j *Operator) together(p *pairList, left, right []int32) int {
 	return 1
 }
 
-// aggregate.bytesOf returns how many bytes the texts and the like of rows take, one of them each time that it is there.
+// bytesOf returns how many bytes the texts and the like of rows take, one of them each time that it is there.
 func (j *Operator) bytesOf(s int, src *joinSource, rows []int32) int {
 	n := 0
 	for c := range src.rows.Cols {

@@ -1,6 +1,7 @@
 package join_test
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -78,7 +79,7 @@ func TestJoinShortened(t *testing.T) {
 					}
 				}
 			}
-			if sums[0].String() != sums[1].String() {
+			if !maps.Equal(sums[0], sums[1]) {
 				t.Fatalf("%s\nafter tick %d:\n%s\nwant:\n%s", w.describe(), i, sums[0], sums[1])
 			}
 			if got, want := frags[0].OpRows(nil), frags[1].OpRows(nil); !slices.Equal(got, want) {

@@ -2,7 +2,9 @@ package join_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +42,9 @@ type joinWorld struct {
 	span   int64 // with expiry: a left row matches right rows of this long before it
 	few    int   // values of a key
 	ticks  []joinTick
+
+	residual kernel.Expression // compiled on first use
+	pair     *record.Delta     // its input
 }
 
 type joinTick struct {
@@ -196,13 +201,21 @@ func (w *joinWorld) matches(l, r []record.Value) bool {
 	if w.join.Residual == nil {
 		return true
 	}
-	d := rowtest.Delta(append(append(record.Schema{}, w.schema...), w.schema...), []rowtest.Row{{Values: append(append([]record.Value{}, l...), r...), Weight: 1}})
-	e, err := expr.Compile(w.join.Residual, append(append(record.Schema{}, w.schema...), w.schema...), expr.Statement{}, kernel.NewFaults(kernel.Live))
-	if err != nil {
-		w.t.Fatal(err)
+	if w.residual == nil {
+		both := slices.Concat(w.schema, w.schema)
+		var err error
+		if w.residual, err = expr.Compile(w.join.Residual, both, expr.Statement{}, kernel.NewFaults(kernel.Live)); err != nil {
+			w.t.Fatal(err)
+		}
+		w.pair = record.NewDelta(both, 1)
 	}
-	v := e.Eval(d)
-	return v.IsTrue(0)
+	w.pair.Reset()
+	for c := range l {
+		w.pair.Cols[c].AppendValue(l[c])
+		w.pair.Cols[len(l)+c].AppendValue(r[c])
+	}
+	w.pair.N = 1
+	return w.residual.Eval(w.pair).IsTrue(0)
 }
 
 // model computes the join of what came up to a tick from scratch.
@@ -290,7 +303,7 @@ func TestJoinMatchesModel(t *testing.T) {
 				t.Fatal(err)
 			}
 			sum.Add(t, d)
-			if want := w.model(i); sum.String() != want.String() {
+			if want := w.model(i); !maps.Equal(sum, want) {
 				t.Fatalf("%s\nafter tick %d:\n%s\nwant:\n%s", w.describe(), i, sum, want)
 			}
 		}
@@ -340,7 +353,7 @@ func TestJoinAdHoc(t *testing.T) {
 				delete(want, strings.Join(kept, "|"))
 			}
 		}
-		if got.String() != want.String() {
+		if !maps.Equal(got, want) {
 			t.Fatalf("%s, columns %v:\n%s\nwant:\n%s", w.describe(), cols, got, want)
 		}
 	})

@@ -115,7 +115,7 @@ func (s *joinSide) keeps(j *Operator, r *groupRow) bool {
 	return r.weight != 0 && r.due > j.passed && !r.past && !(s.dropped && s.counted && r.matches > 0)
 }
 
-// timeindex.ExpiryBucket returns the bucket in which a row of the tick expires.
+// dueOf returns the bucket in which a row of the tick expires.
 func (s *joinSide) dueOf(i int32) int64 {
 	e := s.expire
 	if e == nil || s.delta.Rows.Cols[e.Col].Null(int(i)) {

@@ -382,7 +382,7 @@ func (v *versionJoin) joinLeft(in *record.Delta) error {
 	return j.flushLone()
 }
 
-// join_test.joinKey pairs rows of one key with their versions.
+// joinKey pairs rows of one key with their versions.
 func (v *versionJoin) joinKey(slot int, rows []int32) error {
 	if err := v.load(slot); err != nil {
 		return err
@@ -455,7 +455,7 @@ func (v *versionJoin) forget(_ int64, group []byte) error {
 	return v.write(v.versions[kept:])
 }
 
-// timeindex.ExpiryBucket returns the bucket in which a version may be forgotten.
+// dueOf returns the bucket in which a version may be forgotten.
 func (v *versionJoin) dueOf(r *sortkey.Row) (int64, error) {
 	v.found.Reset()
 	v.found.Weights = v.found.Weights[:0]

@@ -1,6 +1,7 @@
 package join_test
 
 import (
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -62,7 +63,7 @@ func (w *joinWorld) runTemporal(ticks []joinTick, want func(tick int) rowtest.ZS
 			}
 		}
 		sum.Add(w.t, flowtest.EndTick(w.t, f, ids.Tick(i+1), tick.horizon))
-		if want := want(i); sum.String() != want.String() {
+		if want := want(i); !maps.Equal(sum, want) {
 			w.t.Fatalf("%+v, after tick %d:\n%s\nwant:\n%s", *w.op.TemporalJoin, i, sum, want)
 		}
 	}

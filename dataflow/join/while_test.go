@@ -2,6 +2,7 @@ package join_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -168,7 +169,7 @@ func TestJoinWhile(t *testing.T) {
 				}
 				want[pair[0]+"|"+pair[1]]++
 			}
-			if sum.String() != want.String() {
+			if !maps.Equal(sum, want) {
 				t.Fatalf("%s, up %v, turned %v, equal %v, limit %d, after tick %d:\n%s\nwant:\n%s", c.typ, c.up, turned, equal, limit, i, sum, want)
 			}
 		}
@@ -210,7 +211,7 @@ func TestAdvancingPhases(t *testing.T) {
 			for k, top := range c.bests(rows) {
 				want[fmt.Sprintf("%d|%s|%d", k, rowtest.ValueText(top), counts[k])]++
 			}
-			if sum.String() != want.String() {
+			if !maps.Equal(sum, want) {
 				t.Fatalf("%s, up %v, after tick %d:\n%s\nwant:\n%s", c.typ, c.up, i, sum, want)
 			}
 		}

@@ -68,8 +68,8 @@ func (l *Link) Reserve(more int64) error {
 
 // BlameClause prefixes an out-of-memory error with the SQL clause that needed the memory, unless that is empty. It returns
 // other errors unchanged.
-func BlameClause(by string, err error) error {
-	if by == "" || err == nil { // before e, which is on the heap
+func BlameClause(clause string, err error) error {
+	if clause == "" || err == nil { // before e, which is on the heap
 		return err
 	}
 	var e *fault.Error
@@ -77,7 +77,7 @@ func BlameClause(by string, err error) error {
 		return err
 	}
 	out := *e
-	out.Message = by + ": " + e.Message
+	out.Message = clause + ": " + e.Message
 	return &out
 }
 

@@ -47,7 +47,7 @@ type Marks struct {
 	Horizon   int64 // no later row that counts is at or below it; at most Watermark
 	// Lagging says that a partition that was idle is active again, and is still behind Watermark. It has reached Slowest.
 	Lagging bool
-	Slowest int64
+	Slowest int64 // valid only if Lagging
 }
 
 // ForOrdering returns the times that an operator with plan.Match's Lag and PerKey works with. It processes the rows up to limit,

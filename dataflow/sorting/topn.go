@@ -635,3 +635,9 @@ func (t *topN) emitCopies(slot int, r *sortkey.Row, place, weight int64) error {
 	}
 	return t.emitter.EndRow(weight)
 }
+
+// The fragment and other operators find these abilities by type assertions, which would fail silently.
+var (
+	_ operator.Prefilter = (*topN)(nil)
+	_ operator.Forgetter = (*topN)(nil)
+)

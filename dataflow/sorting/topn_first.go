@@ -81,7 +81,7 @@ func (t *topN) slotsOf(in *record.Delta) ([]int32, error) {
 	return t.table.AssignSingleGroup(in.N), nil
 }
 
-// compareOrder compares row i of a with row j of b as the bytes of appendOrder do.
+// compareOrder compares row i of a with row j of b as the bytes of sortkey.Codec.AppendOrder do.
 func (t *topN) compareOrder(a *record.Delta, i int, b *record.Delta, j int) int {
 	if k := t.codec.Order; len(k) == 1 {
 		x, y := &a.Cols[k[0].Col], &b.Cols[k[0].Col]

@@ -3,6 +3,7 @@ package sorting_test
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -160,7 +161,7 @@ func TestTopNMatchesModel(t *testing.T) {
 				lo = hi
 			}
 			sum.Add(t, flowtest.EndTick(t, f, ids.Tick(i+1), operator.NoWatermark))
-			if want := modelTopN(w, p, w.Ticks[:i+1]); sum.String() != want.String() {
+			if want := modelTopN(w, p, w.Ticks[:i+1]); !maps.Equal(sum, want) {
 				t.Fatalf("%+v, after tick %d:\n%s\nwant:\n%s", *p, i, sum, want)
 			}
 			if stored := storedTopN(t, &ops[1], state); stored.String() != sum.String() {
@@ -201,7 +202,7 @@ func TestTopNIgnoresOrderAndCuts(t *testing.T) {
 			cuts, rows = append(cuts, rows[:n]), rows[n:]
 		}
 		w.Drive(ops, cuts, flowtest.NoWatermark, func(i int, sum rowtest.ZSet) {
-			if want := modelTopN(w, p, cuts[:i+1]); sum.String() != want.String() {
+			if want := modelTopN(w, p, cuts[:i+1]); !maps.Equal(sum, want) {
 				t.Fatalf("%+v, after tick %d:\n%s\nwant:\n%s", *p, i, sum, want)
 			}
 		})
@@ -241,7 +242,7 @@ func TestTopNExpires(t *testing.T) {
 				horizon = max(horizon, rowtest.Value(t, record.TimestampTZ, "2024-01-01 00:00:00+00").Int+rng.Int64N(300*timeindex.BucketMicros))
 			}
 			sum.Add(t, flowtest.EndTick(t, f, ids.Tick(i+1), horizon))
-			if want := modelTopN(w, p, came); sum.String() != want.String() {
+			if want := modelTopN(w, p, came); !maps.Equal(sum, want) {
 				t.Fatalf("%+v, after tick %d:\n%s\nwant:\n%s", *p, i, sum, want)
 			}
 		}

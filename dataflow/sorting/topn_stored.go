@@ -86,7 +86,7 @@ func (r *TopNRows) Group(key []byte) ([]byte, error) {
 	return key[:len(key)-len(rest)], err
 }
 
-// aggregate.decodeKey decodes a group's key and returns what follows it.
+// decodeKey decodes a group's key and returns what follows it.
 func (r *TopNRows) decodeKey(key []byte) (rest []byte, err error) {
 	for c := range r.key.Cols {
 		if r.key.Cols[c].Reset(); len(key) == 0 {

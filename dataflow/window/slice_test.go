@@ -1,6 +1,7 @@
 package window_test
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -104,7 +105,7 @@ func TestWindowSlices(t *testing.T) {
 			ops, what = append(ops, windowOp(w, p)), p
 		}
 		w.Drive(ops, w.Ticks, flowtest.NoWatermark, func(tick int, sum rowtest.ZSet) {
-			if want := recompute(w, ops, w.Ticks[:tick+1]); sum.String() != want.String() {
+			if want := recompute(w, ops, w.Ticks[:tick+1]); !maps.Equal(sum, want) {
 				got, should := strings.Split(sum.String(), "\n"), strings.Split(want.String(), "\n")
 				t.Fatalf("%+v, after tick %d of %d rows:\n%s\nwant:\n%s", what, tick, len(w.Ticks[tick]),
 					strings.Join(without(got, should), "\n"), strings.Join(without(should, got), "\n"))

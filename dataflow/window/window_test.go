@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -336,7 +337,7 @@ func TestWindow(t *testing.T) {
 		p := randomWindow(w)
 		w.Adapt = smallNodes(rng)
 		w.Drive([]plan.Op{flowtest.ScanOp(w.Schema), windowOp(w, p)}, w.Ticks, flowtest.NoWatermark, func(tick int, sum rowtest.ZSet) {
-			if want := modelWindow(w, p, w.Ticks[:tick+1]); sum.String() != want.String() {
+			if want := modelWindow(w, p, w.Ticks[:tick+1]); !maps.Equal(sum, want) {
 				got, should := strings.Split(sum.String(), "\n"), strings.Split(want.String(), "\n")
 				got = slices.DeleteFunc(got, func(s string) bool { return slices.Contains(should, s) })
 				should = slices.DeleteFunc(should, func(s string) bool { return strings.Contains(sum.String(), s) })

@@ -17,7 +17,9 @@ var cellImpls = map[string]kernel.Impl{
 		return record.Value{Int: cell, Null: !ok}, nil
 	}),
 
-	"sphere_grid(double precision)": kernel.Pure(kernel.GetFloat, kernel.SetFloat, func(radius float64) float64 { return geometry.SphereGrid(radius, true) }),
+	"sphere_grid(double precision)": kernel.Pure(kernel.GetFloat, kernel.SetFloat, func(radius float64) float64 {
+		return geometry.SphereGrid(radius, true)
+	}),
 	"sphere_cover(geometry, double precision, double precision)": cellList(func(c *kernel.Call, dst []int64, i int) ([]int64, error) {
 		return geometry.SphereCover(dst, geometryArg(c, 0, i), floatArg(c, 1, i), floatArg(c, 2, i))
 	}),
@@ -26,7 +28,9 @@ var cellImpls = map[string]kernel.Impl{
 		return record.Value{Int: cell, Null: !ok}, err
 	}),
 
-	"geometry_key(geometry)": kernel.UnaryBytes(getGeometry, func(dst []byte, g geometry.Geometry) ([]byte, error) { return geometry.AppendKey(dst, g), nil }),
+	"geometry_key(geometry)": kernel.UnaryBytes(getGeometry, func(dst []byte, g geometry.Geometry) ([]byte, error) {
+		return geometry.AppendKey(dst, g), nil
+	}),
 }
 
 // marginArg returns argument k of planar_grid or planar_cover, which is optional.

@@ -25,7 +25,9 @@ var geometryImpls = map[string]kernel.Impl{
 
 	"st_geomfromtext(text)":         kernel.UnaryBytes(kernel.GetBytes, geometryFromWKT),
 	"st_geomfromtext(text, bigint)": withSRID(geometryFromWKT),
-	"st_geomfromewkt(text)":         kernel.UnaryBytes(kernel.GetBytes, func(dst, text []byte) ([]byte, error) { return geometry.AppendFromText(dst, string(text)) }),
+	"st_geomfromewkt(text)": kernel.UnaryBytes(kernel.GetBytes, func(dst, text []byte) ([]byte, error) {
+		return geometry.AppendFromText(dst, string(text))
+	}),
 	"st_geomfromgeojson(text)":      kernel.UnaryBytes(kernel.GetBytes, geometryFromGeoJSON),
 	"st_geomfromgeojson(jsonb)":     kernel.UnaryBytes(kernel.GetBytes, geometryFromGeoJSON),
 	"st_geomfromwkb(bytea)":         kernel.UnaryBytes(kernel.GetBytes, geometry.AppendFromWKB),
@@ -40,10 +42,12 @@ var geometryImpls = map[string]kernel.Impl{
 	"st_asewkt(geometry, bigint)":    printGeometry(geometry.AppendEWKT, wktDecimals),
 	"st_asgeojson(geometry)":         printGeometry(geometry.AppendGeoJSON, geoJSONDecimals),
 	"st_asgeojson(geometry, bigint)": printGeometry(geometry.AppendGeoJSON, geoJSONDecimals),
-	"st_asbinary(geometry)":          kernel.UnaryBytes(getGeometry, func(dst []byte, g geometry.Geometry) ([]byte, error) { return geometry.AppendWithSRID(dst, g, 0) }),
-	"st_asewkb(geometry)":            ToBytea,
-	"st_geohash(geometry)":           valueOfRow(geoHash),
-	"st_geohash(geometry, bigint)":   valueOfRow(geoHash),
+	"st_asbinary(geometry)": kernel.UnaryBytes(getGeometry, func(dst []byte, g geometry.Geometry) ([]byte, error) {
+		return geometry.AppendWithSRID(dst, g, 0)
+	}),
+	"st_asewkb(geometry)":          ToBytea,
+	"st_geohash(geometry)":         valueOfRow(geoHash),
+	"st_geohash(geometry, bigint)": valueOfRow(geoHash),
 
 	"st_x(geometry)":       pointCoordinate("ST_X", func(p geometry.XY) float64 { return p.X }),
 	"st_y(geometry)":       pointCoordinate("ST_Y", func(p geometry.XY) float64 { return p.Y }),

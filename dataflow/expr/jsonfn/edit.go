@@ -19,8 +19,12 @@ var jsonEditImpls = map[string]kernel.Impl{
 	"json_delete_path(jsonb, text[])":          {New: jsonDeletePath},
 	"jsonb_set(jsonb, text[], jsonb)":          {New: jsonSet},
 	"jsonb_set(jsonb, text[], jsonb, boolean)": {New: jsonSet},
-	"jsonb_strip_nulls(jsonb)":                 kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return appendWithoutNulls(dst, a), nil }),
-	"jsonb_pretty(jsonb)":                      kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return appendPretty(dst, a, 0), nil }),
+	"jsonb_strip_nulls(jsonb)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
+		return appendWithoutNulls(dst, a), nil
+	}),
+	"jsonb_pretty(jsonb)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
+		return appendPretty(dst, a, 0), nil
+	}),
 }
 
 // jsonWriter writes an object or array part by part, in the form that jsonb has.

@@ -20,16 +20,24 @@ var (
 // logarithmImpls is exponents and logarithms of numeric, with the scales that PostgreSQL gives them, and what else it has for numeric
 // alone.
 var logarithmImpls = map[string]kernel.Impl{
-	"exp(numeric)":                         kernel.UnaryBytes(kernel.GetBytes, expNumeric),
-	"ln(numeric)":                          kernel.UnaryBytes(kernel.GetBytes, lnNumeric),
-	"log10(numeric)":                       kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return logNumeric(dst, []byte("10"), a) }),
-	"log(numeric, numeric)":                kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, logNumeric),
-	"div_trunc(numeric, numeric)":          kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, divTruncNumeric),
-	"gcd(numeric, numeric)":                kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, func(dst, a, b []byte) ([]byte, error) { return divisorNumeric(dst, a, b, false) }),
-	"lcm(numeric, numeric)":                kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, func(dst, a, b []byte) ([]byte, error) { return divisorNumeric(dst, a, b, true) }),
-	"scale(numeric)":                       scaleCall(func(a []byte) []byte { return a }),
-	"min_scale(numeric)":                   scaleCall(number.CanonicalNumeric),
-	"trim_scale(numeric)":                  kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, number.CanonicalNumeric(a)...), nil }),
+	"exp(numeric)": kernel.UnaryBytes(kernel.GetBytes, expNumeric),
+	"ln(numeric)":  kernel.UnaryBytes(kernel.GetBytes, lnNumeric),
+	"log10(numeric)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
+		return logNumeric(dst, []byte("10"), a)
+	}),
+	"log(numeric, numeric)":       kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, logNumeric),
+	"div_trunc(numeric, numeric)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, divTruncNumeric),
+	"gcd(numeric, numeric)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, func(dst, a, b []byte) ([]byte, error) {
+		return divisorNumeric(dst, a, b, false)
+	}),
+	"lcm(numeric, numeric)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, func(dst, a, b []byte) ([]byte, error) {
+		return divisorNumeric(dst, a, b, true)
+	}),
+	"scale(numeric)":     scaleCall(func(a []byte) []byte { return a }),
+	"min_scale(numeric)": scaleCall(number.CanonicalNumeric),
+	"trim_scale(numeric)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
+		return append(dst, number.CanonicalNumeric(a)...), nil
+	}),
 	"factorial(bigint)":                    kernel.UnaryBytes(kernel.GetInt, factorial),
 	"numeric_fit(numeric, bigint, bigint)": kernel.TernaryBytes(kernel.GetBytes, kernel.GetInt, kernel.GetInt, FitNumeric),
 }

@@ -25,8 +25,12 @@ var networkImpls = map[string]kernel.Impl{
 	"netmask(inet)":                changedAddress(func(b []byte, bits int) { setFrom(b, 0, 0xff); setFrom(b, bits, 0) }, true),
 	"hostmask(inet)":               changedAddress(func(b []byte, bits int) { setFrom(b, 0, 0); setFrom(b, bits, 0xff) }, true),
 	"network(inet)":                changedAddress(func(b []byte, bits int) { setFrom(b, bits, 0) }, false),
-	"add(inet, bigint)":            kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) { return moveAddress(dst, a, big.NewInt(n)) }),
-	"add(bigint, inet)":            kernel.BinaryBytes(kernel.GetInt, kernel.GetBytes, func(dst []byte, n int64, a []byte) ([]byte, error) { return moveAddress(dst, a, big.NewInt(n)) }),
+	"add(inet, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) {
+		return moveAddress(dst, a, big.NewInt(n))
+	}),
+	"add(bigint, inet)": kernel.BinaryBytes(kernel.GetInt, kernel.GetBytes, func(dst []byte, n int64, a []byte) ([]byte, error) {
+		return moveAddress(dst, a, big.NewInt(n))
+	}),
 	"sub(inet, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) {
 		return moveAddress(dst, a, new(big.Int).Neg(big.NewInt(n)))
 	}),
@@ -37,10 +41,16 @@ var networkImpls = map[string]kernel.Impl{
 	"abbrev(inet)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
 		return record.AppendTextValue(dst, record.Value{Type: record.Inet, Bytes: a}), nil
 	}),
-	"abbrev(cidr)":              kernel.UnaryBytes(kernel.GetBytes, shortNetwork),
-	"set_masklen(inet, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) { return withLength(dst, a, n, false) }),
-	"set_masklen(cidr, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) { return withLength(dst, a, n, true) }),
-	"trunc(macaddr)":            kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(append(dst, a[:3]...), 0, 0, 0), nil }),
+	"abbrev(cidr)": kernel.UnaryBytes(kernel.GetBytes, shortNetwork),
+	"set_masklen(inet, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) {
+		return withLength(dst, a, n, false)
+	}),
+	"set_masklen(cidr, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) {
+		return withLength(dst, a, n, true)
+	}),
+	"trunc(macaddr)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
+		return append(append(dst, a[:3]...), 0, 0, 0), nil
+	}),
 	"bit_not(macaddr)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
 		dst = append(dst, a...)
 		invert(dst[len(dst)-len(a):])

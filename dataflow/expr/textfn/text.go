@@ -32,9 +32,10 @@ var textImpls = map[string]kernel.Impl{
 	"upper(text)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
 		return appendCased(dst, a, 'a', unicode.ToUpper), nil
 	}),
-	"initcap(text)":               kernel.UnaryBytes(kernel.GetBytes, initcap),
-	"reverse(text)":               kernel.UnaryBytes(kernel.GetBytes, reverse),
-	"replace(text, text, text)":   kernel.WithFusion(kernel.TernaryBytes(kernel.GetBytes, kernel.GetBytes, kernel.GetBytes, replaceText), "length(text)", kernel.Impl{New: lengthReplaced}),
+	"initcap(text)": kernel.UnaryBytes(kernel.GetBytes, initcap),
+	"reverse(text)": kernel.UnaryBytes(kernel.GetBytes, reverse),
+	"replace(text, text, text)": kernel.WithFusion(kernel.TernaryBytes(kernel.GetBytes, kernel.GetBytes, kernel.GetBytes, replaceText),
+		"length(text)", kernel.Impl{New: lengthReplaced}),
 	"translate(text, text, text)": kernel.TernaryBytes(kernel.GetBytes, kernel.GetBytes, kernel.GetBytes, translate),
 	"strpos(text, text)": kernel.Binary(kernel.GetBytes, kernel.GetBytes, kernel.SetInt, func(a, b []byte) (int64, error) {
 		i := bytes.Index(a, b)

@@ -20,16 +20,26 @@ var dateImpls = makeDateImpls()
 
 func makeDateImpls() map[string]kernel.Impl {
 	m := map[string]kernel.Impl{
-		"add(date, bigint)":   kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, addDays),
-		"add(bigint, date)":   kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, addDays),
-		"sub(date, bigint)":   kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, func(d, n int64) (int64, error) { return addDays(d, -n) }),
-		"sub(date, date)":     kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, subDays),
-		"add(date, time)":     kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, number.TimestampOf),
-		"add(time, date)":     kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, func(t, d int64) (int64, error) { return number.TimestampOf(d, t) }),
-		"sub(time, time)":     kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInterval, func(a, b int64) (record.Interval, error) { return record.Interval{Micros: a - b}, nil }),
-		"add(time, interval)": kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) { return addClock(t, v.Micros) }),
-		"add(interval, time)": kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) { return addClock(t, v.Micros) }),
-		"sub(time, interval)": kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) { return addClock(t, -(v.Micros % number.MicrosPerDay)) }),
+		"add(date, bigint)": kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, addDays),
+		"add(bigint, date)": kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, addDays),
+		"sub(date, bigint)": kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, func(d, n int64) (int64, error) { return addDays(d, -n) }),
+		"sub(date, date)":   kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, subDays),
+		"add(date, time)":   kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, number.TimestampOf),
+		"add(time, date)": kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInt, func(t, d int64) (int64, error) {
+			return number.TimestampOf(d, t)
+		}),
+		"sub(time, time)": kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInterval, func(a, b int64) (record.Interval, error) {
+			return record.Interval{Micros: a - b}, nil
+		}),
+		"add(time, interval)": kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) {
+			return addClock(t, v.Micros)
+		}),
+		"add(interval, time)": kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) {
+			return addClock(t, v.Micros)
+		}),
+		"sub(time, interval)": kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) {
+			return addClock(t, -(v.Micros % number.MicrosPerDay))
+		}),
 		"extract(text, date)": ofFiniteField(fieldBytes(kernel.GetInt, extractDate)),
 		"extract(text, time)": fieldBytes(kernel.GetInt, extractClock),
 		"date_part(text, date)": ofFiniteField(fieldFixed(kernel.GetInt, kernel.SetFloat, func(f field, name string, d int64) (float64, error) {
@@ -39,12 +49,18 @@ func makeDateImpls() map[string]kernel.Impl {
 			}
 			return partOf(extractLocal, f, name, t)
 		})),
-		"date_part(text, time)":                                                    fieldFixed(kernel.GetInt, kernel.SetFloat, func(f field, name string, t int64) (float64, error) { return partOf(extractClock, f, name, t) }),
+		"date_part(text, time)": fieldFixed(kernel.GetInt, kernel.SetFloat, func(f field, name string, t int64) (float64, error) {
+			return partOf(extractClock, f, name, t)
+		}),
 		"make_date(bigint, bigint, bigint)":                                        kernel.Ternary(kernel.GetInt, kernel.GetInt, kernel.GetInt, kernel.SetInt, MakeDate),
 		"make_time(bigint, bigint, double precision)":                              kernel.Ternary(kernel.GetInt, kernel.GetInt, kernel.GetFloat, kernel.SetInt, makeClock),
 		"make_timestamp(bigint, bigint, bigint, bigint, bigint, double precision)": {New: func() kernel.Func { return makeTimestamp }},
-		"timezone(interval, timestamptz)":                                          kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) { return shiftZone(v, t, 1) }),
-		"timezone(interval, timestamp)":                                            kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) { return shiftZone(v, t, -1) }),
+		"timezone(interval, timestamptz)": kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) {
+			return shiftZone(v, t, 1)
+		}),
+		"timezone(interval, timestamp)": kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) {
+			return shiftZone(v, t, -1)
+		}),
 	}
 	for _, op := range []struct {
 		name string
