@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
@@ -145,6 +146,8 @@ func (n *testNode) conn(c *testCluster, to ids.NodeID) (grpc.ClientConnInterface
 		return cc, nil
 	}
 	cc, err := grpc.NewClient("passthrough:///"+string(to), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		// By default, a connection to a node that was down is retried only after a second.
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 2 * time.Millisecond, Multiplier: 2, MaxDelay: 50 * time.Millisecond}, MinConnectTimeout: wait}),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			for _, o := range c.nodes {
 				if o.id == to {
@@ -215,7 +218,7 @@ func (c *testCluster) start(n *testNode) {
 	n.mu.Unlock()
 	srv := grpc.NewServer()
 	rt.Register(srv)
-	lis := bufconn.Listen(1 << 20)
+	lis := bufconn.Listen(64 << 10)
 	n.mu.Lock()
 	n.lis = lis
 	n.mu.Unlock()
@@ -410,6 +413,9 @@ func (c *testCluster) primary(p ids.PartitionID) *testNode {
 	return nil
 }
 
+// retryPause keeps a reader of a restarting node from occupying the processor that the node needs.
+const retryPause = 5 * time.Millisecond
+
 // wait is how long a test waits for what must happen.
 const wait = 60 * time.Second
 
@@ -437,6 +443,7 @@ func (c *testCluster) readWithin(limit time.Duration, view ids.StreamID, tick id
 				err = n.checkCount(ctx, view, ids.PartitionID(p), tick, got)
 			}
 			if fault.Retryable(err) && ctx.Err() == nil {
+				time.Sleep(retryPause)
 				continue
 			}
 			if err != nil {
@@ -523,6 +530,7 @@ func (f *follower) run(ctx context.Context, from ids.Tick) {
 			return
 		}
 		f.rows = map[string]int64{}
+		time.Sleep(retryPause)
 	}
 	for ctx.Err() == nil {
 		f.mu.Lock()
@@ -562,6 +570,7 @@ func (f *follower) run(ctx context.Context, from ids.Tick) {
 			f.fail(err)
 			return
 		}
+		time.Sleep(retryPause)
 	}
 }
 

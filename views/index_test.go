@@ -64,6 +64,7 @@ func (c *testCluster) scanned(view ids.StreamID, tick ids.Tick, by *plan.IndexRe
 				return nil
 			})
 			if fault.Retryable(err) && ctx.Err() == nil {
+				time.Sleep(retryPause)
 				continue
 			}
 			if err != nil {
