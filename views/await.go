@@ -101,11 +101,11 @@ func awaitAll(ctx context.Context, targets []*target, tick ids.Tick) (ids.Tick, 
 func (rt *Runtime) prefer(v *view) (done func()) {
 	all := rt.withInputs(v)
 	for _, v := range all {
-		rt.sched.await(&v.tasks)
+		rt.sched.Prioritize(&v.tasks)
 	}
 	return func() {
 		for _, v := range all {
-			v.tasks.awaited.Add(-1)
+			rt.sched.Deprioritize(&v.tasks)
 		}
 	}
 }

@@ -77,17 +77,17 @@ type Brief struct {
 func (rt *Runtime) Briefs() []Brief {
 	inv := rt.all.Load()
 	for _, s := range inv.sources {
-		s.work.upToNow()
+		s.UpdateBusy()
 	}
 	for _, t := range inv.targets {
-		t.work.upToNow()
+		t.UpdateBusy()
 	}
 	at := map[ids.StreamID]int{}
 	var out []Brief
 	for id, st := range rt.standings(inv) {
 		b := Brief{View: id, State: st.State, Tick: ids.Tick(st.Tick)}
 		if v := inv.views[id]; v != nil {
-			b.Errors, b.Late, b.Busy = uint64(v.errors.Load()), uint64(v.late.Load()), time.Duration(v.busy.Load())
+			b.Errors, b.Late, b.Busy = uint64(v.errors.Load()), uint64(v.late.Load()), v.tasks.Busy()
 		}
 		at[id] = len(out)
 		out = append(out, b)

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // pushRows is how many decoded rows go to the operators at a time.
@@ -23,7 +24,7 @@ type chunk struct {
 	until  ids.Offset // the chunk ends here, because later batches have not arrived from the archive; 0: no bound
 	waits  bool       // nothing was read for that reason
 
-	steps  []*step
+	steps  []*shuffle.Step
 	tick   ids.Tick // being built; 0: none
 	pushed bool     // rows of it
 	bytes  int      // of encoded records so far
@@ -46,7 +47,7 @@ func (c *chunk) read() error {
 	}
 	if s.plan.log.id == 0 {
 		sc.pos.Through = c.closed
-		c.steps = append(c.steps, &step{through: c.closed, pos: sc.pos})
+		c.steps = append(c.steps, &shuffle.Step{Through: c.closed, Position: sc.pos})
 		return nil
 	}
 	if sc.pos.Through >= s.view.created {
@@ -54,7 +55,7 @@ func (c *chunk) read() error {
 		return c.readLog(c.closed, c.liveBatch, func() error {
 			if c.tick == 0 {
 				sc.pos.Through = c.closed
-				c.steps = append(c.steps, &step{through: c.closed, pos: sc.pos})
+				c.steps = append(c.steps, &shuffle.Step{Through: c.closed, Position: sc.pos})
 				return nil
 			}
 			return c.finish(false, c.closed)
@@ -205,7 +206,7 @@ func (c *chunk) pass(b *LogBatch, cost int) error {
 func (c *chunk) took(cost int) error {
 	s, sc := c.source, c.scan
 	c.bytes += max(cost, 1)
-	s.hand.turn.Check()
+	s.account.Yield()
 	sc.pos.HasEvent, sc.pos.MaxEvent = sc.dec.HasEventTime, sc.dec.MaxEventTime
 	if sc.skipping || c.beforeStart {
 		sc.in.Reset()
@@ -297,20 +298,19 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 		sc.pos.Through = 0
 	}
 	c.dropMovedRows()
-	st := &step{tick: c.tick, part: part, through: sc.pos.Through, pos: sc.pos}
+	st := &shuffle.Step{Tick: c.tick, Partial: part, Through: sc.pos.Through, Position: sc.pos}
 	switch {
 	case s.desk.frag == nil:
 		switch {
 		case sc.in.N == 0:
 		case s.plan.exchange != nil:
-			st.parts = s.desk.split.split(s.unhashed(), sc.in, s.want)
+			st.Parts = s.desk.split.Split(s.unhashed(), sc.in, s.want)
 			sc.in.Reset()
 		default:
 			in := sc.in
-			sc.in = s.newDelta(sc.dec.Schema(), in)
+			sc.in = s.spares.NewDelta(sc.dec.Schema(), in)
 			if s.want[s.to] {
-				st.parts = onePart(s.to, in)
-				st.parts[0].by = s
+				st.Parts = []shuffle.Part{s.spares.Part(s.to, in)}
 			}
 		}
 	case sc.in.N > 0 || c.pushed:
@@ -323,9 +323,9 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 		if err != nil {
 			return err
 		}
-		st.parts = s.desk.split.split(s.unhashed(), out, s.want)
+		st.Parts = s.desk.split.Split(s.unhashed(), out, s.want)
 		s.desk.frag.Release()
-		st.counts = s.desk.frag.TakeCounts()
+		st.Counts = s.desk.frag.TakeCounts()
 	}
 	if sc.skipping && !s.plan.log.marks && through >= s.view.created {
 		sc.dec = nil // from here on the columns are wanted
@@ -333,10 +333,6 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 	c.steps = append(c.steps, st)
 	c.tick, c.pushed = 0, false
 	return nil
-}
-
-func onePart(target ids.PartitionID, d *record.Delta) []part {
-	return []part{{target: target, delta: d, bytes: d.Bytes()}}
 }
 
 // skip goes to the first batch after the view's created_tick, which is closed, without reading what lies before.

@@ -32,7 +32,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	moved := movedPrimaries(rt.state, st)
 	rt.state = st
 	rt.decoded.learn(st)
-	rt.board.resize(int(st.PartitionCount))
+	rt.closed.Resize(int(st.PartitionCount))
 	rt.holder.configure(rt.router.configure(st))
 	rt.ship.prepare(st)
 	here := rt.primaryEpochs(st)
@@ -53,7 +53,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	rt.configureTargets(st, here, first)
 	rt.settle(st, here)
 	rt.wakeRecovery() // other replicas may be there
-	rt.board.forget(func(s ids.StreamID) bool {
+	rt.closed.KeepStreams(func(s ids.StreamID) bool {
 		return streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
 	})
 	rt.fence.advance(0, st.Index)
@@ -278,7 +278,7 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamI
 		if old := before[v.id]; old != nil { // metrics must not go back
 			v.errors.Store(old.errors.Load())
 			v.late.Store(old.late.Load())
-			v.busy.Store(old.busy.Load())
+			v.tasks.AddBusy(old.tasks.Busy())
 		}
 		for _, id := range v.uses {
 			if err == nil && v.outdatedBy(rt.views[id]) {

@@ -96,7 +96,7 @@ func (d *deferredSources) watch() {
 func (d *deferredSources) wake(slot int) {
 	for _, s := range d.slots[slot] {
 		s.deferred = false
-		s.rt.sched.wake(s)
+		s.rt.sched.Wake(s)
 	}
 	clear(d.slots[slot])
 	d.slots[slot] = d.slots[slot][:0]

@@ -45,7 +45,7 @@ func (r *deferredRun) awaitDone() {
 		r.t.Fatal(err)
 	}
 	for _, s := range r.rt.all.Load().sources { // each notes how much it has read after it has sent it
-		eventually(r.t.(*testing.T), "the source rests", func() bool { return s.s.Load() == taskIdle })
+		eventually(r.t.(*testing.T), "the source rests", func() bool { return s.Idle() })
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/memory"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // desk is what a source needs to work on a chunk, and of which nothing stays in it: the fragment, with the columns that its operators fill,
@@ -15,7 +17,7 @@ type desk struct {
 	rt    *Runtime
 	user  *source            // nil: nobody
 	frag  *dataflow.Fragment // nil: rows are handed over as they are read
-	split *splitter
+	split *shuffle.Splitter
 	buf   []byte       // for encoded records
 	input record.Delta // columns of a shared batch
 
@@ -30,7 +32,8 @@ type desks struct {
 	mu     sync.Mutex
 	free   []*desk
 	worked time.Time // when one was given back last
-	pieces piecePools
+	pieces shuffle.Pools
+	keys   shuffle.KeySampler
 }
 
 // take returns a desk for a source.
@@ -44,13 +47,12 @@ func (d *desks) take(s *source) (*desk, error) {
 		return w, nil
 	}
 	d.mu.Unlock()
-	w := &desk{rt: s.rt, user: s, split: newSplitter(s.plan.exchange, s.view.partitions, &s.rt.pieces, &d.pieces)}
-	w.split.sampler = &s.plan.keys
+	w := &desk{rt: s.rt, user: s, split: shuffle.NewSplitter(s.plan.exchange, s.view.partitions, &s.rt.pieces, &d.pieces, &d.keys)}
 	if s.plan.ops == nil {
 		return w, nil
 	}
 	var err error
-	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.appends, Room: s.rt.room, Watch: func(more int64) error { return w.user.watch(more) }}
+	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.appends, Room: s.rt.memory.Buffers(), Watch: func(more int64) error { return w.user.watch(more) }}
 	w.frag, err = dataflow.New(s.plan.ops, env)
 	return w, err
 }
@@ -60,10 +62,9 @@ func (d *desks) giveBack(w *desk, whole bool, now time.Time) {
 	if w == nil {
 		return
 	}
-	scratch, most := &w.rt.scratch, w.rt.cfg.ScratchBytes
 	size := w.bytes()
-	if total := scratch.Add(size - w.size); !whole || total > most {
-		scratch.Add(-size)
+	if over := w.rt.memory.AddScratch(size - w.size); !whole || over {
+		w.rt.memory.AddScratch(-size)
 		return
 	}
 	w.size, w.user = size, nil
@@ -75,7 +76,7 @@ func (d *desks) giveBack(w *desk, whole bool, now time.Time) {
 // rest frees the desks that weren't used for a while.
 func (d *desks) rest(now time.Time) {
 	d.mu.Lock()
-	idle := len(d.free) > 0 && now.Sub(d.worked) > scratchRest
+	idle := len(d.free) > 0 && now.Sub(d.worked) > memory.ScratchIdle
 	d.mu.Unlock()
 	if idle {
 		d.clear()
@@ -87,7 +88,7 @@ func (d *desks) clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, w := range d.free {
-		w.rt.scratch.Add(-w.size)
+		w.rt.memory.AddScratch(-w.size)
 	}
 	d.free = nil
 }

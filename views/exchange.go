@@ -11,7 +11,9 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // Register adds the exchange's service to a gRPC server.
@@ -38,7 +40,7 @@ type outlet struct {
 	held      atomic.Bool  // the holder knows that there is something to send
 
 	// used by the sender alone
-	closed closedReporter
+	closed closedticks.Reporter
 	few    record.Delta // see part.rows
 
 	mu      sync.Mutex
@@ -59,7 +61,7 @@ type outFeed struct {
 }
 
 type outStep struct {
-	st   *step
+	st   *shuffle.Step
 	cost int64
 	rest []byte // of the first part's encoding, whose beginning was sent
 }
@@ -259,7 +261,7 @@ func (o *outlet) attach(a *internalv1.Attach) error {
 	for _, x := range a.Stops {
 		f.reader.stops = append(f.reader.stops, ids.Offset(x))
 	}
-	f.reader.deliver = func(st *step, cost int64) { o.enqueue(f, outStep{st: st, cost: cost}) }
+	f.reader.deliver = func(st *shuffle.Step, cost int64) { o.enqueue(f, outStep{st: st, cost: cost}) }
 	f.reader.refused = func(why refusal) { o.refuse(f.id, why) }
 	o.mu.Lock()
 	if o.feeds == nil {
@@ -296,7 +298,7 @@ func (o *outlet) enqueue(f *outFeed, s outStep) {
 	}
 	full := o.queued >= gatherBytes
 	o.mu.Unlock()
-	if full || s.st.part { // the rest of a tick may need the credit for this part
+	if full || s.st.Partial { // the rest of a tick may need the credit for this part
 		o.signal()
 	} else {
 		o.rt.holder.steps(o)
@@ -328,7 +330,7 @@ func (o *outlet) next() *internalv1.PullResponse {
 	}
 	empty := len(resp.Steps)+len(resp.Refused)+len(resp.Passed) == 0
 	if o.reportDue.Swap(false) || !empty {
-		resp.Closed = o.closed.next(o.rt.board, o.wantedReports(), o.rt.primariesHere())
+		resp.Closed = o.closed.Next(o.rt.closed, o.wantedReports(), o.rt.primariesHere())
 	}
 	if empty && len(resp.Closed) == 0 {
 		return nil
@@ -362,35 +364,35 @@ func (o *outlet) pop() (f *outFeed, s outStep, ok bool) {
 func (o *outlet) message(f *outFeed, s outStep) (*internalv1.Step, int) {
 	st := s.st
 	m := &internalv1.Step{
-		Feed: f.id, Tick: uint64(st.tick), Part: st.part, Through: uint64(st.through), Position: st.pos.Proto(),
-		Late: st.counts.Late, Errors: st.counts.Errors, LastError: st.counts.LastError, Bytes: s.cost,
+		Feed: f.id, Tick: uint64(st.Tick), Part: st.Partial, Through: uint64(st.Through), Position: st.Position.Proto(),
+		Late: st.Counts.Late, Errors: st.Counts.Errors, LastError: st.Counts.LastError, Bytes: s.cost,
 	}
 	size := 0
-	for i := range st.parts {
-		p := &st.parts[i]
-		if size > 0 && size+int(p.bytes) > messageBytes && !p.sameRows(&st.parts[i-1]) {
+	for i := range st.Parts {
+		p := &st.Parts[i]
+		if size > 0 && size+int(p.Bytes) > messageBytes && !p.SameRows(&st.Parts[i-1]) {
 			rest := *st
-			rest.parts = st.parts[i:]
+			rest.Parts = st.Parts[i:]
 			m.More = true
 			o.putBack(f, outStep{st: &rest, cost: s.cost})
 			break
 		}
-		if i > 0 && size > 0 && p.sameRows(&st.parts[i-1]) {
+		if i > 0 && size > 0 && p.SameRows(&st.Parts[i-1]) {
 			last := m.Parts[len(m.Parts)-1]
-			last.Also = append(last.Also, uint32(p.target))
+			last.Also = append(last.Also, uint32(p.Target))
 			continue
 		}
 		raw := s.rest
 		if s.rest = nil; raw == nil {
-			d := p.rows(&o.few)
+			d := p.Rows(&o.few)
 			raw = record.MarshalDelta(make([]byte, 0, record.EncodedBytes(d)), d)
 		}
-		piece := &internalv1.Part{Target: uint32(p.target), Delta: raw, Bytes: p.bytes}
+		piece := &internalv1.Part{Target: uint32(p.Target), Delta: raw, Bytes: p.Bytes}
 		m.Parts = append(m.Parts, piece)
 		if len(raw) > messageBytes { // one target's rows, and maybe a single row
 			piece.Delta, m.More = raw[:messageBytes], true
 			rest := *st
-			rest.parts = st.parts[i:]
+			rest.Parts = st.Parts[i:]
 			o.putBack(f, outStep{st: &rest, cost: s.cost, rest: raw[messageBytes:]})
 			size += messageBytes
 			break

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // feed is a group's subscription to one source partition, on this node or another. It is made anew whenever the source's
@@ -109,7 +110,7 @@ func newReaderFor(s *source, f *feed) *reader {
 	g := f.group
 	r := newReader(s, f.input().consumer, f.targets, f.input().leaf >= 0, f.pos, f.window)
 	r.stops, r.durable, r.lastResort = f.stops, f.durable, f.lastResort
-	r.deliver = func(st *step, cost int64) { g.receive(f, st, cost) }
+	r.deliver = func(st *shuffle.Step, cost int64) { g.receive(f, st, cost) }
 	r.refused = func(why refusal) { // Configure, which stopped the source, opens the next one
 		if why.gone != nil {
 			g.lacks(f, lostInput{src: f.src, reason: why.reason, goneInput: *why.gone})

@@ -43,7 +43,6 @@ type sourcePlan struct {
 
 	// Only these parts change.
 	desks desks
-	keys  keySampler
 }
 
 // truncated reports whether a log's first records may be removed. ALTER and TRUNCATE can make that true after the view was compiled.

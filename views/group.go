@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // group is a stage's target partitions on this node that read the sources together: one feed for each source partition
@@ -52,7 +53,7 @@ type subscription struct {
 
 // delivery is what a target needs of rows to work on them.
 type delivery struct {
-	part   part
+	part   shuffle.Part
 	counts dataflow.Counts
 	feed   *feed // gets its credit back
 }
@@ -94,7 +95,7 @@ func newGroup(rt *Runtime, plan *targetPlan, sources []inflow, targets []*target
 func (g *group) derived(src int) bool { return g.plan.inputs[g.sources[src].input].source.log == nil }
 
 // receive takes a step of a source. It doesn't block and doesn't call back into the source but to release.
-func (g *group) receive(f *feed, st *step, cost int64) {
+func (g *group) receive(f *feed, st *shuffle.Step, cost int64) {
 	g.mu.Lock()
 	if g.state.Stopped() || g.feeds[f.src].feed != f {
 		g.mu.Unlock()
@@ -102,20 +103,20 @@ func (g *group) receive(f *feed, st *step, cost int64) {
 	}
 	g.catchUp()
 	rows := g.room[:0]
-	counted := st.counts == dataflow.Counts{} || f.input().consumer != 0 // else each consumer would count
+	counted := st.Counts == dataflow.Counts{} || f.input().consumer != 0 // else each consumer would count
 	counter := f.input().source.localTarget(f.p)
-	for _, p := range st.parts {
+	for _, p := range st.Parts {
 		d := delivery{part: p, feed: f}
-		if p.target == counter && !counted {
-			d.counts, counted = st.counts, true
+		if p.Target == counter && !counted {
+			d.counts, counted = st.Counts, true
 		}
-		rows = append(rows, progress.Rows[delivery]{Target: p.target, Bytes: p.bytes, Data: d})
+		rows = append(rows, progress.Rows[delivery]{Target: p.Target, Bytes: p.Bytes, Data: d})
 	}
 	if !counted {
-		rows = append(rows, progress.Rows[delivery]{Target: counter, Data: delivery{counts: st.counts, feed: f}})
+		rows = append(rows, progress.Rows[delivery]{Target: counter, Data: delivery{counts: st.Counts, feed: f}})
 	}
 	g.state.Limit(g.rt.fence.limit())
-	kept, e := g.state.Receive(&progress.Step[delivery]{Source: f.src, Tick: st.tick, Part: st.part, Through: st.through, At: st.pos, Rows: rows})
+	kept, e := g.state.Receive(&progress.Step[delivery]{Source: f.src, Tick: st.Tick, Part: st.Partial, Through: st.Through, At: st.Position, Rows: rows})
 	clear(rows)
 	g.room = rows
 	wake := g.follow(e)
@@ -153,7 +154,7 @@ func (g *group) follow(e progress.Effects[delivery]) (wake []*target) {
 
 func (g *group) wake(targets []*target) {
 	for _, t := range targets {
-		g.rt.sched.wake(t)
+		g.rt.sched.Wake(t)
 	}
 }
 
@@ -188,15 +189,15 @@ func (g *group) advance() progress.Effects[delivery] {
 			end++
 		}
 		in := g.plan.inputs[g.sources[at].input]
-		switch b, s := g.rt.board, in.source; {
+		switch b, s := g.rt.closed, in.source; {
 		case s.log == nil && in.own && in.span == g.view.partitions: // it may be further than other partitions, of which this node may not even hear
 			g.showOutput(at)
 		case s.log == nil:
 			g.showOutputs(s, at, end)
 		case s.log.id == 0:
-			b.showClosed(g.parts[at:end], func(i int, closed ids.Tick) { g.state.Close(at+i, closed, 0) })
+			b.Each(g.parts[at:end], func(i int, closed ids.Tick) { g.state.Close(at+i, closed, 0) })
 		default:
-			b.show(s.log.log(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
+			b.EachWithData(s.log.log(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
 		}
 	}
 	g.state.Limit(g.rt.fence.limit())
@@ -205,7 +206,7 @@ func (g *group) advance() progress.Effects[delivery] {
 
 // showOutputs tells the state how far the sources from at to end are, which read a stage's output in several partitions. Called with mu held.
 func (g *group) showOutputs(s *sourcePlan, at, end int) {
-	silent := s.silence(g.rt.board)
+	silent := s.silence(g.rt.closed)
 	for i := at; i < end; i++ {
 		if g.state.Complete(i) < silent.after {
 			g.showOutput(i)

@@ -45,7 +45,7 @@ func TestHeavyTick(t *testing.T) {
 		}
 	}
 	s.mu.Unlock()
-	rt.sched.wake(s)
+	rt.sched.Wake(s)
 	eventually(t, "the source waits for the stage, and nobody for the source", func() bool {
 		if !s.mu.TryLock() {
 			return false

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // Each source sends a step to every node that reads it. In a cluster with a relay, a node holds small steps and reports back until it has
@@ -144,7 +145,7 @@ func (h *holder) hold(kinds sendKinds) {
 
 // sendDue sends what is due, and keeps the timer running for the rest. Called with mu held.
 func (h *holder) sendDue() {
-	h.send(h.state.due(h.rt.sched.idle.Load(), h.rt.board.lowest()))
+	h.send(h.state.due(h.rt.sched.Idle(), h.rt.closed.Lowest()))
 	switch holds := h.state.held != 0; {
 	case holds == h.runs:
 		return
@@ -180,4 +181,15 @@ func (h *holder) send(kinds sendKinds) {
 			o.signal()
 		}
 	}
+}
+
+// reportKind returns the kind of sending that causes a message for a reader that asks for these reports.
+func reportKind(reports internalv1.ClosedReports) sendKinds {
+	switch reports {
+	case reportsWithData:
+		return 0
+	case reportsRelayed:
+		return sendRelayed
+	}
+	return sendOwn
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 const (
@@ -349,7 +350,7 @@ func (l *inlet) closed(reports []*internalv1.Closed) error {
 		return nil
 	}
 	for _, c := range reports {
-		partitions, err := l.rt.board.applyReport(c)
+		partitions, err := l.rt.closed.ApplyReport(c)
 		if err != nil {
 			return err
 		}
@@ -418,11 +419,11 @@ func (l *inlet) retry() {
 	l.reopen(again)
 }
 
-func stepOf(m *internalv1.Step, partitions int) (*step, error) {
-	st := &step{
-		tick: ids.Tick(m.Tick), part: m.Part, through: ids.Tick(m.Through), pos: progress.PositionOf(m.Position),
-		counts: dataflow.Counts{Late: m.Late, Errors: m.Errors, LastError: m.LastError},
-		parts:  make([]part, 0, len(m.Parts)),
+func stepOf(m *internalv1.Step, partitions int) (*shuffle.Step, error) {
+	st := &shuffle.Step{
+		Tick: ids.Tick(m.Tick), Partial: m.Part, Through: ids.Tick(m.Through), Position: progress.PositionOf(m.Position),
+		Counts: dataflow.Counts{Late: m.Late, Errors: m.Errors, LastError: m.LastError},
+		Parts:  make([]shuffle.Part, 0, len(m.Parts)),
 	}
 	for _, p := range m.Parts {
 		for i := -1; i < len(p.Also); i++ {
@@ -433,7 +434,7 @@ func stepOf(m *internalv1.Step, partitions int) (*step, error) {
 			if int(target) >= partitions || p.Delta == nil {
 				return nil, fault.New(fault.Corrupted, "exchange: received rows for invalid partition %d of %d", target, partitions)
 			}
-			st.parts = append(st.parts, part{target: ids.PartitionID(target), raw: p.Delta, bytes: p.Bytes})
+			st.Parts = append(st.Parts, shuffle.EncodedPart(ids.PartitionID(target), p.Delta, p.Bytes))
 		}
 	}
 	return st, nil

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // fill appends to all partitions and closes n ticks.
@@ -346,12 +347,12 @@ func TestSlowReader(t *testing.T) {
 	var owed int64
 	r := newReader(s, 0, []ids.PartitionID{0, 1}, true, progress.Position{Through: 0}, 3000)
 	r.refused = func(refusal) {}
-	r.deliver = func(st *step, cost int64) {
+	r.deliver = func(st *shuffle.Step, cost int64) {
 		mu.Lock()
 		defer mu.Unlock()
 		owed += cost
-		if st.tick != 0 && !st.part {
-			ticks = append(ticks, st.tick)
+		if st.Tick != 0 && !st.Partial {
+			ticks = append(ticks, st.Tick)
 		}
 	}
 	if err := s.attach(r); err != nil {
@@ -541,8 +542,8 @@ func TestHistoryJoined(t *testing.T) {
 	var ends [3]atomic.Uint64
 	for i, at := range []int{60, 0, 30} {
 		r := newReader(s, 0, []ids.PartitionID{0}, false, progress.Position{Offset: batches[at].base}, 1<<20)
-		r.deliver = func(st *step, cost int64) {
-			ends[i].Store(uint64(st.pos.Offset))
+		r.deliver = func(st *shuffle.Step, cost int64) {
+			ends[i].Store(uint64(st.Position.Offset))
 			r.release(cost)
 		}
 		r.refused = func(refusal) {}
@@ -554,7 +555,7 @@ func TestHistoryJoined(t *testing.T) {
 	s.mu.Lock()
 	s.until = time.Time{}
 	s.mu.Unlock()
-	n.rt.sched.wake(s)
+	n.rt.sched.Wake(s)
 	eventually(t, "all have read the history", func() bool {
 		return !slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return ends[i].Load() < uint64(c.logs.ends[0]) })
 	})
@@ -635,7 +636,7 @@ func TestPieceNotStored(t *testing.T) {
 		return tg.partial != 0 && tg.cut.Positions[0].Offset == c.logs.ends[0]
 	})
 	tg.mu.Lock()
-	if tg.hand.take(tg.view, n.rt.cfg.TickBytes+1) == nil {
+	if tg.account.Grow(tg.view.name, n.rt.cfg.TickBytes+1) == nil {
 		t.Error("there is room for any number of rows")
 	}
 	tg.mu.Unlock()
@@ -646,4 +647,26 @@ func TestPieceNotStored(t *testing.T) {
 	c.start(n)
 	c.closeTick(c.tick+20_000, []int{0})
 	c.check(100, v, m, c.tick)
+}
+
+// TestLastDataOfStreamToCome: a node that is behind, as after a start, hears when a stream last got records before it hears of the stream. It is told
+// only once, and must not take the tick for one without records later: its views would leave them out.
+func TestLastDataOfStreamToCome(t *testing.T) {
+	c := newTestCluster(t, 1, 2, nil)
+	rt := c.nodes[0].rt
+	const dropped, next = testStream + 1, testStream + 2
+	for _, s := range []ids.StreamID{testStream, dropped, next} {
+		report := &internalv1.Closed{Tick: 2000, Partitions: []uint32{1}, Data: []*internalv1.LastData{{Partition: 1, Stream: uint64(s), Tick: 1000}}}
+		if _, err := rt.closed.ApplyReport(report); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.change(func(st *internalv1.ClusterState) { st.NextObjectId = uint64(next) })
+	for s, want := range map[ids.StreamID]ids.Tick{testStream: 1000, dropped: 0, next: 1000} {
+		rt.closed.EachWithData(s, []ids.PartitionID{1}, func(_ int, closed, last ids.Tick) {
+			if closed != 2000 || last != want {
+				t.Errorf("stream %d last got records at tick %d of %d, want %d", s, last, closed, want)
+			}
+		})
+	}
 }

@@ -27,7 +27,9 @@ import (
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -124,7 +126,7 @@ type nexmarkRun struct {
 type nexmarkSource struct {
 	plan  *sourcePlan
 	frag  *dataflow.Fragment
-	split *splitter
+	split *shuffle.Splitter
 	gen   *datagen.Nexmark
 	made  *record.Delta // what gen makes: dateTime, then columns
 	in    *record.Delta
@@ -153,7 +155,7 @@ func newNexmarkRun(t testing.TB, q nexmarkQuery, parts int, rate int64, cfg Conf
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &nexmarkRun{t: t, parts: parts, store: store, cfg: cfg, room: buffer.NewPool(leastRoom, cfg.ScratchBytes/4), kinds: map[ids.StreamID]datagen.Kind{}, last: map[ids.StreamID][]int64{}}
+	r := &nexmarkRun{t: t, parts: parts, store: store, cfg: cfg, room: buffer.NewPool(memory.MinPooled, cfg.ScratchBytes/4), kinds: map[ids.StreamID]datagen.Kind{}, last: map[ids.StreamID][]int64{}}
 	streams := map[ids.StreamID]*internalv1.StreamDef{}
 	for name, o := range catalog {
 		streams[ids.StreamID(o.ID)] = &internalv1.StreamDef{Stream: o.Stream, CreatedTick: 1}
@@ -186,7 +188,7 @@ func newNexmarkRun(t testing.TB, q nexmarkQuery, parts int, rate int64, cfg Conf
 }
 
 func (r *nexmarkRun) newSource(s *sourcePlan, p ids.PartitionID, rate int64) *nexmarkSource {
-	out := &nexmarkSource{plan: s, split: newSplitter(s.exchange, r.parts, &sync.Pool{}, &piecePools{})}
+	out := &nexmarkSource{plan: s, split: shuffle.NewSplitter(s.exchange, r.parts, &sync.Pool{}, &shuffle.Pools{}, nil)}
 	var err error
 	if s.ops != nil {
 		if out.frag, err = dataflow.New(s.ops, operator.Env{Mode: dataflow.Live, Partition: p, AppendOnly: s.appends}); err != nil {
@@ -311,8 +313,8 @@ func (r *nexmarkRun) send(source, p int, in *record.Delta, tick ids.Tick, want [
 // deliver gives a source's rows to those that read it.
 func (r *nexmarkRun) deliver(source, p int, d *record.Delta, want []bool) {
 	s := r.sources[source][p]
-	for _, part := range s.split.split(ids.PartitionID(p), d, want) {
-		rows := part.rows(&record.Delta{})
+	for _, part := range s.split.Split(ids.PartitionID(p), d, want) {
+		rows := part.Rows(&record.Delta{})
 		for t, tp := range r.v.targets {
 			for _, in := range tp.inputs {
 				if in.source != s.plan || in.leaf < 0 {
@@ -321,7 +323,7 @@ func (r *nexmarkRun) deliver(source, p int, d *record.Delta, want []bool) {
 				if r.record != nil {
 					r.record(t, in.leaf, rows)
 				}
-				if err := r.targets[t][part.target].frag.Push(in.leaf, rows); err != nil {
+				if err := r.targets[t][part.Target].frag.Push(in.leaf, rows); err != nil {
 					r.t.Fatal(err)
 				}
 			}

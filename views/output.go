@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -142,10 +143,10 @@ func (c *chunk) readOutput() error {
 	}
 	if err == nil && !c.cut && sc.pos.Through < c.closed && sc.pos.Through >= s.view.created {
 		sc.pos.Through = c.closed
-		if n := len(c.steps); n > 0 && !c.steps[n-1].part {
-			c.steps[n-1].through, c.steps[n-1].pos = c.closed, sc.pos
+		if n := len(c.steps); n > 0 && !c.steps[n-1].Partial {
+			c.steps[n-1].Through, c.steps[n-1].Position = c.closed, sc.pos
 		} else {
-			c.steps = append(c.steps, &step{through: c.closed, pos: sc.pos})
+			c.steps = append(c.steps, &shuffle.Step{Through: c.closed, Position: sc.pos})
 		}
 	}
 	return err
@@ -216,7 +217,7 @@ func (c *chunk) outputRows() error {
 		if d == nil {
 			sc.out.close()
 			sc.pos = progress.DeltaPosition(created, created)
-			c.steps = append(c.steps, &step{tick: created, through: created, pos: sc.pos})
+			c.steps = append(c.steps, &shuffle.Step{Tick: created, Through: created, Position: sc.pos})
 			return nil
 		}
 		if d, err = s.pick(d, sc.out.rows.Ticks, created); err != nil {
@@ -272,7 +273,7 @@ func (c *chunk) sendOutput(d *record.Delta, tick ids.Tick, part bool) error {
 	s, sc := c.source, c.scan
 	c.bytes += max(1, int(d.Bytes()))
 	c.rows += uint64(d.N)
-	st := &step{tick: tick, part: part, through: sc.pos.Through, pos: sc.pos}
+	st := &shuffle.Step{Tick: tick, Partial: part, Through: sc.pos.Through, Position: sc.pos}
 	switch {
 	case s.plan.route.placed != nil:
 		if err := s.repartition(st, d); err != nil {
@@ -286,15 +287,15 @@ func (c *chunk) sendOutput(d *record.Delta, tick ids.Tick, part bool) error {
 		if err != nil {
 			return err
 		}
-		st.parts = s.desk.split.split(s.unhashed(), out, s.want)
-		st.counts = s.desk.frag.TakeCounts()
+		st.Parts = s.desk.split.Split(s.unhashed(), out, s.want)
+		st.Counts = s.desk.frag.TakeCounts()
 	case s.plan.exchange != nil:
-		st.parts = s.desk.split.split(s.unhashed(), d, s.want)
+		st.Parts = s.desk.split.Split(s.unhashed(), d, s.want)
 	case s.want[s.to]:
 		if sc.out.rows != nil {
 			d = d.Clone() // it is the scan's
 		}
-		st.parts = onePart(s.to, d)
+		st.Parts = []shuffle.Part{shuffle.NewPart(s.to, d)}
 	}
 	sc.out.sent = part
 	c.steps = append(c.steps, st)
@@ -337,7 +338,7 @@ func (s *source) lookAtOutput() {
 		s.rt.waiting.Store(true)
 	}
 	if waiting || s.up.lastOut.Load() > s.behind.Load() {
-		s.rt.sched.wake(s)
+		s.rt.sched.Wake(s)
 	}
 }
 

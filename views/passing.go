@@ -81,8 +81,8 @@ func (p *passing) news() (out []*internalv1.Passed) {
 
 // findDue looks at the feeds that may be owed more than before: with most ticks only at those whose logs have got records.
 func (p *passing) findDue() {
-	b := p.rt.board
-	rises, now := b.rises.Load(), owing{p.rt.watchings.Load(), b.highest() / unwatchedGap * unwatchedGap}
+	b := p.rt.closed
+	rises, now := b.DataVersion(), owing{p.rt.watchings.Load(), b.Highest() / unwatchedGap * unwatchedGap}
 	all := time.Since(p.toldAll) >= tellAllEvery
 	if all {
 		p.toldAll = time.Now()
@@ -102,7 +102,7 @@ func (p *passing) findDue() {
 	p.rises = rises
 	for i := range p.logs {
 		l := &p.logs[i]
-		if last, _ := b.lastOfAll([]ids.StreamID{l.id}); last > l.last {
+		if last, _ := b.LastData([]ids.StreamID{l.id}); last > l.last {
 			l.last = last
 			for _, s := range l.sources {
 				p.owe(s, false)
@@ -113,7 +113,7 @@ func (p *passing) findDue() {
 
 // owe notes how far the feeds of a source have to be told; with once, they are told once more in any case.
 func (p *passing) owe(s *sourcePlan, once bool) {
-	silent := s.silence(p.rt.board)
+	silent := s.silence(p.rt.closed)
 	owed := silent.after
 	if owed > silent.last && !s.view.watchers.any() {
 		owed = min(owed, max(silent.last, p.asOf.unwatched))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // reader is one consumer of a source: a group of targets of this node, or of another one behind a connection.
@@ -21,7 +22,7 @@ type reader struct {
 
 	// deliver takes a step and what it costs; it must not block. refused is called once when the source goes away, or can't
 	// give what the reader needs.
-	deliver func(st *step, cost int64)
+	deliver func(st *shuffle.Step, cost int64)
 	refused func(refusal)
 
 	outstanding atomic.Int64 // bytes delivered and not yet released
@@ -64,33 +65,33 @@ func (r *reader) full() bool { return r.outstanding.Load() >= r.window }
 func (r *reader) halfEmpty() bool { return r.outstanding.Load() <= r.window/2 }
 
 // take delivers what a step has for this reader; counted is the target that gets the step's counts. Called with the source's mu held.
-func (r *reader) take(st *step, counted ids.PartitionID) {
+func (r *reader) take(st *shuffle.Step, counted ids.PartitionID) {
 	if r.closed {
 		return
 	}
 	mine := *st
 	cost, wanted := int64(progress.StepBytes), 0
-	for i := range st.parts {
-		if p := &st.parts[i]; r.want[p.target] {
-			cost += p.bytes
+	for i := range st.Parts {
+		if p := &st.Parts[i]; r.want[p.Target] {
+			cost += p.Bytes
 			wanted++
 		}
 	}
-	if wanted < len(st.parts) {
-		mine.parts = make([]part, 0, wanted)
-		for _, p := range st.parts {
-			if r.want[p.target] {
-				mine.parts = append(mine.parts, p)
+	if wanted < len(st.Parts) {
+		mine.Parts = make([]shuffle.Part, 0, wanted)
+		for _, p := range st.Parts {
+			if r.want[p.Target] {
+				mine.Parts = append(mine.Parts, p)
 			}
 		}
 	}
 	if !r.want[counted] {
-		mine.counts.Late, mine.counts.Errors, mine.counts.LastError = 0, 0, ""
+		mine.Counts.Late, mine.Counts.Errors, mine.Counts.LastError = 0, 0, ""
 	}
-	r.pos = mine.pos
+	r.pos = mine.Position
 	r.outstanding.Add(cost)
 	r.deliver(&mine, cost)
-	r.through.Store(uint64(mine.pos.Through))
+	r.through.Store(uint64(mine.Position.Through))
 }
 
 // release gives back what processed steps have cost, and wakes the source if the reader held it back.
@@ -98,6 +99,6 @@ func (r *reader) release(n int64) {
 	after := r.outstanding.Add(-n)
 	before := after + n
 	if before >= r.window && after < r.window || before > r.window/2 && after <= r.window/2 {
-		r.source.rt.sched.wake(r.source)
+		r.source.rt.sched.Wake(r.source)
 	}
 }

@@ -92,7 +92,7 @@ func TestRelay(t *testing.T) {
 			eventually(t, what, func() bool {
 				all := true
 				for _, p := range partitions {
-					c.nodes[i].rt.board.showClosed([]ids.PartitionID{ids.PartitionID(p)}, func(_ int, closed ids.Tick) { all = all && closed == c.tick })
+					c.nodes[i].rt.closed.Each([]ids.PartitionID{ids.PartitionID(p)}, func(_ int, closed ids.Tick) { all = all && closed == c.tick })
 				}
 				return all
 			})
@@ -127,29 +127,4 @@ func TestReportRoutes(t *testing.T) {
 	expect("just after that", reportsDirect, reportsWithData, reportsRelayed)
 	r.check(100, now.Add(directFor))
 	expect("later", reportsWithData, reportsWithData, reportsRelayed)
-}
-
-func TestInvalidRanges(t *testing.T) {
-	for _, ranges := range [][]uint32{{1}, {0, 1 << 31}, {0, 4000, 0, 4000}} {
-		if _, err := newBoard().applyReport(&internalv1.Closed{Tick: 1, Ranges: ranges}); err == nil {
-			t.Errorf("%v was accepted", ranges)
-		}
-	}
-}
-
-// TestBoardGrows: a node may hear of a new partition before it has the cluster state with it.
-func TestBoardGrows(t *testing.T) {
-	b := newBoard()
-	b.resize(2)
-	b.closeThere(1000, []uint32{0, 1}, []lastData{{1, testStream, 900}})
-	b.closeThere(2000, []uint32{0, 1, 3}, []lastData{{3, testStream, 2000}})
-	b.resize(4)
-	if last, closed := b.lastOfAll([]ids.StreamID{testStream}); last != 2000 || closed != 1000 {
-		t.Errorf("records at %d, closed %d; want 2000 and 1000", last, closed)
-	}
-	b.closeThere(500, []uint32{2}, nil)
-	b.closeThere(2000, []uint32{2}, nil)
-	if b.lowest() != 2000 {
-		t.Errorf("all partitions have closed %d, want 2000", b.lowest())
-	}
 }

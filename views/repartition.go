@@ -4,13 +4,14 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/ring"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // repartition fills a step with rows of a view whose width is not a multiple of the reader's. Each row goes where the input would have it at the
 // reader's width. The rows are divided before the source's operators run, because those may drop or aggregate the columns that decide.
 //
 // The last columns of d are those of route.placed; see pick.
-func (s *source) repartition(st *step, d *record.Delta) error {
+func (s *source) repartition(st *shuffle.Step, d *record.Delta) error {
 	read := len(s.plan.columns)
 	by := make([]int, len(d.Cols)-read)
 	for i := range by {
@@ -34,18 +35,18 @@ func (s *source) repartition(st *step, d *record.Delta) error {
 			if err := s.desk.push(out); err != nil {
 				return err
 			}
-			result, err := s.endTick(st.tick)
+			result, err := s.endTick(st.Tick)
 			if err != nil {
 				return err
 			}
 			out = result.Clone()
 		}
 		if out.N > 0 && s.want[t] {
-			st.parts = append(st.parts, part{target: ids.PartitionID(t), delta: out, bytes: out.Bytes()})
+			st.Parts = append(st.Parts, shuffle.NewPart(ids.PartitionID(t), out))
 		}
 	}
 	if s.desk.frag != nil {
-		st.counts = s.desk.frag.TakeCounts()
+		st.Counts = s.desk.frag.TakeCounts()
 	}
 	return nil
 }

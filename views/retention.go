@@ -69,7 +69,7 @@ func (t *target) hasExpired(now time.Time) bool {
 	}
 	oldest, hasDeltas := t.data.OldestDeltas()
 	// The tick is estimated first, because asking the group would end its rest.
-	if !t.expiredAt(now, t.rt.board.highest(), oldest, hasDeltas) {
+	if !t.expiredAt(now, t.rt.closed.Highest(), oldest, hasDeltas) {
 		return false
 	}
 	return t.expiredAt(now, t.done(), oldest, hasDeltas)

@@ -10,14 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/invariants"
 	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/closedticks"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -46,20 +47,20 @@ type Runtime struct {
 
 	// each with its own lock
 	tasks    sync.WaitGroup // goroutines besides the workers
-	sched    *scheduler
-	board    *board
+	sched    *scheduler.Scheduler
+	closed   *closedticks.Tracker
 	ship     *shipper
 	decoded  *decodedBatches
 	deferred deferredSources
 	router   router
 	holder   holder
 	fence    fence
+	memory   *memory.Budget
 	ranges   sync.Pool // of *record.Delta: see part.rows
 	pieces   sync.Pool // of *pieces, of all views: one of thousands has few rows under way at a time
 
-	largeTick chan struct{} // full while a target ends a large tick: see awaitTurn
-	switching atomic.Bool   // some view reads one that is being widened
-	upgraded  atomic.Bool   // see catalog.ReachedVersion17
+	switching atomic.Bool // some view reads one that is being widened
+	upgraded  atomic.Bool // see catalog.ReachedVersion17
 
 	// signals to loops, all buffered: one that waits already says enough
 	look      chan struct{} // the board has news, or a view failed
@@ -71,13 +72,9 @@ type Runtime struct {
 	ailing    atomic.Bool   // reap has something to do
 	waiting   atomic.Bool   // a source may wait for a stage to reach a tick, which that does without a word
 	reopen    atomic.Bool   // feeds are to be opened anew
-	hurry     atomic.Bool   // what is being worked on is given up: the node has waited for it
 
 	// sums over sources and targets, each of which keeps what it has told
-	inHand  atomic.Int64 // bytes of rows that stages are working on
 	dirty   atomic.Int64 // bytes in memory that aren't stored, of all targets
-	scratch atomic.Int64 // bytes that sources keep to work in
-	room    *buffer.Pool // what operators put many texts and the like in while a tick lasts: a quarter of ScratchBytes
 	tables  atomic.Int64 // bytes of state in memory, of all targets
 	warm    atomic.Int64 // targets with a cache worth mentioning
 	flushed atomic.Int64 // nanoseconds that flushes took since paceFlushes looked
@@ -158,20 +155,16 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	if d.Store == nil || d.Logs == nil || d.Peers == nil || d.Logger == nil {
 		return nil, fault.New(fault.Invalid, "views: Store, Logs, Peers and Logger must be given")
 	}
-	shared, least := cfg.ScratchBytes/4, leastRoom
-	if invariants.Enabled { // tests have small ticks
-		least = 1
-	}
-	cfg.ScratchBytes -= shared
 	rt := &Runtime{
-		room: buffer.NewPool(least, shared), cfg: cfg, store: d.Store, logs: d.Logs, peers: d.Peers, committed: d.Committed, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
-		sched: newScheduler(), board: newBoard(), look: make(chan struct{}, 1), out: make(chan struct{}, 1), toIndex: make(chan struct{}, 1), begin: d.Restart, readable: d.Readable, chores: d.Chores,
+		memory: memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes), cfg: cfg, store: d.Store, logs: d.Logs, peers: d.Peers, committed: d.Committed, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
+		closed: closedticks.NewTracker(), look: make(chan struct{}, 1), out: make(chan struct{}, 1), toIndex: make(chan struct{}, 1), begin: d.Restart, readable: d.Readable, chores: d.Chores,
 		toRecover: make(chan struct{}, 1), toRelease: make(chan struct{}, 1), toDurable: make(chan struct{}, 1), lacking: map[targetKey]*lack{}, redoing: map[targetKey]bool{},
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source{}, targets: map[targetKey]*target{},
-		inlets: map[ids.NodeID]*inlet{}, held: map[ids.PartitionID]bool{}, largeTick: make(chan struct{}, 1),
+		inlets: map[ids.NodeID]*inlet{}, held: map[ids.PartitionID]bool{},
 	}
 	rt.deferred.patience = deferPatience
-	rt.router.rt, rt.router.routes.self, rt.holder.rt, rt.sched.onIdle = rt, cfg.NodeID, rt, rt.holder.idle
+	rt.router.rt, rt.router.routes.self, rt.holder.rt = rt, cfg.NodeID, rt
+	rt.sched = scheduler.New(rt.holder.idle)
 	rt.KeepChanges(nil)
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
 	rt.ship = newShipper(rt)
@@ -189,7 +182,7 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	var workers, keeper sync.WaitGroup
 	wctx, stop := context.WithCancel(context.Background())
 	idle := make(chan struct{}) // no worker has anything left
-	workers.Go(func() { rt.sched.run(wctx, rt.cfg.Workers) })
+	workers.Go(func() { rt.sched.Run(wctx, rt.cfg.Workers) })
 	rt.lookAtBoard()
 	rt.tasks.Go(rt.indexLoop)
 	rt.tasks.Go(rt.recoverLoop)
@@ -198,7 +191,7 @@ func (rt *Runtime) Run(ctx context.Context) error {
 		<-ctx.Done() // not only once loop has ended: it may wait for Configure, and that for a tick
 		select {
 		case <-time.After(hurryPatience):
-			rt.hurry.Store(true)
+			rt.memory.Abort()
 		case <-idle:
 		}
 	})
@@ -262,7 +255,7 @@ func (rt *Runtime) loop(ctx context.Context) {
 			if rt.ailing.Swap(false) {
 				rt.reap()
 			}
-			inv, closed := rt.all.Load(), rt.board.highest()
+			inv, closed := rt.all.Load(), rt.closed.Highest()
 			for _, g := range inv.groups {
 				if !g.plan.derived && !g.rests(closed) {
 					g.refresh()
@@ -332,7 +325,7 @@ func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
 	if len(inv.derived)+len(inv.outputs) == 0 {
 		return
 	}
-	closed := rt.board.highest()
+	closed := rt.closed.Highest()
 	for _, g := range inv.derived {
 		if rouse || !g.rests(closed) {
 			g.refresh()
@@ -375,7 +368,7 @@ func (rt *Runtime) wakeReap() {
 // OnClosed tells that a partition whose primary is here has closed a tick; in tick order for each partition.
 func (rt *Runtime) OnClosed(c ticks.Closing) {
 	rt.fence.advance(c.Tick, 0)
-	before, first := rt.board.closeHere(c)
+	before, first := rt.closed.CloseLocal(c)
 	inv := rt.all.Load()
 	if int(c.Partition) >= inv.partitions { // the cluster has grown, and Configure will start its sources
 		inv = &inventory{}
@@ -402,14 +395,14 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 func (rt *Runtime) wakeSources(sources []*source, before, closed ids.Tick, news bool) {
 	for _, s := range sources {
 		if before < s.view.created || news && !rt.deferred.add(s, before, closed) {
-			rt.sched.wake(s)
+			rt.sched.Wake(s)
 		}
 	}
 }
 
 // Delay is how long views' live work waits for a worker now. Ticks that follow each other faster than they are worked on only make more work:
 // each costs every view that has something in it.
-func (rt *Runtime) Delay() time.Duration { return rt.sched.delay() }
+func (rt *Runtime) Delay() time.Duration { return rt.sched.Delay() }
 
 // failView stops a view on this node. It only marks it: it is called with all kinds of locks held.
 func (rt *Runtime) failView(v *view, err error) {

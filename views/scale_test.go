@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/ring"
+	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -32,11 +33,11 @@ type scaleSim struct {
 type scaleNode struct {
 	id      ids.NodeID
 	parts   []ids.PartitionID
-	board   *board
+	closed  *closedticks.Tracker
 	routes  reportRoutes
 	holding holding
 	groups  map[ids.StreamID]*progress.Group[struct{}]
-	out     map[*scaleNode]*closedReporter
+	out     map[*scaleNode]*closedticks.Reporter
 	steps   map[*scaleNode][]*internalv1.Step // held; Feed is the stream and Bytes the source partition
 	cost    scaleCost
 }
@@ -56,8 +57,8 @@ func newScaleSim(t *testing.T, nodes, partitions, objects int) *scaleSim {
 	var members []ring.Node
 	for i := range nodes {
 		n := &scaleNode{
-			id: ids.NodeID(nodeName(i)), board: newBoard(), groups: map[ids.StreamID]*progress.Group[struct{}]{},
-			out: map[*scaleNode]*closedReporter{}, steps: map[*scaleNode][]*internalv1.Step{},
+			id: ids.NodeID(nodeName(i)), closed: closedticks.NewTracker(), groups: map[ids.StreamID]*progress.Group[struct{}]{},
+			out: map[*scaleNode]*closedticks.Reporter{}, steps: map[*scaleNode][]*internalv1.Step{},
 		}
 		s.nodes, s.byID[n.id], members = append(s.nodes, n), n, append(members, ring.Node{ID: n.id})
 	}
@@ -68,11 +69,11 @@ func newScaleSim(t *testing.T, nodes, partitions, objects int) *scaleSim {
 		configs = append(configs, &internalv1.PartitionConfig{Primary: string(n.id)})
 	}
 	for _, n := range s.nodes {
-		n.board.resize(partitions)
+		n.closed.Resize(partitions)
 		n.routes.self = n.id
 		n.routes.configure(configs, true)
 		for _, to := range s.nodes {
-			n.out[to] = &closedReporter{}
+			n.out[to] = &closedticks.Reporter{}
 		}
 		for stream := ids.StreamID(1); int(stream) <= objects/2 && int(n.parts[0]) < s.width(stream); stream++ {
 			cut := progress.Cut{Tick: s.tick, Positions: make([]progress.Position, s.width(stream))}
@@ -96,9 +97,9 @@ func (s *scaleSim) run(records func(ids.PartitionID) []ids.StreamID, lost *scale
 	for _, n := range live {
 		for _, p := range n.parts {
 			s.closePartition(n, p, records(p), live)
-			s.send(n, n.holding.due(false, n.board.lowest()), live)
+			s.send(n, n.holding.due(false, n.closed.Lowest()), live)
 		}
-		s.send(n, n.holding.due(true, n.board.lowest()), live)
+		s.send(n, n.holding.due(true, n.closed.Lowest()), live)
 	}
 	for _, n := range live {
 		s.send(n, n.holding.expire(), live)
@@ -123,7 +124,7 @@ func (s *scaleSim) closePartition(n *scaleNode, p ids.PartitionID, streams []ids
 			}
 		}
 	}
-	n.board.closeHere(c)
+	n.closed.CloseLocal(c)
 	if n.holding.closedHere(s.tick, len(n.parts)); n.routes.relay == n.id {
 		n.holding.held |= sendRelayed
 	}
@@ -147,17 +148,17 @@ func (s *scaleSim) send(n *scaleNode, kinds sendKinds, live []*scaleNode) {
 		if to == n {
 			continue
 		}
-		if m.Closed = n.out[to].next(n.board, reports, n.parts); len(m.Closed)+len(m.Steps) > 0 {
+		if m.Closed = n.out[to].Next(n.closed, reports, n.parts); len(m.Closed)+len(m.Steps) > 0 {
 			n.cost.messages, n.cost.bytes = n.cost.messages+1, n.cost.bytes+proto.Size(m)
 		}
 		for _, c := range m.Closed {
-			if _, err := to.board.applyReport(c); err != nil {
+			if _, err := to.closed.ApplyReport(c); err != nil {
 				s.t.Fatal(err)
 			}
 		}
 		if to.routes.relay == to.id && len(m.Closed) > 0 {
 			to.holding.held |= sendRelayed
-			s.send(to, to.holding.due(false, to.board.lowest()), live)
+			s.send(to, to.holding.due(false, to.closed.Lowest()), live)
 		}
 	}
 }
@@ -173,7 +174,7 @@ func (s *scaleSim) complete(stream ids.StreamID, lost *scaleNode) bool {
 		if g == nil || n == lost {
 			return false
 		}
-		n.board.show(stream, parts, g.Close)
+		n.closed.EachWithData(stream, parts, g.Close)
 		g.Advance()
 		return g.Done() != s.tick
 	})

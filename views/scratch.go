@@ -1,21 +1,16 @@
 package views
 
 import (
-	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/memory"
 )
 
 // What sources and targets work in is kept from one piece of work to the next: a source's decoder and rows, its desk (desk.go), and a
 // target's fragment. Thousands of views would need more for that than for their state. So it is counted, and kept only while all together
 // stay within ScratchBytes; a source beyond that makes it anew for each chunk, and a target after each large tick. Those that have had
 // nothing to do for a while give theirs back, for others to keep.
-
-// scratchRest is how long a source or target keeps its scratch without work.
-const scratchRest = 5 * time.Second
 
 // decoderBytes is about what a decoder takes.
 const decoderBytes = 4 << 10
@@ -29,7 +24,7 @@ func (s *source) keepScratch(now time.Time) {
 			size += decoderBytes + capacity(sc.in)
 		}
 	}
-	if s.rt.scratch.Add(size-s.scratch.Swap(size)) > s.rt.cfg.ScratchBytes {
+	if s.rt.memory.AddScratch(size - s.scratch.Swap(size)) {
 		s.dropScratch()
 	}
 }
@@ -42,79 +37,12 @@ func (s *source) dropScratch() {
 			sc.dec, sc.in = nil, nil
 		}
 	}
-	s.rt.scratch.Add(-s.scratch.Swap(0))
-}
-
-// tickRoom is how much memory the rows of a tick take that a fragment is working on, in bytes.
-type tickRoom struct {
-	rt   *Runtime
-	held int64
-	told int64 // of held, what the runtime counts
-	turn yield.Turn
-
-	ending bool // all rows of the tick have arrived, so it ends without help from other tasks
-	alone  bool // it occupies Runtime.largeTick
-}
-
-// awaitTurn makes large ticks end one at a time while memory is short. Ending a tick multiplies what it holds, and each
-// partition frees all of that when it stores the result. It returns early if the work is to be given up.
-func (r *tickRoom) awaitTurn(hurry *atomic.Bool) {
-	most := r.rt.cfg.TickBytes
-	if !r.ending || r.alone || r.held <= most/32 || r.rt.inHand.Load() <= most/2 {
-		return
-	}
-	poll := time.NewTicker(hurryPatience / 10)
-	defer poll.Stop()
-	for !r.alone && !hurry.Load() && !r.rt.hurry.Load() {
-		select {
-		case r.rt.largeTick <- struct{}{}:
-			r.alone = true
-		case <-poll.C:
-		}
-	}
-}
-
-// endTurn lets the next large tick end. It is called after the result has been stored.
-func (r *tickRoom) endTurn() {
-	if r.alone {
-		r.alone = false
-		<-r.rt.largeTick
-	}
-}
-
-// leastHeld is from how many bytes on a tick counts: for small ones the workers would contend for the sum all the time.
-const leastHeld = 4 << 10
-
-// take counts more bytes. Once all that is being worked on takes more than TickBytes, a view fails that has much of it.
-func (r *tickRoom) take(v *view, more int64) error {
-	if r.rt.hurry.Load() {
-		return fault.New(fault.Canceled, "the node is stopping")
-	}
-	r.turn.Step()
-	most := r.rt.cfg.TickBytes
-	if r.held += more; more == 0 || r.held < min(leastHeld, most/8) {
-		return nil
-	}
-	more, r.told = r.held-r.told, r.held
-	if r.rt.inHand.Add(more) > most && r.held > most/8 {
-		return fault.SQL(fault.Exhausted, "54000", "view %q produced too many rows in one tick: the node's limit is %d MiB (a share of --memory); join or expand "+
-			"fewer rows, or aggregate them in the same view", v.name, most>>20)
-	}
-	return nil
-}
-
-// free is called when the tick has ended, or been given up.
-func (r *tickRoom) free() {
-	if r.told != 0 {
-		r.rt.inHand.Add(-r.told)
-	}
-	r.held, r.told, r.ending = 0, 0, false
-	r.turn.End()
+	s.rt.memory.AddScratch(-s.scratch.Swap(0))
 }
 
 // restScratch makes the sources that haven't read for a while give back what they work in.
 func (rt *Runtime) restScratch(now time.Time) {
-	rt.room.Rest()
+	rt.memory.Buffers().Rest()
 	inv := rt.all.Load()
 	for _, v := range inv.views {
 		for _, plan := range v.sources {
@@ -122,7 +50,7 @@ func (rt *Runtime) restScratch(now time.Time) {
 		}
 	}
 	for _, s := range inv.sources {
-		if s.scratch.Load() == 0 || now.UnixNano()-s.worked.Load() <= int64(scratchRest) || !s.mu.TryLock() {
+		if s.scratch.Load() == 0 || now.UnixNano()-s.worked.Load() <= int64(memory.ScratchIdle) || !s.mu.TryLock() {
 			continue
 		}
 		if s.reading == nil { // not woken for it: then it would read up to the last closed tick, and need all of it again
@@ -135,16 +63,13 @@ func (rt *Runtime) restScratch(now time.Time) {
 // smallScratch is what a target keeps in any case, in bytes.
 const smallScratch = 128 << 10
 
-// leastRoom is the least memory that targets share, in bytes.
-const leastRoom = 64 << 10
-
 // workBytes is what operators keep to work on so many rows of d, in bytes, about: many texts and the like are in the runtime's room.
 func workBytes(d *record.Delta, rows int) int64 {
 	n := 8 * rows
 	for i := range d.Cols {
 		n += 8 * rows
 		if c := &d.Cols[i]; c.Type.Varlen() && rows > 0 {
-			n += min(int(int64(c.Offsets[d.N]-c.Offsets[0])*int64(rows)/int64(d.N)), leastRoom)
+			n += min(int(int64(c.Offsets[d.N]-c.Offsets[0])*int64(rows)/int64(d.N)), memory.MinPooled)
 		}
 	}
 	return int64(n)
@@ -154,18 +79,18 @@ func workBytes(d *record.Delta, rows int) int64 {
 func (t *target) handled(out *record.Delta) {
 	t.largest = max(t.largest, t.pushed+workBytes(out, out.N))
 	t.pushed = 0
-	t.hand.free()
+	t.account.Free()
 }
 
 // keepScratch keeps a target's scratch memory after some work, or frees it. Called with mu held.
 func (t *target) keepScratch(now time.Time) {
 	t.worked = now
 	size := 3 * t.largest // about: the operators fill such columns too, and groups have keys and values
-	if t.closed || t.frag == nil || t.partial != 0 || size < min(smallScratch, t.rt.cfg.ScratchBytes) {
+	if t.closed || t.frag == nil || t.partial != 0 || size < min(smallScratch, t.rt.memory.ScratchLimit()) {
 		return
 	}
-	total := t.rt.scratch.Add(size - t.scratch)
-	if t.scratch = size; total > t.rt.cfg.ScratchBytes {
+	over := t.rt.memory.AddScratch(size - t.scratch)
+	if t.scratch = size; over {
 		t.dropScratch()
 	}
 }
@@ -174,7 +99,7 @@ func (t *target) keepScratch(now time.Time) {
 func (t *target) dropScratch() {
 	t.opBase = t.opRows()
 	t.frag, t.largest = nil, 0
-	t.rt.scratch.Add(-t.scratch)
+	t.rt.memory.AddScratch(-t.scratch)
 	t.scratch = 0
 }
 
@@ -193,7 +118,7 @@ func (t *target) opRows() []uint64 {
 // rested makes a target that has had nothing to do for a while give back what it works in, and what it remembers of its state if there
 // is no room for all of it. Called with mu held.
 func (t *target) rested(now time.Time) {
-	if now.Sub(t.worked) < scratchRest || t.partial != 0 {
+	if now.Sub(t.worked) < memory.ScratchIdle || t.partial != 0 {
 		return
 	}
 	t.group.mu.Lock()

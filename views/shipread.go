@@ -20,7 +20,7 @@ const ReasonNotHeld = "NOT_HELD"
 //
 // Errors: Unavailable with reason NOT_HELD when the node holds no replica of some partition, or hasn't got there yet.
 func (rt *Runtime) LocalTick(object ids.StreamID, isView bool) (ids.Tick, error) {
-	parts := make([]ids.PartitionID, rt.board.partitions())
+	parts := make([]ids.PartitionID, rt.closed.Partitions())
 	for p := range parts {
 		parts[p] = ids.PartitionID(p)
 	}
@@ -68,7 +68,7 @@ func (rt *Runtime) ReplicaTick(object ids.StreamID, isView bool, parts []ids.Par
 // localLog is the newest tick up to which this node's log of a partition is complete; 0 with the reason when none is.
 func (rt *Runtime) localLog(inv *inventory, p ids.PartitionID) (ids.Tick, string) {
 	if slices.Contains(inv.primaries, p) {
-		return rt.board.lastHere(p), "no tick has been closed on this node"
+		return rt.closed.LastLocal(p), "no tick has been closed on this node"
 	}
 	in := &rt.ship.in
 	in.mu.RLock()

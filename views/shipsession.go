@@ -471,7 +471,7 @@ func (o *shipSession) notice(now time.Time) error {
 			o.ask(out)
 		}
 		if _, ok := ends[k.p]; !ok {
-			tick, end := o.s.rt.board.endHere(k.p, out.epoch)
+			tick, end := o.s.rt.closed.LocalEnd(k.p, out.epoch)
 			if ends[k.p] = end; o.ends[k.p] != end {
 				o.calm = 0
 			}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/views/closedticks"
 )
 
 // A stage puts out nothing while its logs get nothing, and every node hears when they last did. So who has all of its output up to then has all of
@@ -46,9 +47,9 @@ type silence struct {
 	after, through ids.Tick // there are no rows above after and up to through, which may be less
 }
 
-func (s *sourcePlan) silence(b *board) silence {
+func (s *sourcePlan) silence(b *closedticks.Tracker) silence {
 	c := &s.from.causes
-	last, closed := b.lastOfAll(c.logs)
+	last, closed := b.LastData(c.logs)
 	last = max(last, c.created, s.view.created)
 	if c.timed {
 		return silence{last, maxTick, closed}

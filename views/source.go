@@ -14,13 +14,16 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/scheduler"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // source reads one partition's log, or a stage's output there, for one view, on the partition's primary, and makes steps
 // of it for its readers. Readers at the same place share a scan, so that each record is decoded once for all of them.
 type source struct {
-	taskState
+	scheduler.TaskState
 
 	// immutable
 	rt    *Runtime
@@ -65,15 +68,14 @@ type source struct {
 
 	deferred bool // it is among the runtime's deferredSources, whose mu guards this
 
-	spareMu sync.Mutex
-	spares  []*record.Delta // given back, for new rows; at most sparesMost
+	spares shuffle.Recycler
 
 	// used by run alone, of which there is one at a time
-	desk     *desk      // nil between two chunks
-	hand     tickRoom   // what it holds of the tick
-	cols     []int      // of up's, that are read
-	want     []bool     // by target partition: the scan's readers want its rows
-	shared   *columnSet // the columns that it reads are at sharedAt in batches decoded to shared
+	desk     *desk          // nil between two chunks
+	account  memory.Account // what it holds of the tick
+	cols     []int          // of up's, that are read
+	want     []bool         // by target partition: the scan's readers want its rows
+	shared   *columnSet     // the columns that it reads are at sharedAt in batches decoded to shared
 	sharedAt []int
 }
 
@@ -96,8 +98,8 @@ type scan struct {
 }
 
 func newSource(rt *Runtime, plan *sourcePlan, p ids.PartitionID, epoch ids.Epoch, up *target) *source {
-	s := &source{rt: rt, view: plan.view, plan: plan, p: p, to: plan.localTarget(p), epoch: epoch, up: up, hand: tickRoom{rt: rt}}
-	s.work.all, s.together = &s.view.busy, &s.view.tasks
+	s := &source{rt: rt, view: plan.view, plan: plan, p: p, to: plan.localTarget(p), epoch: epoch, up: up, account: rt.memory.NewAccount()}
+	s.Join(&s.view.tasks, false)
 	for range plan.consumers {
 		s.durable = append(s.durable, make([]ids.Offset, plan.view.partitions))
 	}
@@ -107,8 +109,8 @@ func newSource(rt *Runtime, plan *sourcePlan, p ids.PartitionID, epoch ids.Epoch
 	return s
 }
 
-// background implements task: reading what others have read long ago may wait.
-func (s *source) background() bool { return s.bulk.Load() }
+// Background implements task: reading what others have read long ago may wait.
+func (s *source) Background() bool { return s.bulk.Load() }
 
 // stop ends the source: no reader gets a step after it returns.
 func (s *source) stop(reason string) {
@@ -124,7 +126,7 @@ func (s *source) stop(reason string) {
 		s.rt.decoded.remove(s.p, s.plan.log)
 	}
 	s.stopped, s.readers, s.scans = true, nil, nil
-	s.rt.scratch.Add(-s.scratch.Swap(0))
+	s.rt.memory.AddScratch(-s.scratch.Swap(0))
 	if s.alarm != nil {
 		s.alarm.Stop()
 	}
@@ -146,11 +148,11 @@ func (s *source) wakeAt(at time.Time) {
 		s.alarm.Stop()
 	}
 	s.rings = at
-	s.alarm = time.AfterFunc(time.Until(at), func() { s.rt.sched.wake(s) })
+	s.alarm = time.AfterFunc(time.Until(at), func() { s.rt.sched.Wake(s) })
 }
 
-// run implements task: one chunk of one scan.
-func (s *source) run() bool {
+// Run implements task: one chunk of one scan.
+func (s *source) Run() bool {
 	if s.view.failed.Load() != nil {
 		return false
 	}
@@ -184,9 +186,9 @@ func (s *source) run() bool {
 	if sc == nil {
 		return false
 	}
-	err := s.rt.caught(c.read)
+	err := scheduler.Guard(s.rt.log, c.read)
 	if err != nil {
-		s.hand.free()
+		s.account.Free()
 	} else {
 		s.traceSteps(c.steps, now)
 	}
@@ -238,13 +240,13 @@ func (s *source) watch(more int64) error {
 	if s.ended.Load() {
 		return fault.New(fault.Canceled, "partition %d of view %q is no longer read on this node", s.p, s.view.name)
 	}
-	return s.hand.take(s.view, more)
+	return s.account.Grow(s.view.name, more)
 }
 
 // endTick ends a tick of the fragment.
 func (s *source) endTick(tick ids.Tick) (*record.Delta, error) {
 	out, err := s.desk.frag.EndTick(tick, operator.NoMarks)
-	s.hand.free()
+	s.account.Free()
 	return out, err
 }
 
@@ -259,7 +261,7 @@ func (s *source) measure(c *chunk) {
 // closed is the tick up to which what the source reads is final and here.
 func (s *source) closed() ids.Tick {
 	if s.up == nil {
-		return s.rt.board.closedHere(s.p, s.epoch)
+		return s.rt.closed.Local(s.p, s.epoch)
 	}
 	done, _ := s.up.output()
 	return done
@@ -518,11 +520,11 @@ func (s *source) room(sc *scan, now time.Time) bool {
 }
 
 // publish hands steps to the scan's readers. Called with mu held, so that no reader gets one after it was closed.
-func (s *source) publish(sc *scan, steps []*step) {
+func (s *source) publish(sc *scan, steps []*shuffle.Step) {
 	for _, st := range steps {
 		if len(sc.readers) > 1 {
-			for i := range st.parts {
-				st.parts[i].share()
+			for i := range st.Parts {
+				st.Parts[i].Share()
 			}
 		}
 		for _, r := range sc.readers {
@@ -555,7 +557,7 @@ func (s *source) join(sc *scan, r *reader) {
 	r.scan = sc
 	sc.readers = append(sc.readers, r)
 	if r.pos.Through < sc.pos.Through {
-		r.take(&step{through: sc.pos.Through, pos: sc.pos}, s.to)
+		r.take(&shuffle.Step{Through: sc.pos.Through, Position: sc.pos}, s.to)
 	}
 }
 
@@ -615,7 +617,7 @@ func (s *source) attach(r *reader) error {
 	}
 	s.setLow()
 	s.mu.Unlock()
-	s.rt.sched.wake(s)
+	s.rt.sched.Wake(s)
 	return nil
 }
 
@@ -677,4 +679,26 @@ func (s *source) setLow() {
 	if s.low.Swap(uint64(low)) != uint64(low) {
 		s.lowMoved.Store(time.Now().UnixNano())
 	}
+}
+
+// String describes the source's scans and readers, for debugging.
+func (s *source) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := fmt.Sprintf("epoch %d idle %v pause %v stopped %v\n", s.epoch, s.Idle(), s.pause, s.stopped)
+	for _, sc := range s.scans {
+		out += fmt.Sprintf("  scan readTo %d readers %d tail %v started %v\n", sc.readTo, len(sc.readers), sc.atTail, sc.started)
+	}
+	for _, r := range s.readers {
+		out += fmt.Sprintf("  reader %v pos %+v outstanding %d window %d scan %v\n", r.targets, r.pos, r.outstanding.Load(), r.window, r.scan != nil)
+	}
+	return out
+}
+
+// unhashed returns the target of the source's rows if they are not distributed by a key.
+func (s *source) unhashed() ids.PartitionID {
+	if s.plan.exchange != nil {
+		return s.view.home
+	}
+	return s.to
 }

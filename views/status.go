@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -104,14 +105,14 @@ func (v *view) stats(targets []*target, sources []*source, detailed bool) *inter
 	}
 	for _, t := range targets {
 		g, part := stages[t.plan.index], partOf(t.plan.index, t.p)
-		t.work.addTo(g, t.p, part)
+		t.AddUsage(g, t.p, part)
 		if done := t.addTo(st, g, part); done < v.created {
 			st.State = StateBackfilling
 		}
 	}
 	for _, s := range sources {
 		part := partOf(s.plan.owner, s.p)
-		s.work.addTo(stages[s.plan.owner], s.p, part)
+		s.AddUsage(stages[s.plan.owner], s.p, part)
 		if g := stages[s.plan.stage]; g != nil {
 			s.addTo(g, part)
 		}
@@ -415,5 +416,24 @@ func (rt *Runtime) Metrics() Metrics {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	return Metrics{Views: len(rt.views), Targets: len(rt.targets), Feeds: int(rt.feeds.Load()), DirtyBytes: rt.dirty.Load(), Redone: rt.redone.Load(),
-		StateBytes: rt.tables.Load(), ScratchBytes: rt.scratch.Load() + rt.room.Bytes(), DecodedBytes: rt.decoded.size()}
+		StateBytes: rt.tables.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.decoded.size()}
+}
+
+// TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.
+func (rt *Runtime) TakeKeyLoads() (out []*internalv1.KeyLoad) {
+	for _, v := range rt.all.Load().views {
+		for _, s := range v.sources {
+			load := s.desks.keys.Take()
+			if load == nil {
+				continue
+			}
+			var names []string
+			for _, c := range s.exchange.Key {
+				names = append(names, s.schema[c].Name)
+			}
+			load.Object, load.Exchange, load.Columns = uint64(v.id), uint32(s.index), strings.Join(names, ", ")
+			out = append(out, load)
+		}
+	}
+	return out
 }

@@ -69,7 +69,7 @@ func loadTarget(rt *Runtime, plan *targetPlan, p ids.PartitionID) (*target, erro
 	v := plan.view
 	sources := len(plan.inflows(p))
 	t := &target{rt: rt, view: v, plan: plan, p: p, origin: rand.Uint64(), since: time.Now()}
-	t.work.all, t.together, t.ends = &v.busy, &v.tasks, true
+	t.Join(&v.tasks, true)
 	t.outs.Store(&[]*source{})
 	t.begin(sources)
 	m, err := storedProgress(rt.store, plan.lane(p))
@@ -104,7 +104,7 @@ func loadTarget(rt *Runtime, plan *targetPlan, p ids.PartitionID) (*target, erro
 // begin sets a target's state to that of one that has nothing yet.
 func (t *target) begin(sources int) {
 	t.data = store.New(t.storeOptions())
-	t.hand.rt = t.rt
+	t.account = t.rt.memory.NewAccount()
 	t.setLimit()
 	t.cut = progress.Cut{Positions: make([]progress.Position, sources)}
 	t.base, t.rowsIn = !t.plan.last, make([]int64, len(t.plan.inputs))

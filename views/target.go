@@ -12,14 +12,16 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/store"
 )
 
 // target runs a stage with state in one partition and holds its state, its output deltas and, of the last stage, the
 // view's rows.
 type target struct {
-	taskState
+	scheduler.TaskState
 
 	// immutable once its group is made
 	rt     *Runtime
@@ -62,14 +64,14 @@ type target struct {
 	positions storedCut
 
 	// guarded by mu as well: what the runtime was told, so that its sums stay right
-	accounted int       // dirty bytes
-	counted   int       // bytes of state in memory
-	warm      bool      // counted among the targets that have a cache
-	scratch   int64     // bytes that the operators keep to work in
-	pushed    int64     // see workBytes, of the rows of the tick so far
-	hand      tickRoom  // what the operators hold of it
-	largest   int64     // the same of the rows in and out of a tick, since the fragment was made
-	worked    time.Time // last
+	accounted int            // dirty bytes
+	counted   int            // bytes of state in memory
+	warm      bool           // counted among the targets that have a cache
+	scratch   int64          // bytes that the operators keep to work in
+	pushed    int64          // see workBytes, of the rows of the tick so far
+	account   memory.Account // what the operators hold of it
+	largest   int64          // the same of the rows in and out of a tick, since the fragment was made
+	worked    time.Time      // last
 
 	// for who can't wait for mu
 	bulk     atomic.Bool               // still in the history
@@ -83,11 +85,11 @@ type target struct {
 	late     atomic.Int64            // bytes of output deltas that are kept for sinks alone
 }
 
-// background implements task.
-func (t *target) background() bool { return t.bulk.Load() }
+// Background implements task.
+func (t *target) Background() bool { return t.bulk.Load() }
 
-// run implements task: everything that is complete now.
-func (t *target) run() bool {
+// Run implements task: everything that is complete now.
+func (t *target) Run() bool {
 	if t.view.failed.Load() != nil {
 		return false
 	}
@@ -96,7 +98,7 @@ func (t *target) run() bool {
 	if !ok {
 		return false
 	}
-	err := t.rt.caught(func() error { return t.process(&w) })
+	err := scheduler.Guard(t.rt.log, func() error { return t.process(&w) })
 	t.mu.Lock()
 	if e := t.data.Release(); err == nil {
 		err = e
@@ -109,7 +111,7 @@ func (t *target) run() bool {
 		}
 	}
 	t.keepScratch(time.Now())
-	t.hand.endTurn()
+	t.account.EndTurn()
 	t.mu.Unlock()
 	if err != nil {
 		t.rt.failView(t.view, err)
@@ -234,7 +236,7 @@ func (t *target) prepare() error {
 	width := ids.PartitionID(t.view.partitions)
 	number := (t.p + width - t.view.home) % width
 	var err error
-	t.frag, err = dataflow.New(t.plan.ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.appends, Room: t.rt.room, Watch: t.watchOps,
+	t.frag, err = dataflow.New(t.plan.ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.appends, Room: t.rt.memory.Buffers(), Watch: t.watchOps,
 		Withhold: t.rt.upgraded.Load()})
 	return err
 }
@@ -252,8 +254,8 @@ func (t *target) watch(more int64) error {
 	if t.hurry.Load() {
 		return fault.New(fault.Canceled, "partition %d of view %q has stopped on this node", t.p, t.view.name)
 	}
-	t.hand.awaitTurn(&t.hurry)
-	return t.hand.take(t.view, more)
+	t.account.AwaitTurn(&t.hurry)
+	return t.account.Grow(t.view.name, more)
 }
 
 // push gives the operators the items' rows and their senders their credit back.
@@ -268,7 +270,7 @@ func (t *target) push(items []item) error {
 		it := &items[i]
 		from := t.group.sources[it.Source].input
 		in := t.plan.inputs[from]
-		d, err := it.Data.part.decoded(in.source.schema, view)
+		d, err := it.Data.part.Decoded(in.source.schema, view)
 		if err == nil && d != nil {
 			t.rowsIn[from] += int64(d.N)
 			t.pushed += workBytes(d, d.N)
@@ -281,7 +283,7 @@ func (t *target) push(items []item) error {
 		if err != nil {
 			return err
 		}
-		it.Data.part.done()
+		it.Data.part.Release()
 		t.count(it.Data.counts)
 	}
 	return nil
@@ -290,7 +292,7 @@ func (t *target) push(items []item) error {
 // itemRows counts the items' rows, but for those that are still encoded.
 func itemRows(items []item) (n int) {
 	for i := range items {
-		n += items[i].Data.part.count()
+		n += items[i].Data.part.Len()
 	}
 	return n
 }
@@ -329,8 +331,8 @@ func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (ope
 			t.rt.tracer.Worked(Work{Tick: tick, View: t.view.name, Partition: t.p, Stage: t.plan.index, Last: t.plan.last, Rows: int(t.rowsOut - before), Start: start})
 		}()
 	}
-	t.hand.ending = true
-	t.hand.awaitTurn(&t.hurry)
+	t.account.InputComplete()
+	t.account.AwaitTurn(&t.hurry)
 	if err := t.push(items); err != nil {
 		return true, err
 	}
@@ -453,7 +455,7 @@ func (t *target) processHistory(w *work) (err error) {
 // endsPieces tells whether the operators have to end what they were given of the history, so that it can be stored. Until then a group that comes in
 // many pieces is read, written and put out once for all of them.
 func (t *target) endsPieces() bool {
-	inMemory := t.rt.inHand.Load() + t.rt.dirty.Load()
+	inMemory := t.rt.memory.TickBytes() + t.rt.dirty.Load()
 	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.dirtyFrom) > t.flushAge()/2
 }
 
@@ -546,7 +548,7 @@ func (t *target) house(now time.Time, refresh bool) error {
 	}
 	if err == nil && blocked {
 		t.group.unblock(t, true)
-		t.rt.sched.wake(t)
+		t.rt.sched.Wake(t)
 	}
 	return err
 }
@@ -591,11 +593,11 @@ func (t *target) letGo() {
 		return
 	}
 	t.closed = true
-	t.hand.free()
+	t.account.Free()
 	t.rt.dirty.Add(int64(-t.accounted))
 	t.rt.tables.Add(int64(-t.counted))
 	t.accounted, t.counted = 0, 0
-	t.rt.scratch.Add(-t.scratch)
+	t.rt.memory.AddScratch(-t.scratch)
 	t.scratch = 0
 	if t.warm {
 		t.warm = false

@@ -50,7 +50,7 @@ func (c *chunk) prefetch() bool {
 	f.woken.Store(false)
 	wake := func() {
 		f.woken.Store(true)
-		s.rt.sched.wake(s)
+		s.rt.sched.Wake(s)
 	}
 	complete := logs.Prefetch(s.p, s.plan.log.log(), max(f.next, sc.pos.Low()), wake, func(base, end ids.Offset, size int) bool {
 		f.last, f.next = base, end

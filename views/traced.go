@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/shuffle"
 )
 
 // Tracer hears of the work on ticks that are traced. Calls may run at once, and must not block.
@@ -28,18 +29,18 @@ type Work struct {
 func (rt *Runtime) traces(tick ids.Tick) bool { return rt.tracer != nil && rt.tracer.Traced(tick) }
 
 // traceSteps tells of what a source has read since start, for each tick that has rows.
-func (s *source) traceSteps(steps []*step, start time.Time) {
+func (s *source) traceSteps(steps []*shuffle.Step, start time.Time) {
 	if s.rt.tracer == nil {
 		return
 	}
 	for i, st := range steps {
-		if len(st.parts) == 0 || i > 0 && steps[i-1].tick == st.tick || !s.rt.tracer.Traced(st.tick) {
+		if len(st.Parts) == 0 || i > 0 && steps[i-1].Tick == st.Tick || !s.rt.tracer.Traced(st.Tick) {
 			continue
 		}
 		rows := 0
-		for _, p := range st.parts {
-			rows += p.count()
+		for _, p := range st.Parts {
+			rows += p.Len()
 		}
-		s.rt.tracer.Worked(Work{Tick: st.tick, View: s.view.name, Partition: s.p, Stage: s.plan.stage, Read: true, Rows: rows, Start: start})
+		s.rt.tracer.Worked(Work{Tick: st.Tick, View: s.view.name, Partition: s.p, Stage: s.plan.stage, Read: true, Rows: rows, Start: start})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -46,13 +47,13 @@ type view struct {
 
 	lastBulk atomic.Uint64 // for a table, the commit tick of the bulk transaction that a source on this node has read last
 
-	tasks viewTasks // that wait
+	tasks scheduler.Group // that wait
 
 	watchers watchers
 
 	deferredTo ids.Tick // see Runtime.Deferred; guarded by the mu of the runtime's deferredSources
 
-	errors, late, busy atomic.Int64 // counted here since the view runs in this process; busy: nanoseconds of workers
+	errors, late atomic.Int64 // counted here since the view runs in this process
 }
 
 // fail stops the view on this node; the first reason stays.

@@ -1,4 +1,4 @@
-package views
+package scheduler
 
 import (
 	"context"
@@ -10,26 +10,35 @@ import (
 	"github.com/millrace/millrace/internal/yield"
 )
 
-// task is something that a worker runs in bounded pieces. A task is never run by two workers at once.
-type task interface {
-	// run does one piece of work and tells whether there is more.
-	run() (more bool)
-	// background tells whether the next piece may wait for those that aren't: history before live ticks. It takes no lock.
-	background() bool
-	state() *taskState
+// Task is work that runs in bounded pieces. An implementation embeds TaskState.
+type Task interface {
+	// Run does one piece of work and reports whether there is more.
+	Run() (more bool)
+	// Background reports whether the next piece may wait for live work, as a backfill does. It must not take a lock.
+	Background() bool
+	state() *TaskState
 }
 
-// taskState is a task's place in the scheduler.
-type taskState struct {
+// TaskState is the scheduler's record of a task. The zero value is an idle task without a group.
+type TaskState struct {
 	s    atomic.Int32
 	work workTime
 
 	// Immutable: together are those of its view; nil: the task is alone. ends: it ends what others of these have begun.
-	together *viewTasks
+	together *Group
 	ends     bool
 }
 
-func (t *taskState) state() *taskState { return t }
+func (t *TaskState) state() *TaskState { return t }
+
+// Join adds the task to a group, before it is first woken. A consumer processes what other tasks of the group produce, so it runs in the
+// same visit as they do.
+func (t *TaskState) Join(g *Group, consumer bool) {
+	t.together, t.ends, t.work.all = g, consumer, &g.busy
+}
+
+// Idle reports whether the task is neither queued nor running.
+func (t *TaskState) Idle() bool { return t.s.Load() == taskIdle }
 
 const (
 	taskIdle    int32 = iota
@@ -38,25 +47,30 @@ const (
 	taskAgain         // a worker has it, and it was woken since
 )
 
-// viewTasks are the tasks of a view that wait. Guarded by the scheduler's mu.
-//
-// A worker that comes to a view does what all of its tasks have to do, one piece of each, before it goes to the next view: the rows that sources have read
-// are in its targets then, and not in memory while hundreds of other views are read.
-type viewTasks struct {
-	ready  []task
-	later  []task // have had their piece, or were woken, while a worker was here: they come with the next visit
+// Group holds the queued tasks of one view. A worker runs one piece of each before it visits the next group, so rows that sources have
+// read reach their targets before other views are read. The zero value is ready for use. The scheduler's lock guards it.
+type Group struct {
+	ready  []Task
+	later  []Task // have had their piece, or were woken, while a worker was here: they come with the next visit
 	here   int    // workers
 	queued bool   // it is among the scheduler's, or a worker is here
 
 	awaited atomic.Int32 // by so many readers and subscribers; needs no lock
+	busy    atomic.Int64 // nanoseconds
 }
 
-func (l *viewTasks) waits() bool { return len(l.ready)+len(l.later) > 0 }
+// Busy returns how long workers have run the group's tasks, including tasks that no longer exist.
+func (l *Group) Busy() time.Duration { return time.Duration(l.busy.Load()) }
 
-func (l *viewTasks) urgent() bool { return l.waits() && l.awaited.Load() > 0 }
+// AddBusy adds the running time of an earlier group that this one replaces.
+func (l *Group) AddBusy(d time.Duration) { l.busy.Add(int64(d)) }
+
+func (l *Group) waits() bool { return len(l.ready)+len(l.later) > 0 }
+
+func (l *Group) urgent() bool { return l.waits() && l.awaited.Load() > 0 }
 
 // take returns the next task; there must be one.
-func (l *viewTasks) take() task {
+func (l *Group) take() Task {
 	if len(l.ready) == 0 {
 		l.ready, l.later = l.later, l.ready
 	}
@@ -67,23 +81,16 @@ func (l *viewTasks) take() task {
 	return t
 }
 
-// scheduler hands tasks to workers: live ones first, but every fourth piece to the background if any waits there; in
-// turn within the background, and live ones view by view. Views that somebody waits for have every other turn, so that a subscriber of one
-// doesn't wait for hundreds that nobody looks at. A task is in a queue once at most, so the queues are bounded by the number of tasks.
-//
-// There is one worker more than processors. While all others work, it takes live tasks of awaited views alone: a piece of a history, or a large tick, lasts a
-// thousand times as long as those mostly do.
-//
-// Pieces are small, but for a tick that makes very many rows. A worker that has had one for long doesn't count any more: another one comes
-// in its place, and shares the processors with it, so that other views don't wait.
-type scheduler struct {
+// Scheduler assigns tasks to workers. It has one worker more than processors, which runs only live tasks of prioritized groups while the
+// others are busy. A task is queued at most once, which bounds the queues. All methods are safe for concurrent use.
+type Scheduler struct {
 	mu      sync.Mutex
 	cond    *sync.Cond
-	live    []*viewTasks // with tasks, in turn, and nobody there
-	first   []*viewTasks // the same, of views that are awaited
-	passed  bool         // the last turn was of these
-	visited []*viewTasks // somebody is there; no more than workers
-	bulk    []task
+	live    []*Group // with tasks, in turn, and nobody there
+	first   []*Group // the same, of views that are awaited
+	passed  bool     // the last turn was of these
+	visited []*Group // somebody is there; no more than workers
+	bulk    []Task
 	turn    int
 	closed  bool
 	size    int // processors; one worker more counts
@@ -102,9 +109,9 @@ type worker struct {
 	since time.Time // when its piece began; zero: it has none
 	usual bool      // that piece is among the scheduler's usual ones
 	turn  yield.Turn
-	long  bool       // see scheduler
-	at    *viewTasks // where it is; nil: nowhere
-	left  int        // pieces that it may still have there
+	long  bool   // see scheduler
+	at    *Group // where it is; nil: nowhere
+	left  int    // pieces that it may still have there
 }
 
 // mostPieces bounds a visit: a view whose targets always have more must not keep the others waiting.
@@ -113,15 +120,16 @@ const mostPieces = 256
 // longPiece is how long a piece may take before its worker doesn't count.
 const longPiece = 250 * time.Millisecond
 
-func newScheduler() *scheduler {
-	s := &scheduler{workers: map[*worker]struct{}{}}
+// New returns a scheduler without workers. onIdle, if not nil, is called with the scheduler's lock held whenever Idle becomes true.
+func New(onIdle func()) *Scheduler {
+	s := &Scheduler{workers: map[*worker]struct{}{}, onIdle: onIdle}
 	s.cond = sync.NewCond(&s.mu)
 	s.idle.Store(true)
 	return s
 }
 
-// wake makes sure that t runs once more after this call.
-func (s *scheduler) wake(t task) {
+// Wake makes sure that t runs once more after this call.
+func (s *Scheduler) Wake(t Task) {
 	st := t.state()
 	for {
 		switch old := st.s.Load(); old {
@@ -140,9 +148,9 @@ func (s *scheduler) wake(t task) {
 	}
 }
 
-func (s *scheduler) push(t task) {
+func (s *Scheduler) push(t Task) {
 	t.state().work.change(doesWait, time.Now())
-	bulk := t.background()
+	bulk := t.Background()
 	s.mu.Lock()
 	if bulk {
 		s.bulk = append(s.bulk, t)
@@ -158,15 +166,15 @@ func (s *scheduler) push(t task) {
 }
 
 // hasWork tells whether a free worker has something to do. Called with mu held.
-func (s *scheduler) hasWork() bool {
+func (s *Scheduler) hasWork() bool {
 	if s.usual < s.size {
 		return s.busy() || len(s.bulk) > 0
 	}
-	return len(s.first) > 0 || slices.ContainsFunc(s.visited, (*viewTasks).urgent)
+	return len(s.first) > 0 || slices.ContainsFunc(s.visited, (*Group).urgent)
 }
 
-// await counts somebody who waits for a view, whose tasks may be waiting already.
-func (s *scheduler) await(l *viewTasks) {
+// Prioritize marks a group that a client waits for, until Deprioritize is called. Such groups get every other turn. Calls nest.
+func (s *Scheduler) Prioritize(l *Group) {
 	if l.awaited.Add(1) > 1 {
 		return
 	}
@@ -182,13 +190,19 @@ func (s *scheduler) await(l *viewTasks) {
 	s.cond.Signal()
 }
 
+// Deprioritize undoes one call of Prioritize.
+func (s *Scheduler) Deprioritize(l *Group) { l.awaited.Add(-1) }
+
+// Idle reports whether no live task is queued or running. It takes no lock.
+func (s *Scheduler) Idle() bool { return s.idle.Load() }
+
 // queue puts a live task to those of its view. Called with mu held.
-func (s *scheduler) queue(t task) {
+func (s *Scheduler) queue(t Task) {
 	s.idle.Store(false)
 	st := t.state()
 	l := st.together
 	if l == nil {
-		l = &viewTasks{}
+		l = &Group{}
 	}
 	if l.here > 0 && !st.ends {
 		l.later = append(l.later, t)
@@ -202,7 +216,7 @@ func (s *scheduler) queue(t task) {
 }
 
 // line lets a view wait for its turn. Called with mu held.
-func (s *scheduler) line(l *viewTasks) {
+func (s *Scheduler) line(l *Group) {
 	if l.awaited.Load() > 0 {
 		s.first = append(s.first, l)
 	} else {
@@ -211,7 +225,7 @@ func (s *scheduler) line(l *viewTasks) {
 }
 
 // enter brings a worker to the next view, and leave ends its visit. Called with mu held.
-func (s *scheduler) enter(w *worker) {
+func (s *Scheduler) enter(w *worker) {
 	line := &s.first
 	if w.usual {
 		if s.passed = len(s.first) > 0 && (!s.passed || len(s.live) == 0); !s.passed {
@@ -224,16 +238,16 @@ func (s *scheduler) enter(w *worker) {
 			*line = nil // frees the memory behind it
 		}
 		s.visited = append(s.visited, w.at)
-	} else if i := slices.IndexFunc(s.visited, (*viewTasks).urgent); i >= 0 { // he helps
+	} else if i := slices.IndexFunc(s.visited, (*Group).urgent); i >= 0 { // he helps
 		w.at = s.visited[i]
 	} else {
-		w.at = s.visited[slices.IndexFunc(s.visited, (*viewTasks).waits)]
+		w.at = s.visited[slices.IndexFunc(s.visited, (*Group).waits)]
 	}
 	w.at.here++
 	w.left = mostPieces
 }
 
-func (s *scheduler) leave(w *worker) {
+func (s *Scheduler) leave(w *worker) {
 	l := w.at
 	if w.at = nil; l == nil {
 		return
@@ -241,7 +255,7 @@ func (s *scheduler) leave(w *worker) {
 	if l.here--; l.here > 0 {
 		return
 	}
-	s.visited = slices.DeleteFunc(s.visited, func(o *viewTasks) bool { return o == l })
+	s.visited = slices.DeleteFunc(s.visited, func(o *Group) bool { return o == l })
 	l.ready = append(l.ready, l.later...)
 	clear(l.later)
 	l.later = l.later[:0]
@@ -256,12 +270,12 @@ func (s *scheduler) leave(w *worker) {
 }
 
 // busy tells whether live tasks wait. Called with mu held.
-func (s *scheduler) busy() bool {
-	return len(s.live)+len(s.first) > 0 || slices.ContainsFunc(s.visited, (*viewTasks).waits)
+func (s *Scheduler) busy() bool {
+	return len(s.live)+len(s.first) > 0 || slices.ContainsFunc(s.visited, (*Group).waits)
 }
 
 // lookLater has look run while tasks wait. Called with mu held.
-func (s *scheduler) lookLater() {
+func (s *Scheduler) lookLater() {
 	if !s.looking && s.usual >= s.size && s.size > 0 && !s.closed && (s.busy() || len(s.bulk) > 0) {
 		s.looking = true
 		time.AfterFunc(longPiece, s.look)
@@ -269,7 +283,7 @@ func (s *scheduler) lookLater() {
 }
 
 // look finds the workers that have had their pieces for long, and lets others come in their place.
-func (s *scheduler) look() {
+func (s *Scheduler) look() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for w := range s.workers {
@@ -288,7 +302,7 @@ func (s *scheduler) look() {
 }
 
 // fill starts the workers that are missing. Called with mu held.
-func (s *scheduler) fill() {
+func (s *Scheduler) fill() {
 	for len(s.workers)-s.long <= s.size {
 		w := &worker{}
 		s.workers[w] = struct{}{}
@@ -296,8 +310,8 @@ func (s *scheduler) fill() {
 	}
 }
 
-// delay is how long the live task has waited that is next, about: of views that nobody awaits, or of the others if that is longer.
-func (s *scheduler) delay() time.Duration {
+// Delay estimates how long the next live task has been waiting for a worker.
+func (s *Scheduler) Delay() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d := max(firstWait(s.live), firstWait(s.first)); d > 0 {
@@ -306,9 +320,9 @@ func (s *scheduler) delay() time.Duration {
 	return firstWait(s.visited)
 }
 
-func firstWait(views []*viewTasks) time.Duration {
+func firstWait(views []*Group) time.Duration {
 	for _, l := range views {
-		for _, tasks := range [][]task{l.ready, l.later} {
+		for _, tasks := range [][]Task{l.ready, l.later} {
 			if len(tasks) > 0 {
 				return tasks[0].state().work.waits()
 			}
@@ -318,7 +332,7 @@ func firstWait(views []*viewTasks) time.Duration {
 }
 
 // next waits for a task; nil when the scheduler is closed, or others have come in the worker's place.
-func (s *scheduler) next(w *worker) task {
+func (s *Scheduler) next(w *worker) Task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w.since = (time.Time{}); w.long {
@@ -350,7 +364,7 @@ func (s *scheduler) next(w *worker) task {
 }
 
 // take returns a worker's next task; there must be one. Called with mu held.
-func (s *scheduler) take(w *worker) task {
+func (s *Scheduler) take(w *worker) Task {
 	if w.usual = s.usual < s.size; w.usual {
 		s.usual++
 		s.turn++
@@ -371,7 +385,7 @@ func (s *scheduler) take(w *worker) task {
 }
 
 // endPiece makes room for another piece in the place of a worker's. Called with mu held.
-func (s *scheduler) endPiece(w *worker) {
+func (s *Scheduler) endPiece(w *worker) {
 	if w.usual {
 		w.usual = false
 		s.usual--
@@ -379,7 +393,7 @@ func (s *scheduler) endPiece(w *worker) {
 }
 
 // work runs tasks until the scheduler is closed.
-func (s *scheduler) work(w *worker) {
+func (s *Scheduler) work(w *worker) {
 	for {
 		w.turn.Check()
 		t := s.next(w)
@@ -389,7 +403,7 @@ func (s *scheduler) work(w *worker) {
 		st := t.state()
 		st.s.Store(taskRunning)
 		st.work.change(doesWork, w.since)
-		more := t.run()
+		more := t.Run()
 		if !more {
 			st.work.change(doesNothing, time.Now()) // before another one may have it
 			if st.s.CompareAndSwap(taskRunning, taskIdle) {
@@ -401,8 +415,8 @@ func (s *scheduler) work(w *worker) {
 	}
 }
 
-// run runs workers until ctx ends.
-func (s *scheduler) run(ctx context.Context, workers int) {
+// Run starts the workers for a number of processors. It returns when ctx has ended and all of them have finished.
+func (s *Scheduler) Run(ctx context.Context, workers int) {
 	s.mu.Lock()
 	s.size = workers
 	s.fill()

@@ -1,8 +1,7 @@
-package views
+package shuffle
 
 import (
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -19,8 +18,8 @@ const (
 	samplesPerGap     = 256
 )
 
-// keySampler samples the keys of the rows that a node sends into one exchange.
-type keySampler struct {
+// KeySampler samples the keys of the rows that a node sends into one exchange.
+type KeySampler struct {
 	samples atomic.Int64 // since the last take
 
 	mu        sync.Mutex
@@ -29,7 +28,7 @@ type keySampler struct {
 }
 
 // sample takes one random row from each gap. A fixed stride could coincide with a period of the input.
-func (s *keySampler) sample(d *record.Delta, columns []int, partitions int) {
+func (s *KeySampler) sample(d *record.Delta, columns []int, partitions int) {
 	for from := 0; from < d.N; {
 		gap := 1 << min(firstGap+s.samples.Load()/samplesPerGap, lastGap)
 		if i := from + rand.IntN(gap); i < d.N {
@@ -39,7 +38,7 @@ func (s *keySampler) sample(d *record.Delta, columns []int, partitions int) {
 	}
 }
 
-func (s *keySampler) add(d *record.Delta, row int, columns []int, partitions int, rows uint64) {
+func (s *KeySampler) add(d *record.Delta, row int, columns []int, partitions int, rows uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.samples.Add(1)
@@ -59,8 +58,8 @@ func (s *keySampler) add(d *record.Delta, row int, columns []int, partitions int
 	s.sketch.AddKey(s.key, s.text, p, rows)
 }
 
-// take returns what was sampled since the last call, or nil.
-func (s *keySampler) take() *internalv1.KeyLoad {
+// Take returns what was sampled since the last call, or nil.
+func (s *KeySampler) Take() *internalv1.KeyLoad {
 	if s.samples.Load() == 0 {
 		return nil
 	}
@@ -70,23 +69,4 @@ func (s *keySampler) take() *internalv1.KeyLoad {
 	s.sketch, s.key, s.text = hotkeys.Sketch{}, nil, nil
 	s.samples.Store(0)
 	return load
-}
-
-// TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.
-func (rt *Runtime) TakeKeyLoads() (out []*internalv1.KeyLoad) {
-	for _, v := range rt.all.Load().views {
-		for _, s := range v.sources {
-			load := s.keys.take()
-			if load == nil {
-				continue
-			}
-			var names []string
-			for _, c := range s.exchange.Key {
-				names = append(names, s.schema[c].Name)
-			}
-			load.Object, load.Exchange, load.Columns = uint64(v.id), uint32(s.index), strings.Join(names, ", ")
-			out = append(out, load)
-		}
-	}
-	return out
 }

@@ -1,4 +1,4 @@
-package views
+package scheduler
 
 import (
 	"context"
@@ -10,37 +10,40 @@ import (
 )
 
 type funcTask struct {
-	taskState
+	TaskState
 	fn func()
 }
 
-func (t *funcTask) run() bool        { t.fn(); return false }
-func (t *funcTask) background() bool { return false }
+func (t *funcTask) Run() bool        { t.fn(); return false }
+func (t *funcTask) Background() bool { return false }
 
 // TestLongTasks: tasks that take long, more of them than there are workers, don't hold up others.
-func TestLongTasks(t *testing.T) {
-	s := newScheduler()
+func TestLongTasks(t *testing.T) { synctest.Test(t, testLongTasks) }
+
+func testLongTasks(t *testing.T) {
+	s := New(nil)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.run(ctx, 2)
+		s.Run(ctx, 2)
 	}()
 	release, began, ran := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	for range 6 {
-		s.wake(&funcTask{fn: func() { began <- struct{}{}; <-release }})
+		s.Wake(&funcTask{fn: func() { began <- struct{}{}; <-release }})
 	}
 	for range 6 {
 		<-began
 	}
-	s.wake(&funcTask{fn: func() { close(ran) }})
+	s.Wake(&funcTask{fn: func() { close(ran) }})
 	<-ran
 	close(release)
-	eventually(t, "only the workers are left", func() bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return len(s.workers) == 3 && s.usual == 0 && s.long == 0
-	})
+	synctest.Wait()
+	s.mu.Lock()
+	if len(s.workers) != 3 || s.usual != 0 || s.long != 0 {
+		t.Errorf("%d workers remain, %d busy and %d with long tasks; want 3 idle ones", len(s.workers), s.usual, s.long)
+	}
+	s.mu.Unlock()
 	stop()
 	<-ended
 }
@@ -48,19 +51,19 @@ func TestLongTasks(t *testing.T) {
 // TestOneMoreWorker: while all processors have a piece, a view that somebody waits for is worked on all the same, and no other.
 func TestOneMoreWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newScheduler()
+		s := New(nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go s.run(ctx, 2)
+		go s.Run(ctx, 2)
 		release := make(chan struct{})
 		for range 2 {
-			s.wake(&funcTask{fn: func() { <-release }})
+			s.Wake(&funcTask{fn: func() { <-release }})
 		}
 		synctest.Wait()
-		var views [2]viewTasks
+		var views [2]Group
 		var ran [2]atomic.Bool
 		for i := range views {
-			s.wake(&funcTask{taskState: taskState{together: &views[i]}, fn: func() { ran[i].Store(true) }})
+			s.Wake(&funcTask{TaskState: TaskState{together: &views[i]}, fn: func() { ran[i].Store(true) }})
 		}
 		want := func(first, second bool) {
 			t.Helper()
@@ -69,7 +72,7 @@ func TestOneMoreWorker(t *testing.T) {
 			}
 		}
 		want(false, false)
-		s.await(&views[1])
+		s.Prioritize(&views[1])
 		want(false, true)
 		close(release)
 		want(true, true)
@@ -79,26 +82,26 @@ func TestOneMoreWorker(t *testing.T) {
 // TestDelay has live work wait for a worker, which ticks slow down for.
 func TestDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newScheduler()
-		if d := s.delay(); d != 0 {
+		s := New(nil)
+		if d := s.Delay(); d != 0 {
 			t.Fatalf("nothing waits for %v", d)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		s.wake(&funcTask{fn: cancel})
+		s.Wake(&funcTask{fn: cancel})
 		time.Sleep(40 * time.Millisecond)
-		if d := s.delay(); d != 40*time.Millisecond {
+		if d := s.Delay(); d != 40*time.Millisecond {
 			t.Fatalf("the task has waited for %v, not 40 ms", d)
 		}
-		s.run(ctx, 1)
-		if d := s.delay(); d != 0 {
+		s.Run(ctx, 1)
+		if d := s.Delay(); d != 0 {
 			t.Fatalf("nothing waits for %v", d)
 		}
 	})
 }
 
 // workAlone does all that waits with one worker, so that there is one order: run starts one more than it has processors, for views that are awaited.
-func workAlone(s *scheduler) {
+func workAlone(s *Scheduler) {
 	s.size = 1
 	s.looking = true // nor does another come in its place on a slow machine
 	w := &worker{}
@@ -108,9 +111,9 @@ func workAlone(s *scheduler) {
 
 // TestViewByView: what the sources of a view have read is in its targets before another view is read; a view with more to read waits for its next turn.
 func TestViewByView(t *testing.T) {
-	s := newScheduler()
+	s := New(nil)
 	var order []string
-	all := make([]viewTasks, 3)
+	all := make([]Group, 3)
 	left := 0
 	add := func(view int, name string, ends bool, then func()) *funcTask {
 		f := &funcTask{fn: func() {
@@ -126,12 +129,12 @@ func TestViewByView(t *testing.T) {
 		return f
 	}
 	for view := range all { // the sources as partitions close a tick: one of each view, then the other
-		s.wake(add(view, "a", false, nil))
+		s.Wake(add(view, "a", false, nil))
 	}
 	for view := range all {
 		target := add(view, "t", true, nil)
 		again := add(view, "c", false, nil)
-		s.wake(add(view, "b", false, func() { s.wake(again); s.wake(target) }))
+		s.Wake(add(view, "b", false, func() { s.Wake(again); s.Wake(target) }))
 	}
 	workAlone(s)
 	if got, want := strings.Join(order, " "), "a0 b0 t0 a1 b1 t1 a2 b2 t2 c0 c1 c2"; got != want {
@@ -141,7 +144,7 @@ func TestViewByView(t *testing.T) {
 
 // TestAwaitedViews: views that somebody waits for have every other turn, and no more.
 func TestAwaitedViews(t *testing.T) {
-	s := newScheduler()
+	s := New(nil)
 	const names = "abcdXY"
 	order := ""
 	for _, name := range names {
@@ -149,10 +152,10 @@ func TestAwaitedViews(t *testing.T) {
 			order += string(name)
 			s.closed = len(order) == len(names)
 		}}
-		if f.together = new(viewTasks); name < 'a' {
+		if f.together = new(Group); name < 'a' {
 			f.together.awaited.Add(1)
 		}
-		s.wake(f)
+		s.Wake(f)
 	}
 	if workAlone(s); order != "XaYbcd" {
 		t.Errorf("the turns are %s", order)

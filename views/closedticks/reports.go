@@ -1,4 +1,4 @@
-package views
+package closedticks
 
 import (
 	"github.com/millrace/millrace/catalog"
@@ -7,36 +7,25 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// reportKind returns the kind of sending that causes a message for a reader that asks for these reports.
-func reportKind(reports internalv1.ClosedReports) sendKinds {
-	switch reports {
-	case reportsWithData:
-		return 0
-	case reportsRelayed:
-		return sendRelayed
-	}
-	return sendOwn
-}
-
-// closedReporter writes the Closed messages of one stream. Each has what changed since the previous one.
-type closedReporter struct {
+// Reporter writes the Closed messages of one stream. Each has what changed since the previous one.
+type Reporter struct {
 	sent []ids.Tick        // by partition
 	all  []ids.PartitionID // 0, 1, 2 and so on
 }
 
-// next returns the news of the local partitions, or of all partitions for a reader that asks for relayed reports.
-func (r *closedReporter) next(b *board, reports internalv1.ClosedReports, local []ids.PartitionID) (out []*internalv1.Closed) {
-	for partitions := b.partitions(); len(r.sent) < partitions; {
+// Next returns the changes of the local partitions, or of all partitions if the receiver asks for relayed reports.
+func (r *Reporter) Next(t *Tracker, reports internalv1.ClosedReports, local []ids.PartitionID) (out []*internalv1.Closed) {
+	for partitions := t.Partitions(); len(r.sent) < partitions; {
 		r.sent = append(r.sent, 0)
 	}
-	relayed, parts := reports == reportsRelayed, local
+	relayed, parts := reports == internalv1.ClosedReports_CLOSED_REPORTS_RELAYED, local
 	if relayed {
 		for len(r.all) < len(r.sent) {
 			r.all = append(r.all, ids.PartitionID(len(r.all)))
 		}
 		parts = r.all
 	}
-	b.news(parts, r.sent, func(tick ids.Tick, parts []uint32, data []lastData) {
+	t.news(parts, r.sent, func(tick ids.Tick, parts []uint32, data []lastData) {
 		c := &internalv1.Closed{Tick: uint64(tick), Partitions: parts}
 		if relayed {
 			c.Partitions, c.Ranges = nil, rangesOf(parts)
@@ -61,8 +50,8 @@ func rangesOf(parts []uint32) (ranges []uint32) {
 	return ranges
 }
 
-// applyReport enters a Closed message on the board, and returns its partitions.
-func (b *board) applyReport(c *internalv1.Closed) ([]uint32, error) {
+// ApplyReport records another node's report and returns its partitions. It returns a Corrupted error for an invalid range.
+func (t *Tracker) ApplyReport(c *internalv1.Closed) ([]uint32, error) {
 	parts := c.Partitions
 	for r := c.Ranges; len(r) > 0; r = r[2:] {
 		if len(r) == 1 || uint64(len(parts))+uint64(r[1]) > catalog.MaxPartitions {
@@ -76,6 +65,6 @@ func (b *board) applyReport(c *internalv1.Closed) ([]uint32, error) {
 	for i, d := range c.Data {
 		data[i] = lastData{ids.PartitionID(d.Partition), ids.StreamID(d.Stream), ids.Tick(d.Tick)}
 	}
-	b.closeThere(ids.Tick(c.Tick), parts, data)
+	t.closeThere(ids.Tick(c.Tick), parts, data)
 	return parts, nil
 }

@@ -1,4 +1,4 @@
-package views
+package shuffle
 
 import (
 	"fmt"
@@ -26,7 +26,7 @@ func alternatingKeys(rows int) *record.Delta {
 func TestKeySampler(t *testing.T) {
 	const total = 2_000_000
 	for _, rows := range []int{6, 100, 10_000} {
-		var s keySampler
+		var s KeySampler
 		d := alternatingKeys(rows)
 		for range total / rows {
 			s.sample(d, []int{0}, 8)
@@ -34,11 +34,11 @@ func TestKeySampler(t *testing.T) {
 		if n := s.samples.Load(); n > total/500 {
 			t.Errorf("batches of %d: %d rows were sampled", rows, n)
 		}
-		top := s.take().Keys[0]
+		top := s.Take().Keys[0]
 		if string(top.Text) != "hot" || top.Partition != uint32(ring.Partition([]byte("hot"), 8)) || top.Rows < total*35/100 || top.Rows > total*65/100 {
 			t.Errorf("batches of %d: the top key is %v, want half of %d rows", rows, top, total)
 		}
-		if load := s.take(); load != nil {
+		if load := s.Take(); load != nil {
 			t.Errorf("a second take returned %v", load)
 		}
 	}
@@ -58,16 +58,16 @@ func BenchmarkKeySampler(b *testing.B) {
 				b.ReportMetric(float64(b.Elapsed())/float64(b.N*rows), "ns/row")
 			})
 		}
-		split := newSplitter(&plan.Exchange{Key: []int{0}}, len(want), &sync.Pool{}, &piecePools{})
+		split := NewSplitter(&plan.Exchange{Key: []int{0}}, len(want), &sync.Pool{}, &Pools{}, nil)
 		run("split", func(int) {
-			for _, p := range split.split(0, d, want) {
+			for _, p := range split.Split(0, d, want) {
 				p.of.done()
 			}
 		})
-		var s keySampler
+		var s KeySampler
 		run("sample", func(i int) {
 			if s.sample(d, []int{0}, len(want)); i%(rowsPerInterval/rows) == 0 {
-				s.take()
+				s.Take()
 			}
 		})
 	}

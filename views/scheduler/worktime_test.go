@@ -1,4 +1,4 @@
-package views
+package scheduler
 
 import (
 	"math"
@@ -12,11 +12,12 @@ import (
 // TestWorkTime: a task's shares are those of the last seconds, and right in the middle of a piece.
 func TestWorkTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w workTime
+		var state TaskState
+		w := &state.work
 		check := func(busy, waiting float64, total time.Duration) {
 			t.Helper()
 			stage, part := &internalv1.StageStats{}, &internalv1.StagePartition{}
-			w.addTo(stage, 3, part)
+			state.AddUsage(stage, 3, part)
 			if math.Abs(stage.Busy-busy) > 0.02 || math.Abs(stage.Waiting-waiting) > 0.02 || part.Busy != stage.Busy || part.Waiting != stage.Waiting {
 				t.Errorf("%.2f busy and %.2f waiting (of its partition %.2f and %.2f), want %.2f and %.2f", stage.Busy, stage.Waiting, part.Busy, part.Waiting, busy, waiting)
 			}

@@ -1,4 +1,4 @@
-package views
+package shuffle
 
 import (
 	"math/bits"
@@ -11,22 +11,21 @@ import (
 	"github.com/millrace/millrace/ring"
 )
 
-// splitter cuts a stage's output by the partition that each row goes to. Not safe for concurrent use, but for what is given back.
-type splitter struct {
+// Splitter divides rows by their target partition. It is not safe for concurrent use, but its parts may be released concurrently.
+type Splitter struct {
 	exchange   *plan.Exchange // nil: rows stay in their partition
 	partitions int
 	key        []byte
 	rows       [][]int32 // by target
 	used       []ids.PartitionID
 	order      []int32    // scratch for inOne
-	free       *sync.Pool // of *pieces: see Runtime.pieces
-	large      *piecePools
-	sampler    *keySampler // may be nil
+	free       *sync.Pool // of *pieces
+	large      *Pools
+	sampler    *KeySampler // may be nil
 }
 
-// piecePools have the memory of pieces for one target each, by the logarithm of their rows: all rows of an exchange would else be garbage. Those of one
-// pool have the same columns.
-type piecePools [16]sync.Pool
+// Pools holds the memory of released parts, by the logarithm of their row count. All its users must have the same columns.
+type Pools [16]sync.Pool
 
 // pieces are rows for one target, or a few for several in one delta: each has a range of it.
 type pieces struct {
@@ -49,13 +48,14 @@ func (p *pieces) done() {
 	}
 }
 
-func newSplitter(x *plan.Exchange, partitions int, free *sync.Pool, large *piecePools) *splitter {
-	return &splitter{exchange: x, partitions: partitions, rows: make([][]int32, partitions), free: free, large: large}
+// NewSplitter returns a splitter for an exchange, which is nil if rows keep their partition. free holds the memory of small steps, and
+// may be shared by all splitters. sampler may be nil.
+func NewSplitter(x *plan.Exchange, partitions int, free *sync.Pool, large *Pools, sampler *KeySampler) *Splitter {
+	return &Splitter{exchange: x, partitions: partitions, rows: make([][]int32, partitions), free: free, large: large, sampler: sampler}
 }
 
-// split returns the pieces of d that go to targets for which want is true, in order. The pieces hold no memory of d's. Without an
-// exchange key, all rows go to the target to.
-func (s *splitter) split(to ids.PartitionID, d *record.Delta, want []bool) []part {
+// Split copies the rows of d into parts for the targets for which want is true. Without an exchange key, all rows go to the target to.
+func (s *Splitter) Split(to ids.PartitionID, d *record.Delta, want []bool) []Part {
 	if d.N == 0 {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (s *splitter) split(to ids.PartitionID, d *record.Delta, want []bool) []par
 			return nil
 		}
 		c := d.Clone()
-		return []part{{target: to, delta: c, bytes: c.Bytes()}}
+		return []Part{{Target: to, delta: c, Bytes: c.Bytes()}}
 	}
 	if s.sampler != nil {
 		s.sampler.sample(d, s.exchange.Key, s.partitions)
@@ -83,7 +83,7 @@ func (s *splitter) split(to ids.PartitionID, d *record.Delta, want []bool) []par
 		}
 		s.rows[t] = append(s.rows[t], int32(i))
 	}
-	parts := make([]part, 0, len(s.used))
+	parts := make([]Part, 0, len(s.used))
 	if len(s.used) > 1 && d.N <= fewRows && !hasNulls(d) {
 		parts = s.inOne(parts, d)
 	} else {
@@ -98,16 +98,8 @@ func (s *splitter) split(to ids.PartitionID, d *record.Delta, want []bool) []par
 	return parts
 }
 
-// unhashed returns the target of the source's rows if they are not distributed by a key.
-func (s *source) unhashed() ids.PartitionID {
-	if s.plan.exchange != nil {
-		return s.view.home
-	}
-	return s.to
-}
-
 // piece returns the rows of d that go to a target.
-func (s *splitter) piece(t ids.PartitionID, d *record.Delta) part {
+func (s *Splitter) piece(t ids.PartitionID, d *record.Delta) Part {
 	rows := s.rows[t]
 	home := &s.large[min(bits.Len(uint(len(rows))), len(s.large)-1)]
 	in, _ := home.Get().(*pieces)
@@ -116,14 +108,14 @@ func (s *splitter) piece(t ids.PartitionID, d *record.Delta) part {
 	}
 	in.all.Gather(d, rows, nil)
 	in.left.Store(1)
-	return part{target: t, delta: &in.all, bytes: in.all.Bytes(), of: in}
+	return Part{Target: t, delta: &in.all, Bytes: in.all.Bytes(), of: in}
 }
 
 // fewRows is up to how many rows the pieces share their memory.
 const fewRows = 512
 
 // inOne appends the pieces of a few rows of d, as ranges of one delta. Small ticks of many views are mostly such, and cost what is allocated for them.
-func (s *splitter) inOne(parts []part, d *record.Delta) []part {
+func (s *Splitter) inOne(parts []Part, d *record.Delta) []Part {
 	s.order = s.order[:0]
 	for _, t := range s.used {
 		s.order = append(s.order, s.rows[t]...)
@@ -138,7 +130,7 @@ func (s *splitter) inOne(parts []part, d *record.Delta) []part {
 	in.left.Store(int32(len(s.used)))
 	for _, t := range s.used {
 		n := len(s.rows[t])
-		parts = append(parts, part{target: t, delta: all, from: int32(at), to: int32(at + n), bytes: max(1, size*int64(n)/int64(all.N)), of: in})
+		parts = append(parts, Part{Target: t, delta: all, from: int32(at), to: int32(at + n), Bytes: max(1, size*int64(n)/int64(all.N)), of: in})
 		at += n
 	}
 	return parts
@@ -155,8 +147,8 @@ func hasNulls(d *record.Delta) bool {
 }
 
 // broadcast gives all targets the same rows.
-func (s *splitter) broadcast(d *record.Delta, want []bool) []part {
-	var parts []part
+func (s *Splitter) broadcast(d *record.Delta, want []bool) []Part {
+	var parts []Part
 	for t := range want {
 		if !want[t] {
 			continue
@@ -164,7 +156,7 @@ func (s *splitter) broadcast(d *record.Delta, want []bool) []part {
 		if parts == nil {
 			d = d.Clone()
 		}
-		parts = append(parts, part{target: ids.PartitionID(t), delta: d, bytes: d.Bytes()})
+		parts = append(parts, Part{Target: ids.PartitionID(t), delta: d, Bytes: d.Bytes()})
 	}
 	return parts
 }

@@ -1,4 +1,4 @@
-package views
+package shuffle
 
 import (
 	"bytes"
@@ -18,10 +18,10 @@ func TestSplitPieces(t *testing.T) {
 	schema := record.Schema{{Name: "k", Type: record.BigInt}, {Name: "s", Type: record.Text}, {Name: "n", Type: record.BigInt}}
 	rng := rand.New(rand.NewPCG(1, 2))
 	const partitions = 5
-	s := newSplitter(&plan.Exchange{Key: []int{0}}, partitions, &sync.Pool{}, &piecePools{})
+	s := NewSplitter(&plan.Exchange{Key: []int{0}}, partitions, &sync.Pool{}, &Pools{}, nil)
 	want := []bool{true, true, false, true, true}
 	type held struct {
-		part part
+		part Part
 		rows []byte
 	}
 	var kept []held
@@ -45,14 +45,14 @@ func TestSplitPieces(t *testing.T) {
 			p := ring.Partition(record.AppendPartitionKey(nil, d, []int{0}, i), partitions)
 			rows[p] = append(rows[p], int32(i))
 		}
-		parts := s.split(0, d, want)
+		parts := s.Split(0, d, want)
 		for _, p := range parts {
-			alone := record.MarshalDelta(nil, d.Gathered(rows[p.target]))
-			if got := record.MarshalDelta(nil, p.rows(&record.Delta{})); !bytes.Equal(got, alone) {
-				t.Fatalf("target %d of %d rows gets other rows in a shared piece", p.target, d.N)
+			alone := record.MarshalDelta(nil, d.Gathered(rows[p.Target]))
+			if got := record.MarshalDelta(nil, p.Rows(&record.Delta{})); !bytes.Equal(got, alone) {
+				t.Fatalf("target %d of %d rows gets other rows in a shared piece", p.Target, d.N)
 			}
 			kept = append(kept, held{p, alone})
-			rows[p.target] = nil
+			rows[p.Target] = nil
 		}
 		for p := range rows {
 			if want[p] && rows[p] != nil {
@@ -61,10 +61,10 @@ func TestSplitPieces(t *testing.T) {
 		}
 		for len(kept) > 20 {
 			i := rng.IntN(len(kept))
-			if got := record.MarshalDelta(nil, kept[i].part.rows(&record.Delta{})); !bytes.Equal(got, kept[i].rows) {
+			if got := record.MarshalDelta(nil, kept[i].part.Rows(&record.Delta{})); !bytes.Equal(got, kept[i].rows) {
 				t.Fatal("rows that weren't given back have changed")
 			}
-			kept[i].part.done()
+			kept[i].part.Release()
 			kept = slices.Delete(kept, i, i+1)
 		}
 	}

@@ -1,4 +1,4 @@
-package views
+package scheduler
 
 import (
 	"math"
@@ -79,8 +79,9 @@ func (w *workTime) waits() time.Duration {
 	return time.Since(w.since)
 }
 
-// upToNow counts the work on a piece that isn't done.
-func (w *workTime) upToNow() {
+// UpdateBusy adds the elapsed time of a piece that is still running to Group.Busy.
+func (t *TaskState) UpdateBusy() {
+	w := &t.work
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.doing == doesWork {
@@ -88,8 +89,9 @@ func (w *workTime) upToNow() {
 	}
 }
 
-// addTo adds the task's work to that of its stage, and of its partition there if that is told.
-func (w *workTime) addTo(stage *internalv1.StageStats, p ids.PartitionID, part *internalv1.StagePartition) {
+// AddUsage adds the task's running and waiting time to the statistics of its stage, and to part if that is not nil.
+func (t *TaskState) AddUsage(stage *internalv1.StageStats, p ids.PartitionID, part *internalv1.StagePartition) {
+	w := &t.work
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.count(time.Now())
