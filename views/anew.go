@@ -15,14 +15,14 @@ func (rt *Runtime) BeginAnew() (kept []string) {
 	anew := map[ids.StreamID]bool{}
 	for _, v := range slices.SortedFunc(maps.Values(rt.views), compareViews) {
 		switch {
-		case slices.ContainsFunc(v.uses, func(id ids.StreamID) bool { return anew[id] }): // it follows by itself: see addViews
-		case rt.restartLoses(v):
-			kept = append(kept, v.name)
+		case slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return anew[id] }): // it follows by itself: see addViews
+		case rt.restartLoses(v.View):
+			kept = append(kept, v.Name)
 			continue
 		default:
 			rt.wantRestart(v)
 		}
-		anew[v.id] = true
+		anew[v.ID] = true
 	}
 	return kept
 }

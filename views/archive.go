@@ -30,16 +30,16 @@ func (rt *Runtime) LowWaters(p ids.PartitionID) (lows map[ids.StreamID]ids.Offse
 	}
 	lows = map[ids.StreamID]ids.Offset{}
 	for id, v := range inv.views {
-		for _, plan := range v.sources {
-			if plan.log == nil {
+		for _, plan := range v.Sources {
+			if plan.Log == nil {
 				continue
 			}
 			low := ids.Offset(0)
-			if s := inv.sources[sourceKey{id, plan.index, p}]; s != nil {
+			if s := inv.sources[sourceKey{id, plan.Index, p}]; s != nil {
 				low = ids.Offset(s.low.Load())
 			}
-			if other, ok := lows[plan.log.log()]; !ok || low < other {
-				lows[plan.log.log()] = low
+			if other, ok := lows[plan.Log.StoredIn()]; !ok || low < other {
+				lows[plan.Log.StoredIn()] = low
 			}
 		}
 	}

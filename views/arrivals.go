@@ -19,8 +19,8 @@ func (rt *Runtime) readArrivals(ctx context.Context, view ids.StreamID, p ids.Pa
 	if err != nil {
 		return err
 	}
-	if !t.view.codec.Appended() {
-		return fault.New(fault.Internal, "view %q does not store when its rows appeared", t.view.name)
+	if !t.view.Codec.Appended() {
+		return fault.New(fault.Internal, "view %q does not store when its rows appeared", t.view.Name)
 	}
 	if _, err := t.await(ctx, tick); err != nil {
 		return err

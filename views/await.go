@@ -56,7 +56,7 @@ func (g *group) await(ctx context.Context, targets []*target, tick ids.Tick) (id
 				if err := g.view.failure(); err != nil {
 					return 0, err
 				}
-				return 0, fault.New(fault.NotPrimary, "partition %d of view %q has moved; retry", t.p, t.view.name)
+				return 0, fault.New(fault.NotPrimary, "partition %d of view %q has moved; retry", t.p, t.view.Name)
 			}
 			done := g.doneOf(t)
 			if least = min(least, done); done < tick {
@@ -75,7 +75,7 @@ func (g *group) await(ctx context.Context, targets []*target, tick ids.Tick) (id
 		case <-ctx.Done():
 			g.leave(w)
 			t := targets[late]
-			return 0, fault.Wrap(kindOfContext(ctx), ctx.Err(), "view %q has reached tick %d in partition %d, but not yet tick %d", t.view.name, t.done(), t.p, tick)
+			return 0, fault.Wrap(kindOfContext(ctx), ctx.Err(), "view %q has reached tick %d in partition %d, but not yet tick %d", t.view.Name, t.done(), t.p, tick)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func (rt *Runtime) prefer(v *view) (done func()) {
 func (rt *Runtime) withInputs(v *view) []*view {
 	all, views := []*view{v}, rt.all.Load().views
 	for i := 0; i < len(all); i++ {
-		for _, id := range all[i].uses {
+		for _, id := range all[i].Uses {
 			if used := views[id]; used != nil && !slices.Contains(all, used) {
 				all = append(all, used)
 			}

@@ -7,38 +7,39 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // standings returns the state, last error, tick and partitions of all views that have partitions here, without waiting for their work.
 func (rt *Runtime) standings(inv *inventory) map[ids.StreamID]*internalv1.ViewStats {
 	found := make(map[ids.StreamID]*internalv1.ViewStats, len(inv.views))
-	of := func(v *view) *internalv1.ViewStats {
-		st := found[v.id]
+	of := func(v *graph.View) *internalv1.ViewStats {
+		st := found[v.ID]
 		if st == nil {
-			st = &internalv1.ViewStats{View: uint64(v.id), State: StateLive, Tick: uint64(maxTick)}
-			found[v.id] = st
+			st = &internalv1.ViewStats{View: uint64(v.ID), State: StateLive, Tick: uint64(maxTick)}
+			found[v.ID] = st
 		}
 		return st
 	}
 	for _, v := range inv.views {
 		if why := v.failed.Load(); why != nil && len(inv.primaries) > 0 {
-			st := of(v)
-			st.State, st.LastError, st.Tick, st.Partitions = StateFailed, *why, 0, uint32(len(below(inv.primaries, v.partitions)))
+			st := of(v.View)
+			st.State, st.LastError, st.Tick, st.Partitions = StateFailed, *why, 0, uint32(len(below(inv.primaries, v.Partitions)))
 		}
 	}
 	for _, t := range inv.targets {
-		if !t.plan.last || t.view.failed.Load() != nil {
+		if !t.plan.Last || t.view.failed.Load() != nil {
 			continue
 		}
 		done := t.done()
-		st := of(t.view)
+		st := of(t.view.View)
 		st.Partitions++
-		if st.Tick = min(st.Tick, uint64(done)); done < t.view.created {
+		if st.Tick = min(st.Tick, uint64(done)); done < t.view.Created {
 			st.State = StateBackfilling
 		}
 	}
 	for _, l := range *rt.lacks.Load() {
-		st := of(l.plan.view)
+		st := of(l.plan.View)
 		addLacks(st, []*lack{l})
 		st.Tick = 0 // none that could be read
 	}
@@ -93,7 +94,7 @@ func (rt *Runtime) Briefs() []Brief {
 		out = append(out, b)
 	}
 	for _, t := range inv.targets {
-		i, ok := at[t.view.id]
+		i, ok := at[t.view.ID]
 		if !ok {
 			continue
 		}
@@ -102,7 +103,7 @@ func (rt *Runtime) Briefs() []Brief {
 		for _, n := range f.rowsIn {
 			b.RowsIn += uint64(n)
 		}
-		if t.plan.last {
+		if t.plan.Last {
 			b.Rows += f.Rows
 		}
 		t.group.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -32,7 +33,7 @@ func (rt *Runtime) HasSubTicks(id ids.StreamID) bool {
 
 // hasSubTicks is false until the cluster is upgraded, because earlier releases issue any tick and write no bulk transactions.
 func (rt *Runtime) hasSubTicks(v *view) bool {
-	return rt.upgraded.Load() && !rt.cfg.UnalignedTicks && slices.ContainsFunc(v.streams, (*logPlan).compacted)
+	return rt.upgraded.Load() && !rt.cfg.UnalignedTicks && slices.ContainsFunc(v.Streams, (*graph.Log).Compacted)
 }
 
 // awaitWhole waits until the targets have reached minTick, and returns a tick for reading them that is not a sub-tick.
@@ -65,12 +66,12 @@ func applyingBulk(targets []*target) error {
 	for _, input := range targets[0].rt.withInputs(v) {
 		committed = max(committed, ids.Tick(input.lastBulk.Load()))
 	}
-	unfinished := func(t *target) bool { return t.done()%TickStep != 0 || max(t.done(), v.created) < committed }
+	unfinished := func(t *target) bool { return t.done()%TickStep != 0 || max(t.done(), v.Created) < committed }
 	if !slices.ContainsFunc(targets, unfinished) {
 		return nil
 	}
 	return fault.New(fault.Unavailable, "%q cannot be read until it has applied a large UPDATE, DELETE or TRUNCATE; "+
-		"retry later, or wait longer by raising the session's statement_timeout and the node's --statement-timeout", v.name).WithReason(ReasonNotReadable)
+		"retry later, or wait longer by raising the session's statement_timeout and the node's --statement-timeout", v.Name).WithReason(ReasonNotReadable)
 }
 
 // subTick returns the tick of the bulk transaction's batch that ends at an offset. The last batch gets the commit tick.
@@ -86,16 +87,16 @@ func (c *chunk) bulkCommitted(marker *LogBatch) (more bool, err error) {
 	s, sc := c.source, c.scan
 	s.view.lastBulk.Store(uint64(marker.Tick))
 	from := marker.First
-	if before := marker.Tick - (TickStep - 1); sc.pos.Through > max(before, s.view.created) {
+	if before := marker.Tick - (TickStep - 1); sc.pos.Through > max(before, s.view.Created) {
 		from += (marker.BaseOffset - marker.First) * ids.Offset(sc.pos.Through-before) / (TickStep - 1)
 	}
 	c.tick = 0 // the table was locked, so the commit tick has no earlier rows
 	var own error
-	err = s.rt.logs.ReadTicks(s.p, s.plan.log.log(), from, marker.Tick, func(b *LogBatch) (bool, error) {
+	err = s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), from, marker.Tick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
-		tick := max(subTick(marker, b.BaseOffset+ids.Offset(b.Count)), s.view.created+1) // the backfill has none of the transaction
+		tick := max(subTick(marker, b.BaseOffset+ids.Offset(b.Count)), s.view.Created+1) // the backfill has none of the transaction
 		if !b.Bulk || b.ProducerID != marker.ProducerID || tick <= sc.pos.Through {
 			return true, nil
 		}
@@ -152,14 +153,14 @@ type bulkOutcome struct {
 func (c *chunk) findBulkOutcome(first *LogBatch) error {
 	s := c.source
 	ended, outcome := false, bulkOutcome{id: first.ProducerID}
-	err := s.rt.logs.ReadTicks(s.p, s.plan.log.log(), first.BaseOffset, c.closed, func(b *LogBatch) (bool, error) {
+	err := s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), first.BaseOffset, c.closed, func(b *LogBatch) (bool, error) {
 		if b.Bulk && b.Control && b.ProducerID == outcome.id {
 			ended, outcome.counts = true, b.Committed
 		}
 		return !ended, nil
 	})
-	if err == nil && !ended && c.closed < s.view.created {
-		err = fault.New(fault.Unavailable, "partition %d has not closed tick %d yet", s.p, s.view.created)
+	if err == nil && !ended && c.closed < s.view.Created {
+		err = fault.New(fault.Unavailable, "partition %d has not closed tick %d yet", s.p, s.view.Created)
 	}
 	if err == nil {
 		c.scan.bulk = outcome

@@ -45,12 +45,12 @@ func (c *chunk) read() error {
 	if s.up != nil {
 		return c.readOutput()
 	}
-	if s.plan.log.id == 0 {
+	if s.plan.Log.ID == 0 {
 		sc.pos.Through = c.closed
 		c.steps = append(c.steps, &shuffle.Step{Through: c.closed, Position: sc.pos})
 		return nil
 	}
-	if sc.pos.Through >= s.view.created {
+	if sc.pos.Through >= s.view.Created {
 		c.live = true
 		return c.readLog(c.closed, c.liveBatch, func() error {
 			if c.tick == 0 {
@@ -61,10 +61,10 @@ func (c *chunk) read() error {
 			return c.finish(false, c.closed)
 		})
 	}
-	limit := min(c.closed, s.view.created)
+	limit := min(c.closed, s.view.Created)
 	c.closed = limit
 	atEnd := func() error {
-		if limit < s.view.created {
+		if limit < s.view.Created {
 			if c.bytes == 0 {
 				return nil
 			}
@@ -72,13 +72,13 @@ func (c *chunk) read() error {
 		}
 		return c.finish(false, limit)
 	}
-	c.tick = s.view.created
+	c.tick = s.view.Created
 	switch {
-	case !s.view.startNow || s.plan.log.events: // what is skipped tells the highest event time
+	case !s.view.StartNow || s.plan.Log.NeedsPastTimes: // what is skipped tells the highest event time
 		if err := c.readLog(limit, c.historyBatch, atEnd); err != nil {
 			return err
 		}
-	case limit < s.view.created:
+	case limit < s.view.Created:
 	default:
 		if err := c.skip(); err != nil {
 			c.logErr = true
@@ -95,12 +95,12 @@ func (c *chunk) read() error {
 func (c *chunk) prepare() error {
 	s, sc := c.source, c.scan
 	var err error
-	if s.desk, err = s.plan.desks.take(s); err != nil {
+	if s.desk, err = s.view.desks[s.plan.Index].take(s); err != nil {
 		return err
 	}
-	if l := s.plan.log; l != nil && l.id != 0 && sc.dec == nil {
-		columns := l.columns
-		if sc.skipping = l.marks || s.view.startNow && sc.pos.Through < s.view.created; sc.skipping {
+	if l := s.plan.Log; l != nil && l.ID != 0 && sc.dec == nil {
+		columns := l.Columns
+		if sc.skipping = l.TimesOnly || s.view.StartNow && sc.pos.Through < s.view.Created; sc.skipping {
 			columns = nil // only event times matter
 		}
 		if sc.dec, err = s.rt.decoded.decoder(l, columns); err != nil {
@@ -120,7 +120,7 @@ func (c *chunk) prepare() error {
 func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd func() error) error {
 	s, sc := c.source, c.scan
 	var own error
-	err := s.rt.logs.ReadTicks(s.p, s.plan.log.log(), sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
+	err := s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset != sc.pos.Offset {
 			// Trimmed in spite of the reader, which is checked again.
 			return false, fault.New(fault.Unavailable, "expected offset %d, but the log continues at offset %d", sc.pos.Offset, b.BaseOffset)
@@ -172,7 +172,7 @@ func (c *chunk) historyBatch(b *LogBatch) (bool, error) {
 		c.cut = true
 		return false, c.finish(true, 0)
 	}
-	c.beforeStart = b.Tick <= c.source.view.start
+	c.beforeStart = b.Tick <= c.source.view.Start
 	if b.Bulk {
 		return true, c.bulkHistory(b)
 	}
@@ -223,7 +223,7 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 	c.rows += uint64(b.Count)
 	if c.live && !sc.skipping {
 		before := eventTime{sc.dec.HasEventTime, sc.dec.MaxEventTime}
-		if batch := s.rt.decoded.get(s.p, s.plan.log, before, b); batch != nil && s.findColumns(batch) {
+		if batch := s.rt.decoded.get(s.p, s.plan.Log, before, b); batch != nil && s.findColumns(batch) {
 			sc.dec.HasEventTime, sc.dec.MaxEventTime = batch.after.has, batch.after.micros
 			return batch.cost, c.share(batch)
 		}
@@ -239,7 +239,7 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 	if err := sc.dec.Decode(raw, b.meta(s.p), sc.in, nil); err != nil {
 		return 0, err
 	}
-	s.rt.decoded.noteDecoded(s.p, s.plan.log, b, sc.in.N-rows)
+	s.rt.decoded.noteDecoded(s.p, s.plan.Log, b, sc.in.N-rows)
 	return batchCost(b, raw, madeBytes(sc.in)-before), nil
 }
 
@@ -294,7 +294,7 @@ func (c *chunk) push() error {
 func (c *chunk) finish(part bool, through ids.Tick) error {
 	s, sc := c.source, c.scan
 	sc.pos.Through = through
-	if part && through < s.view.created {
+	if part && through < s.view.Created {
 		sc.pos.Through = 0
 	}
 	c.dropMovedRows()
@@ -303,7 +303,7 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 	case s.desk.frag == nil:
 		switch {
 		case sc.in.N == 0:
-		case s.plan.exchange != nil:
+		case s.plan.Exchange != nil:
 			st.Parts = s.desk.split.Split(s.unhashed(), sc.in, s.want)
 			sc.in.Reset()
 		default:
@@ -327,7 +327,7 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 		s.desk.frag.Release()
 		st.Counts = s.desk.frag.TakeCounts()
 	}
-	if sc.skipping && !s.plan.log.marks && through >= s.view.created {
+	if sc.skipping && !s.plan.Log.TimesOnly && through >= s.view.Created {
 		sc.dec = nil // from here on the columns are wanted
 	}
 	c.steps = append(c.steps, st)
@@ -338,7 +338,7 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 // skip goes to the first batch after the view's created_tick, which is closed, without reading what lies before.
 func (c *chunk) skip() error {
 	s, sc := c.source, c.scan
-	lo, hi, err := s.rt.logs.End(s.p, s.plan.log.log())
+	lo, hi, err := s.rt.logs.End(s.p, s.plan.Log.StoredIn())
 	if err != nil {
 		return err
 	}
@@ -350,8 +350,8 @@ func (c *chunk) skip() error {
 		}
 		next := hi
 		after := true
-		err := s.rt.logs.ReadTicks(s.p, s.plan.log.log(), mid, maxTick, func(b *LogBatch) (bool, error) {
-			after = b.Tick > s.view.created
+		err := s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), mid, maxTick, func(b *LogBatch) (bool, error) {
+			after = b.Tick > s.view.Created
 			if !after {
 				next = b.BaseOffset + ids.Offset(b.Count)
 				sc.pos.LastTick = max(sc.pos.LastTick, b.Tick)

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // Configure brings the runtime in line with a new state of the cluster: views come and go, and so do the partitions
@@ -37,7 +38,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	rt.ship.prepare(st)
 	here := rt.primaryEpochs(st)
 	rt.dropLacks(st, here)
-	streams := streamsByID(st)
+	streams := graph.StreamsByID(st)
 	before := rt.dropViews(st, streams)
 	rt.addViews(st, streams, before)
 	rt.noteWidenings(st)
@@ -102,7 +103,7 @@ func (rt *Runtime) redo() {
 				rt.deleteRange(lo, hi)
 				rt.redone.Add(1)
 				rt.redoing[t.key()] = true
-				rt.log.Info("recomputing a view stage from its inputs", "view", t.view.name, "stage", t.plan.index, "partition", t.p)
+				rt.log.Info("recomputing a view stage from its inputs", "view", t.view.Name, "stage", t.plan.Index, "partition", t.p)
 			}
 		}
 	}
@@ -127,8 +128,8 @@ func (rt *Runtime) wantRestart(v *view) {
 	if v.restarting.Swap(true) {
 		return
 	}
-	if rt.begin == nil || v.startNow {
-		rt.failView(v, fault.New(fault.Conflict, "view %q needs changes of an input view that are no longer retained; drop it and create it again", v.name))
+	if rt.begin == nil || v.StartNow {
+		rt.failView(v, fault.New(fault.Conflict, "view %q needs changes of an input view that are no longer retained; drop it and create it again", v.Name))
 		return
 	}
 	rt.restMu.Lock()
@@ -152,10 +153,10 @@ func (rt *Runtime) restartViews() {
 		return
 	}
 	for _, v := range views {
-		rt.log.Warn("recomputing a view from the beginning", "view", v.name)
+		rt.log.Warn("recomputing a view from the beginning", "view", v.Name)
 		rt.tasks.Go(func() {
 			backoff := rt.backoff()
-			for rt.begin(rt.ctx, v.id, v.created) != nil {
+			for rt.begin(rt.ctx, v.ID, v.Created) != nil {
 				if backoff.Wait(rt.ctx) != nil {
 					return
 				}
@@ -196,19 +197,19 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 	ordered := slices.SortedFunc(maps.Values(rt.views), compareViews)
 	gone, kept := map[ids.StreamID]bool{}, map[ids.StreamID]*view{}
 	for _, v := range ordered {
-		def := keep[v.id]
-		same := def != nil && v.same(def)
-		if same && !v.inputsWidened(st, def, streams) && !slices.ContainsFunc(v.uses, func(id ids.StreamID) bool { return gone[id] }) {
+		def := keep[v.ID]
+		same := def != nil && v.CompiledFrom(def)
+		if same && !v.InputsWidened(st, def, streams) && !slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
 			continue
 		}
-		gone[v.id] = true
+		gone[v.ID] = true
 		rt.takeDown(v, same)
-		delete(rt.views, v.id)
+		delete(rt.views, v.ID)
 		if same {
-			kept[v.id] = v
+			kept[v.ID] = v
 			continue
 		}
-		lo, hi := storage.StateViewRange(v.id)
+		lo, hi := storage.StateViewRange(v.ID)
 		rt.deleteRange(lo, hi)
 	}
 	return kept
@@ -217,34 +218,34 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 // takeDown ends what runs of a view.
 func (rt *Runtime) takeDown(v *view, store bool) {
 	for k, s := range rt.sources {
-		if k.view == v.id {
+		if k.view == v.ID {
 			s.stop("the view was dropped")
 			delete(rt.sources, k)
 		}
 	}
-	for _, plan := range v.sources {
-		plan.desks.clear()
+	for _, plan := range v.Sources {
+		v.desks[plan.Index].clear()
 	}
 	for k, l := range rt.lacking { // it refers to the sources by their numbers, and is found again if it persists
-		if k.view == v.id {
+		if k.view == v.ID {
 			l.end()
 			delete(rt.lacking, k)
 		}
 	}
 	for k, t := range rt.targets {
-		if k.view == v.id && store {
+		if k.view == v.ID && store {
 			rt.removeTarget(t)
 		}
 	}
 	rt.groups = slices.DeleteFunc(rt.groups, func(g *group) bool {
-		if g.view.id != v.id {
+		if g.view.ID != v.ID {
 			return false
 		}
 		rt.closeFeeds(g.stop())
 		return true
 	})
 	for k, t := range rt.targets {
-		if k.view == v.id {
+		if k.view == v.ID {
 			t.close()
 			delete(rt.targets, k)
 		}
@@ -262,26 +263,26 @@ func (rt *Runtime) deleteRange(lo, hi []byte) {
 
 // addViews compiles the views that do not run yet. before has the earlier compilations of those that continue from their state.
 func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef, before map[ids.StreamID]*view) {
-	for _, def := range inputsFirst(st.Views) {
+	for _, def := range graph.InputsFirst(st.Views) {
 		if v := rt.views[ids.StreamID(def.Id)]; v != nil {
 			if v.setIndexes(def) {
 				rt.wakeIndexer()
 			}
 			continue
 		}
-		v, err := compileView(def, streams, rt.views, st)
+		v, err := rt.compileView(def, streams, rt.views, st)
 		if err != nil {
 			v.fail(err)
 			rt.log.Error("could not start a view", "view", def.Name, "error", err)
 		}
-		rt.views[v.id], v.addedAt = v, st.Index
-		if old := before[v.id]; old != nil { // metrics must not go back
+		rt.views[v.ID], v.addedAt = v, st.Index
+		if old := before[v.ID]; old != nil { // metrics must not go back
 			v.errors.Store(old.errors.Load())
 			v.late.Store(old.late.Load())
 			v.tasks.AddBusy(old.tasks.Busy())
 		}
-		for _, id := range v.uses {
-			if err == nil && v.outdatedBy(rt.views[id]) {
+		for _, id := range v.Uses {
+			if err == nil && v.OutdatedBy(rt.views[id].View) {
 				rt.wantRestart(v) // what it reads has begun anew
 			}
 		}
@@ -337,18 +338,18 @@ func (rt *Runtime) dropSources(here map[ids.PartitionID]ids.Epoch) {
 }
 
 // upstream returns the target whose output a source reads in a partition; nil when it reads a log, or there is none here.
-func (rt *Runtime) upstream(plan *sourcePlan, p ids.PartitionID) *target {
-	if plan.log != nil {
+func (rt *Runtime) upstream(plan *graph.Source, p ids.PartitionID) *target {
+	if plan.Log != nil {
 		return nil
 	}
-	if plan.upView == 0 {
-		return rt.targets[targetKey{plan.view.id, plan.upStage, p}]
+	if plan.InputView == 0 {
+		return rt.targets[targetKey{plan.View.ID, plan.InputStage, p}]
 	}
-	up := rt.views[plan.upView]
+	up := rt.views[plan.InputView]
 	if up == nil || up.failed.Load() != nil {
 		return nil
 	}
-	return rt.targets[targetKey{up.id, up.last().index, p}]
+	return rt.targets[targetKey{up.ID, up.Last().Index, p}]
 }
 
 // configureSources ends the sources that read something else by now, and makes the ones that are missing.
@@ -365,21 +366,21 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 	ordered := slices.Sorted(maps.Keys(here))
 	for id, v := range rt.views {
 		wanted := 0
-		for _, plan := range v.sources {
-			wanted += len(below(ordered, plan.span))
+		for _, plan := range v.Sources {
+			wanted += len(below(ordered, plan.Span))
 		}
-		if !v.runs() || len(v.uses) == 0 && there[v] == wanted {
+		if !v.runs() || len(v.Uses) == 0 && there[v] == wanted {
 			continue
 		}
-		for _, plan := range v.sources {
-			if up := rt.views[plan.upView]; plan.upView != 0 && (up == nil || up.failed.Load() != nil) {
-				rt.failView(v, fault.New(fault.Conflict, "view %q reads a view that has failed", v.name))
+		for _, plan := range v.Sources {
+			if up := rt.views[plan.InputView]; plan.InputView != 0 && (up == nil || up.failed.Load() != nil) {
+				rt.failView(v, fault.New(fault.Conflict, "view %q reads a view that has failed", v.Name))
 				break
 			}
-			for _, p := range below(ordered, plan.span) {
-				k := sourceKey{id, plan.index, p}
-				if up := rt.upstream(plan, p); rt.sources[k] == nil && (plan.log != nil || up != nil) {
-					rt.sources[k] = newSource(rt, plan, p, here[p], up)
+			for _, p := range below(ordered, plan.Span) {
+				k := sourceKey{id, plan.Index, p}
+				if up := rt.upstream(plan, p); rt.sources[k] == nil && (plan.Log != nil || up != nil) {
+					rt.sources[k] = newSource(rt, v, plan, p, here[p], up)
 				}
 			}
 		}
@@ -432,23 +433,23 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 		there[t.view]++
 	}
 	for id, v := range rt.views {
-		occupied := below(ordered, v.partitions)
-		if !v.runs() || there[v] == len(v.targets)*len(occupied) {
+		occupied := below(ordered, v.Partitions)
+		if !v.runs() || there[v] == len(v.Targets)*len(occupied) {
 			continue
 		}
-		for _, plan := range v.targets {
+		for _, plan := range v.Targets {
 			var fresh []*target
 			for _, p := range occupied {
-				k := targetKey{id, plan.index, p}
+				k := targetKey{id, plan.Index, p}
 				held := rt.lacking[k]
 				if rt.targets[k] != nil || held != nil && !held.resume {
 					continue
 				}
-				if err := rt.ship.discard(plan.lane(p), v.created); err != nil {
+				if err := rt.ship.discard(KeyOf(plan, p), v.Created); err != nil {
 					rt.failView(v, err)
 					break
 				}
-				t, err := loadTarget(rt, plan, p)
+				t, err := loadTarget(rt, v, plan, p)
 				if err != nil {
 					rt.failView(v, err)
 					break
@@ -479,20 +480,20 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 	}
 }
 
-func (t *target) key() targetKey { return targetKey{t.view.id, t.plan.index, t.p} }
+func (t *target) key() targetKey { return targetKey{t.view.ID, t.plan.Index, t.p} }
 
 // addGroups lets targets that came at the same time read together.
-func (rt *Runtime) addGroups(plan *targetPlan, fresh []*target, durable bool) {
+func (rt *Runtime) addGroups(plan *graph.Target, fresh []*target, durable bool) {
 	if len(fresh) == 0 {
 		return
 	}
-	if !plan.own {
+	if !plan.HasLocalInput {
 		durable = durable && !slices.ContainsFunc(fresh, func(t *target) bool { return rt.followed(t.p) })
-		rt.groups = append(rt.groups, newGroup(rt, plan, plan.inflows(0), fresh, durable))
+		rt.groups = append(rt.groups, newGroup(rt, plan, plan.Inflows(0), fresh, durable))
 		return
 	}
 	for _, t := range fresh {
-		rt.groups = append(rt.groups, newGroup(rt, plan, plan.inflows(t.p), []*target{t}, durable && !rt.followed(t.p)))
+		rt.groups = append(rt.groups, newGroup(rt, plan, plan.Inflows(t.p), []*target{t}, durable && !rt.followed(t.p)))
 	}
 }
 
@@ -510,7 +511,7 @@ func (rt *Runtime) removeTarget(t *target) {
 	if t.view.failed.Load() == nil {
 		if err := errors.Join(t.endPieces(), t.flush()); err != nil {
 			rt.log.Warn("could not store the state of a view partition that is moving to another node; it will be recomputed if it moves back",
-				"view", t.view.name, "partition", t.p, "error", err)
+				"view", t.view.Name, "partition", t.p, "error", err)
 		}
 	}
 	t.mu.Unlock()
@@ -562,10 +563,10 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 		feeds += len(g.sources)
 	}
 	slices.SortFunc(inv.groups, func(a, b *group) int {
-		return cmp.Or(compareViews(a.view, b.view), cmp.Compare(a.plan.index, b.plan.index))
+		return cmp.Or(compareViews(a.view, b.view), cmp.Compare(a.plan.Index, b.plan.Index))
 	})
 	for _, g := range inv.groups {
-		if g.plan.derived {
+		if g.plan.Derived {
 			inv.derived = append(inv.derived, g)
 		}
 	}
@@ -574,13 +575,13 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 			inv.outputs = append(inv.outputs, s)
 			continue
 		}
-		stream := s.plan.log.log()
+		stream := s.plan.Log.StoredIn()
 		parts := inv.byStream[stream]
 		if parts == nil {
 			parts = make([][]*source, st.PartitionCount)
 			inv.byStream[stream] = parts
 		}
-		parts[k.p], inv.youngest = append(parts[k.p], s), max(inv.youngest, s.view.created)
+		parts[k.p], inv.youngest = append(parts[k.p], s), max(inv.youngest, s.view.Created)
 	}
 	rt.feeds.Store(int64(feeds))
 	rt.locals.Store(int64(len(inv.targets)))
@@ -598,7 +599,7 @@ func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
 		narrowed := g.narrowed
 		g.narrowed = false
 		for src, in := range g.sources {
-			c := st.Partitions[in.p]
+			c := st.Partitions[in.Partition]
 			old := g.feedOf(src)
 			if old != nil && !narrowed && string(old.node) == c.Primary && uint64(old.epoch) == c.Epoch {
 				continue
@@ -634,7 +635,7 @@ func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
 func (rt *Runtime) listenToPrimaries(st *internalv1.ClusterState) map[ids.NodeID]bool {
 	inv, narrow := rt.all.Load(), false
 	for _, v := range rt.views {
-		narrow = narrow || !v.fillsCluster(len(st.Partitions))
+		narrow = narrow || !v.FillsCluster(len(st.Partitions))
 	}
 	nodes := map[ids.NodeID]bool{}
 	if !narrow || len(inv.derived)+len(inv.outputs) == 0 {
@@ -663,11 +664,11 @@ func (rt *Runtime) openFeed(g *group, src int, node ids.NodeID, epoch ids.Epoch)
 		return
 	}
 	flow := g.sources[src]
-	in := g.plan.inputs[flow.input].source
-	s := rt.sources[sourceKey{g.view.id, in.index, flow.p}]
+	in := g.plan.Inputs[flow.Input].Source
+	s := rt.sources[sourceKey{g.view.ID, in.Index, flow.Partition}]
 	if s == nil {
-		if in.log != nil { // else what it reads has failed
-			rt.failView(g.view, fault.New(fault.Internal, "views: partition %d has no source", flow.p))
+		if in.Log != nil { // else what it reads has failed
+			rt.failView(g.view, fault.New(fault.Internal, "views: partition %d has no source", flow.Partition))
 		}
 		return
 	}
@@ -688,4 +689,10 @@ func (rt *Runtime) closeFeeds(feeds []*feed) {
 			f.inlet.remove(f)
 		}
 	}
+}
+
+// below returns the partitions of a sorted list that are below a width.
+func below(sorted []ids.PartitionID, width int) []ids.PartitionID {
+	n, _ := slices.BinarySearch(sorted, ids.PartitionID(width))
+	return sorted[:n]
 }

@@ -10,7 +10,7 @@ import (
 // serves the partition, or the tick was before the view. Errors: as those of Read.
 func (rt *Runtime) Count(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick) (rows int64, ok bool, err error) {
 	t, err := rt.find(view, p)
-	if err != nil || tick < t.view.created {
+	if err != nil || tick < t.view.Created {
 		return 0, false, nil
 	}
 	if _, err := t.await(ctx, tick); err != nil {

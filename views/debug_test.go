@@ -16,7 +16,7 @@ func (rt *Runtime) dump() string {
 	}
 	for _, g := range rt.groups {
 		g.mu.Lock()
-		fmt.Fprintf(&b, " group %s stage %d %s\n", g.view.name, g.plan.index, g.state)
+		fmt.Fprintf(&b, " group %s stage %d %s\n", g.view.Name, g.plan.Index, g.state)
 		for i, s := range g.feeds {
 			if f := s.feed; f != nil {
 				fmt.Fprintf(&b, "  source %d from %s\n", i, f.node)

@@ -13,6 +13,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // decodedBatches remembers, within a bound, what the newest batches of the logs decode to, so that a record which many
@@ -42,10 +43,10 @@ func (d *decodedBatches) learn(st *internalv1.ClusterState) {
 
 // decoder returns one for a log that knows all schemas of the stream that this node has heard of; the columns are those of the
 // schema that the view was compiled with.
-func (d *decodedBatches) decoder(l *logPlan, columns []string) (*formats.Decoder, error) {
-	def := l.stream
-	if streams := d.streams.Load(); streams != nil && (*streams)[l.id] != nil {
-		def = formats.SchemaAt((*streams)[l.id], def.Schema)
+func (d *decodedBatches) decoder(l *graph.Log, columns []string) (*formats.Decoder, error) {
+	def := l.Stream
+	if streams := d.streams.Load(); streams != nil && (*streams)[l.ID] != nil {
+		def = formats.SchemaAt((*streams)[l.ID], def.Schema)
 	}
 	dec, err := dataflow.NewDecoder(def, columns)
 	if err == nil {
@@ -56,9 +57,9 @@ func (d *decodedBatches) decoder(l *logPlan, columns []string) (*formats.Decoder
 
 // noteDecoded reports a batch as valid if each of its records has become a row. The batches of transactions are left out, because they are
 // decoded with the tick of their commit.
-func (d *decodedBatches) noteDecoded(p ids.PartitionID, l *logPlan, b *LogBatch, rows int) {
-	if d.valid != nil && rows == int(b.Count) && l.shares() && l.stream.Log == 0 && !b.Transactional && !b.Bulk {
-		d.valid(p, l.id, b.BaseOffset, b.BaseOffset+ids.Offset(b.Count))
+func (d *decodedBatches) noteDecoded(p ids.PartitionID, l *graph.Log, b *LogBatch, rows int) {
+	if d.valid != nil && rows == int(b.Count) && shareable(l) && l.Stream.Log == 0 && !b.Transactional && !b.Bulk {
+		d.valid(p, l.ID, b.BaseOffset, b.BaseOffset+ids.Offset(b.Count))
 	}
 }
 
@@ -111,27 +112,27 @@ func newDecodedBatches(limit int64) *decodedBatches {
 	return &decodedBatches{limit: limit, logs: map[logKey]*sharedLog{}, batches: map[batchKey]*list.Element{}}
 }
 
-// shares tells whether what a source reads can be shared: the records of a log, which it wants and which cost something
+// shareable tells whether what a source reads can be shared: the records of a log, which it wants and which cost something
 // to decode.
-func (l *logPlan) shares() bool {
-	return l != nil && l.id != 0 && !l.marks && !l.table && l.stream.Source == nil
+func shareable(l *graph.Log) bool {
+	return l != nil && l.ID != 0 && !l.TimesOnly && !l.Table && l.Stream.Source == nil
 }
 
 // add counts a source that reads a log.
-func (d *decodedBatches) add(p ids.PartitionID, l *logPlan) {
-	if !l.shares() {
+func (d *decodedBatches) add(p ids.PartitionID, l *graph.Log) {
+	if !shareable(l) {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	k := logKey{p, l.id, l.stream.Schema}
+	k := logKey{p, l.ID, l.Stream.Schema}
 	log := d.logs[k]
 	if log == nil {
 		log = &sharedLog{wanted: map[string]int{}}
 		d.logs[k] = log
 	}
 	log.readers++
-	for _, c := range l.columns {
+	for _, c := range l.Columns {
 		if log.wanted[c]++; log.wanted[c] == 1 {
 			log.columns = nil
 		}
@@ -139,15 +140,15 @@ func (d *decodedBatches) add(p ids.PartitionID, l *logPlan) {
 }
 
 // remove takes a source back that add counted.
-func (d *decodedBatches) remove(p ids.PartitionID, l *logPlan) {
-	if !l.shares() {
+func (d *decodedBatches) remove(p ids.PartitionID, l *graph.Log) {
+	if !shareable(l) {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	k := logKey{p, l.id, l.stream.Schema}
+	k := logKey{p, l.ID, l.Stream.Schema}
 	log := d.logs[k]
-	for _, c := range l.columns {
+	for _, c := range l.Columns {
 		if log.wanted[c]--; log.wanted[c] == 0 {
 			delete(log.wanted, c)
 			log.columns = nil
@@ -167,11 +168,11 @@ func (d *decodedBatches) remove(p ids.PartitionID, l *logPlan) {
 
 // get returns what a batch decodes to; nil when the reader has to decode it itself. The rows are shared: they must not be
 // changed.
-func (d *decodedBatches) get(p ids.PartitionID, l *logPlan, before eventTime, b *LogBatch) *decodedBatch {
-	if !l.shares() {
+func (d *decodedBatches) get(p ids.PartitionID, l *graph.Log, before eventTime, b *LogBatch) *decodedBatch {
+	if !shareable(l) {
 		return nil
 	}
-	k := batchKey{logKey{p, l.id, l.stream.Schema}, b.BaseOffset}
+	k := batchKey{logKey{p, l.ID, l.Stream.Schema}, b.BaseOffset}
 	d.mu.Lock()
 	log := d.logs[k.logKey]
 	if log == nil || log.readers < 2 {
@@ -247,7 +248,7 @@ func (d *decodedBatches) drop(e *list.Element) {
 	d.bytes -= batch.bytes
 }
 
-func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *logPlan, b *LogBatch) error {
+func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *graph.Log, b *LogBatch) error {
 	raw, err := b.Raw(nil)
 	if err != nil {
 		return err
@@ -277,8 +278,8 @@ func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *logPlan, b
 // the source came.
 func (s *source) findColumns(batch *decodedBatch) bool {
 	if s.shared != batch.columns {
-		at := make([]int, 0, len(s.plan.log.columns))
-		for _, name := range s.plan.log.columns {
+		at := make([]int, 0, len(s.plan.Log.Columns))
+		for _, name := range s.plan.Log.Columns {
 			i, ok := slices.BinarySearch(batch.columns.names, name)
 			if !ok {
 				return false
@@ -288,4 +289,13 @@ func (s *source) findColumns(batch *decodedBatch) bool {
 		s.shared, s.sharedAt = batch.columns, at
 	}
 	return true
+}
+
+// truncated reports whether a log's first records may be removed. ALTER and TRUNCATE can make that true after the view was compiled.
+func (rt *Runtime) truncated(l *graph.Log) bool {
+	trimmed := func(s *millracev1.Stream) bool {
+		return s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 || s.GetTruncated()
+	}
+	streams := rt.decoded.streams.Load()
+	return l.Compacted() || l.Stream.Log != 0 || trimmed(l.Stream) || streams != nil && trimmed((*streams)[l.ID])
 }

@@ -8,21 +8,22 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 )
 
 // decodedRows is what a source with the plan's columns makes of a log, sharing what it can.
-func decodedRows(t *testing.T, d *decodedBatches, l *memLogs, log *logPlan, from ids.Offset) (rows *record.Delta, shared int) {
+func decodedRows(t *testing.T, d *decodedBatches, l *memLogs, log *graph.Log, from ids.Offset) (rows *record.Delta, shared int) {
 	t.Helper()
-	s := &source{rt: &Runtime{decoded: d}, plan: &sourcePlan{log: log, ops: nil}, desk: &desk{}}
+	s := &source{rt: &Runtime{decoded: d}, plan: &graph.Source{Log: log, Ops: nil}, desk: &desk{}}
 	sc := &scan{pos: progress.Position{Offset: from}}
-	dec, err := formats.NewDecoder(log.stream, log.columns)
+	dec, err := formats.NewDecoder(log.Stream, log.Columns)
 	if err != nil {
 		t.Fatal(err)
 	}
 	sc.dec, sc.in = dec, record.NewDelta(dec.Schema(), 0)
 	c := &chunk{source: s, scan: sc, live: true}
-	err = l.ReadTicks(0, log.id, from, maxTick, func(b *LogBatch) (bool, error) {
+	err = l.ReadTicks(0, log.ID, from, maxTick, func(b *LogBatch) (bool, error) {
 		before := s.shared
 		s.shared = nil
 		if err := c.decode(b); err != nil {
@@ -60,11 +61,11 @@ func TestDecodedOnce(t *testing.T) {
 		}
 		l.append(0, ids.Tick(i+1), events)
 	}
-	plans := []*logPlan{
-		{stream: streamDef(), id: testStream, columns: []string{"n", "k"}},
-		{stream: streamDef(), id: testStream, columns: []string{"ts", "_watermark", "_offset"}},
-		{stream: streamDef(), id: testStream, columns: []string{"k", "_tick", "ts", "n"}},
-		{stream: streamDef(), id: testStream, columns: nil},
+	plans := []*graph.Log{
+		{Stream: streamDef(), ID: testStream, Columns: []string{"n", "k"}},
+		{Stream: streamDef(), ID: testStream, Columns: []string{"ts", "_watermark", "_offset"}},
+		{Stream: streamDef(), ID: testStream, Columns: []string{"k", "_tick", "ts", "n"}},
+		{Stream: streamDef(), ID: testStream, Columns: nil},
 	}
 	alone := make([]*record.Delta, len(plans))
 	for i, p := range plans {
@@ -95,12 +96,12 @@ func TestDecodedOnce(t *testing.T) {
 	}
 
 	// One that joins in the middle has another event time at first, and another column than was decoded.
-	late := &logPlan{stream: streamDef(), id: testStream, columns: []string{"_watermark", "_time"}}
+	late := &graph.Log{Stream: streamDef(), ID: testStream, Columns: []string{"_watermark", "_time"}}
 	d.add(0, late)
 	if _, shared := decodedRows(t, d, l, late, 100); shared != 0 {
 		t.Fatalf("%d batches were taken that lack a column", shared)
 	}
-	marks := &logPlan{stream: streamDef(), id: testStream, columns: []string{"_watermark"}}
+	marks := &graph.Log{Stream: streamDef(), ID: testStream, Columns: []string{"_watermark"}}
 	got, _ := decodedRows(t, d, l, marks, 390)
 	if !got.Cols[0].Null(0) || got.Cols[0].Null(5) {
 		t.Fatal("a watermark from before the first record that was read")
@@ -132,7 +133,7 @@ func TestDecodedBound(t *testing.T) {
 		l.append(0, ids.Tick(i+1), []event{{k: "k", n: int64(i), ts: int64(i)}})
 	}
 	d := newDecodedBatches(10_000)
-	p := &logPlan{stream: streamDef(), id: testStream, columns: []string{"k", "n"}}
+	p := &graph.Log{Stream: streamDef(), ID: testStream, Columns: []string{"k", "n"}}
 	d.add(0, p)
 	d.add(0, p)
 	for range 2 {

@@ -45,7 +45,7 @@ func (d *deferredSources) add(s *source, before, closed ids.Tick) bool {
 	v.deferredTo = max(v.deferredTo, closed)
 	if !s.deferred {
 		s.deferred = true
-		d.slots[v.id%deferSlots] = append(d.slots[v.id%deferSlots], s)
+		d.slots[v.ID%deferSlots] = append(d.slots[v.ID%deferSlots], s)
 	}
 	d.watch()
 	return true
@@ -67,7 +67,7 @@ func (d *deferredSources) advance(closed ids.Tick) {
 func (d *deferredSources) wakeView(v *view) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if slot := int(v.id % deferSlots); slices.ContainsFunc(d.slots[slot], func(s *source) bool { return s.view == v }) {
+	if slot := int(v.ID % deferSlots); slices.ContainsFunc(d.slots[slot], func(s *source) bool { return s.view == v }) {
 		d.wake(slot)
 	}
 }

@@ -47,13 +47,13 @@ func (d *desks) take(s *source) (*desk, error) {
 		return w, nil
 	}
 	d.mu.Unlock()
-	w := &desk{rt: s.rt, user: s, split: shuffle.NewSplitter(s.plan.exchange, s.view.partitions, &s.rt.pieces, &d.pieces, &d.keys)}
-	if s.plan.ops == nil {
+	w := &desk{rt: s.rt, user: s, split: shuffle.NewSplitter(s.plan.Exchange, s.view.Partitions, &s.rt.pieces, &d.pieces, &d.keys)}
+	if s.plan.Ops == nil {
 		return w, nil
 	}
 	var err error
-	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.appends, Room: s.rt.memory.Buffers(), Watch: func(more int64) error { return w.user.watch(more) }}
-	w.frag, err = dataflow.New(s.plan.ops, env)
+	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.AppendOnly, Room: s.rt.memory.Buffers(), Watch: func(more int64) error { return w.user.watch(more) }}
+	w.frag, err = dataflow.New(s.plan.Ops, env)
 	return w, err
 }
 
@@ -96,7 +96,7 @@ func (d *desks) clear() {
 // push gives rows to the fragment.
 func (w *desk) push(rows *record.Delta) error {
 	w.most = max(w.most, min(rows.N, pushRows))
-	return w.frag.Push(w.user.plan.leaf, rows)
+	return w.frag.Push(w.user.plan.Leaf, rows)
 }
 
 // addRows adds to each operator's rows those that have come since the last call.
@@ -123,8 +123,8 @@ func (w *desk) bytes() int64 {
 	n := cap(w.buf)
 	if w.frag != nil {
 		width := 4
-		for i := range w.user.plan.ops {
-			width += len(w.user.plan.ops[i].Schema)
+		for i := range w.user.plan.Ops {
+			width += len(w.user.plan.Ops[i].Schema)
 		}
 		n += fragmentBytes + 8*width*w.most
 	}

@@ -243,16 +243,16 @@ func (o *outlet) attach(a *internalv1.Attach) error {
 	if err != nil {
 		return err
 	}
-	if int(a.Consumer) >= len(s.plan.consumers) {
-		return fault.New(fault.Invalid, "exchange: invalid reader %d for a source of view %q, which has %d readers", a.Consumer, s.view.name, len(s.plan.consumers))
+	if int(a.Consumer) >= len(s.plan.Consumers) {
+		return fault.New(fault.Invalid, "exchange: invalid reader %d for a source of view %q, which has %d readers", a.Consumer, s.view.Name, len(s.plan.Consumers))
 	}
-	if a.InputView != s.plan.switchedInput() {
-		return fault.New(fault.Stale, "exchange: an input of view %q has been widened, and one of the nodes has not applied that yet", s.view.name)
+	if a.InputView != s.plan.SwitchedInput() {
+		return fault.New(fault.Stale, "exchange: an input of view %q has been widened, and one of the nodes has not applied that yet", s.view.Name)
 	}
 	targets := make([]ids.PartitionID, len(a.Targets))
 	for i, t := range a.Targets {
-		if int(t) >= s.view.partitions {
-			return fault.New(fault.Invalid, "exchange: invalid partition %d of %d", t, s.view.partitions)
+		if int(t) >= s.view.Partitions {
+			return fault.New(fault.Invalid, "exchange: invalid partition %d of %d", t, s.view.Partitions)
 		}
 		targets[i] = ids.PartitionID(t)
 	}

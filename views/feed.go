@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
 )
@@ -48,7 +49,7 @@ func (f *feed) release(n int64) {
 // another node, or of a source on this one. It returns nil when the group has stopped. old, if not nil, must be the one that
 // is there.
 func (g *group) open(src int, node ids.NodeID, epoch ids.Epoch, old *feed, l *inlet, s *source) *feed {
-	f := &feed{group: g, src: src, p: g.sources[src].p, node: node, epoch: epoch, window: g.rt.window(), inlet: l}
+	f := &feed{group: g, src: src, p: g.sources[src].Partition, node: node, epoch: epoch, window: g.rt.window(), inlet: l}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	sub := &g.feeds[src]
@@ -65,7 +66,7 @@ func (g *group) open(src int, node ids.NodeID, epoch ids.Epoch, old *feed, l *in
 	for _, t := range g.targets {
 		f.lastResort = f.lastResort || t.lastResort && !g.state.Heard(src)
 		f.targets = append(f.targets, t.p)
-		if t.loaded.Tick < g.view.created && !g.derived(src) {
+		if t.loaded.Tick < g.view.Created && !g.derived(src) {
 			f.stops = append(f.stops, t.loaded.Positions[src].Offset)
 		}
 	}
@@ -103,12 +104,12 @@ func (g *group) lookIfBroken(was bool) {
 }
 
 // input is the stage's input that the feed brings.
-func (f *feed) input() *inputPlan { return f.group.plan.inputs[f.group.sources[f.src].input] }
+func (f *feed) input() *graph.Input { return f.group.plan.Inputs[f.group.sources[f.src].Input] }
 
 // newReaderFor makes the source's side of a feed on this node.
 func newReaderFor(s *source, f *feed) *reader {
 	g := f.group
-	r := newReader(s, f.input().consumer, f.targets, f.input().leaf >= 0, f.pos, f.window)
+	r := newReader(s, f.input().Consumer, f.targets, f.input().Leaf >= 0, f.pos, f.window)
 	r.stops, r.durable, r.lastResort = f.stops, f.durable, f.lastResort
 	r.deliver = func(st *shuffle.Step, cost int64) { g.receive(f, st, cost) }
 	r.refused = func(why refusal) { // Configure, which stopped the source, opens the next one

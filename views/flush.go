@@ -72,7 +72,7 @@ func (t *target) setLimit() {
 // flushAge is how old what isn't stored may get.
 func (t *target) flushAge() time.Duration {
 	age := max(t.rt.cfg.FlushInterval+time.Duration(t.rt.unhurry.Load()), 20*t.flushTook)
-	if t.applied < t.view.created {
+	if t.applied < t.view.Created {
 		age = max(age, 30*t.rt.cfg.FlushInterval)
 	}
 	return age
@@ -106,7 +106,7 @@ const batchSlack = 16 << 10
 // before it: operators change their state at its end alone. In the history positions are those behind all pieces that were pushed, so
 // these have to end first.
 func (t *target) flush() error {
-	if t.closed || !t.begun() || t.partial != 0 && t.applied < t.view.created {
+	if t.closed || !t.begun() || t.partial != 0 && t.applied < t.view.Created {
 		return nil
 	}
 	if err := t.flushReaders(); err != nil {
@@ -153,7 +153,7 @@ func (t *target) noteSaved() {
 
 // begun tells whether the target has anything to store: in the history not before its group has begun.
 func (t *target) begun() bool {
-	if t.applied >= t.view.created || t.group == nil {
+	if t.applied >= t.view.Created || t.group == nil {
 		return true
 	}
 	t.group.mu.Lock()
@@ -164,7 +164,7 @@ func (t *target) begun() bool {
 // trim adds the newest output deltas to a batch, and the deletion of what nobody needs any more: of the last stage what
 // lies further back than the retention, and of all what those who read it have taken for good.
 func (t *target) trim(b *storage.Batch, low ids.Tick) {
-	if t.plan.last {
+	if t.plan.Last {
 		low = t.withSinks(low)
 		maxBytes := int64(t.rt.share(t.rt.cfg.RetainBytes))
 		if t.rt.hasSubTicks(t.view) && low < t.subTick && t.applied < t.subTick+bulkRetention {
@@ -176,7 +176,7 @@ func (t *target) trim(b *storage.Batch, low ids.Tick) {
 	// Dropped too early it would be computed again and again: what bounds it is the room on the disk, without which
 	// nothing more is taken.
 	t.data.Trim(b, t.applied, 0, math.MaxInt64, low)
-	if t.base && t.applied >= t.view.created && low >= t.view.created {
+	if t.base && t.applied >= t.view.Created && low >= t.view.Created {
 		t.base = false
 		t.data.DropRows(b)
 	}
@@ -184,16 +184,16 @@ func (t *target) trim(b *storage.Batch, low ids.Tick) {
 
 // prefix is what the keys of one space of the target begin with.
 func (t *target) prefix(space byte) []byte {
-	if t.plan.last {
-		return storage.StateKey(t.view.id, t.p, space, nil)
+	if t.plan.Last {
+		return storage.StateKey(t.view.ID, t.p, space, nil)
 	}
-	return storage.StagePrefix(t.view.id, t.p, byte(t.plan.index), space)
+	return storage.StagePrefix(t.view.ID, t.p, byte(t.plan.Index), space)
 }
 
 // stored is the range of all that the target stores.
 func (t *target) stored() (lo, hi []byte) {
-	if t.plan.last {
-		return storage.LastStageRange(t.view.id, t.p)
+	if t.plan.Last {
+		return storage.LastStageRange(t.view.ID, t.p)
 	}
-	return storage.StageRange(t.view.id, t.p, byte(t.plan.index))
+	return storage.StageRange(t.view.ID, t.p, byte(t.plan.Index))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // stateQueries are queries whose stages keep every kind of state.
@@ -29,7 +30,7 @@ var stateQueries = []string{
 
 // storedStage is a stage with what it has stored after one tick, and the rows of the next.
 type storedStage struct {
-	plan   *targetPlan
+	plan   *graph.Target
 	keys   [][]byte
 	values [][]byte
 	rows   []stageRows
@@ -48,7 +49,7 @@ func storedStages(t testing.TB) (out []*storedStage) {
 		r.tick(0, 2000, 1_000_000)
 		list := make([]*storedStage, len(r.targets))
 		for i, targets := range r.targets {
-			s := &storedStage{plan: r.v.targets[i], tick: 1_020_000, marks: operator.NoMarks}
+			s := &storedStage{plan: r.v.Targets[i], tick: 1_020_000, marks: operator.NoMarks}
 			err := targets[0].data.State().Scan(nil, nil, func(k, v []byte) (bool, error) {
 				s.keys, s.values = append(s.keys, bytes.Clone(k)), append(s.values, bytes.Clone(v))
 				return len(s.keys) < 512, nil
@@ -99,7 +100,7 @@ func FuzzOperatorState(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
-		frag, err := dataflow.New(s.plan.ops, operator.Env{Mode: dataflow.Live, State: st, AppendOnly: s.plan.appends})
+		frag, err := dataflow.New(s.plan.Ops, operator.Env{Mode: dataflow.Live, State: st, AppendOnly: s.plan.AppendOnly})
 		if err != nil {
 			return
 		}

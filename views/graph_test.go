@@ -492,7 +492,7 @@ func TestStageLost(t *testing.T) {
 			inv := n.rt.all.Load()
 			for _, t := range inv.targets {
 				t.mu.Lock()
-				kept := !t.plan.last && t.base
+				kept := !t.plan.Last && t.base
 				t.mu.Unlock()
 				if kept {
 					return false

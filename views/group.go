@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
 )
@@ -20,8 +21,8 @@ type group struct {
 	// immutable
 	rt      *Runtime
 	view    *view
-	plan    *targetPlan
-	sources []inflow
+	plan    *graph.Target
+	sources []graph.Inflow
 	parts   []ids.PartitionID // of sources, in the same order
 
 	mu      sync.Mutex // held for bookkeeping alone, never while rows are worked on
@@ -65,16 +66,16 @@ type (
 
 // newGroup makes a group of targets, each loaded from its stored progress;
 // durable: what they loaded has been on disk.
-func newGroup(rt *Runtime, plan *targetPlan, sources []inflow, targets []*target, durable bool) *group {
-	v := plan.view
+func newGroup(rt *Runtime, plan *graph.Target, sources []graph.Inflow, targets []*target, durable bool) *group {
+	v := targets[0].view
 	g := &group{
-		rt: rt, view: v, plan: plan, sources: sources, feeds: make([]subscription, len(sources)), targets: targets, byPart: make([]*target, v.partitions),
+		rt: rt, view: v, plan: plan, sources: sources, feeds: make([]subscription, len(sources)), targets: targets, byPart: make([]*target, v.Partitions),
 	}
-	shape := progress.Shape{Created: v.created, Derived: plan.derived, Clock: plan.clock(sources)}
+	shape := progress.Shape{Created: v.Created, Derived: plan.Derived, Clock: plan.Clock(sources)}
 	for _, s := range sources {
-		g.parts = append(g.parts, s.p)
-		in := plan.inputs[s.input]
-		shape.Sources = append(shape.Sources, progress.Source{Output: in.source.log == nil, Level: in.level})
+		g.parts = append(g.parts, s.Partition)
+		in := plan.Inputs[s.Input]
+		shape.Sources = append(shape.Sources, progress.Source{Output: in.Source.Log == nil, Level: in.Level})
 	}
 	shareCuts(targets)
 	at := make([]*progress.Target[delivery], len(targets))
@@ -92,7 +93,7 @@ func newGroup(rt *Runtime, plan *targetPlan, sources []inflow, targets []*target
 }
 
 // derived tells whether a source is a stage's output.
-func (g *group) derived(src int) bool { return g.plan.inputs[g.sources[src].input].source.log == nil }
+func (g *group) derived(src int) bool { return g.plan.Inputs[g.sources[src].Input].Source.Log == nil }
 
 // receive takes a step of a source. It doesn't block and doesn't call back into the source but to release.
 func (g *group) receive(f *feed, st *shuffle.Step, cost int64) {
@@ -103,8 +104,8 @@ func (g *group) receive(f *feed, st *shuffle.Step, cost int64) {
 	}
 	g.catchUp()
 	rows := g.room[:0]
-	counted := st.Counts == dataflow.Counts{} || f.input().consumer != 0 // else each consumer would count
-	counter := f.input().source.localTarget(f.p)
+	counted := st.Counts == dataflow.Counts{} || f.input().Consumer != 0 // else each consumer would count
+	counter := f.input().Source.LocalTarget(f.p)
 	for _, p := range st.Parts {
 		d := delivery{part: p, feed: f}
 		if p.Target == counter && !counted {
@@ -185,19 +186,19 @@ func (g *group) rests(closed ids.Tick) bool { return ids.Tick(g.restsUntil.Load(
 // advance brings the frontier up to what the sources' partitions have closed, and the stages have put out. Called with mu held.
 func (g *group) advance() progress.Effects[delivery] {
 	for at, end := 0, 0; at < len(g.sources); at = end {
-		for end < len(g.sources) && g.sources[end].input == g.sources[at].input {
+		for end < len(g.sources) && g.sources[end].Input == g.sources[at].Input {
 			end++
 		}
-		in := g.plan.inputs[g.sources[at].input]
-		switch b, s := g.rt.closed, in.source; {
-		case s.log == nil && in.own && in.span == g.view.partitions: // it may be further than other partitions, of which this node may not even hear
+		in := g.plan.Inputs[g.sources[at].Input]
+		switch b, s := g.rt.closed, in.Source; {
+		case s.Log == nil && in.Local && in.Span == g.view.Partitions: // it may be further than other partitions, of which this node may not even hear
 			g.showOutput(at)
-		case s.log == nil:
+		case s.Log == nil:
 			g.showOutputs(s, at, end)
-		case s.log.id == 0:
+		case s.Log.ID == 0:
 			b.Each(g.parts[at:end], func(i int, closed ids.Tick) { g.state.Close(at+i, closed, 0) })
 		default:
-			b.EachWithData(s.log.log(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
+			b.EachWithData(s.Log.StoredIn(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
 		}
 	}
 	g.state.Limit(g.rt.fence.limit())
@@ -205,14 +206,14 @@ func (g *group) advance() progress.Effects[delivery] {
 }
 
 // showOutputs tells the state how far the sources from at to end are, which read a stage's output in several partitions. Called with mu held.
-func (g *group) showOutputs(s *sourcePlan, at, end int) {
-	silent := s.silence(g.rt.closed)
+func (g *group) showOutputs(s *graph.Source, at, end int) {
+	silent := s.Silence(g.rt.closed)
 	for i := at; i < end; i++ {
-		if g.state.Complete(i) < silent.after {
+		if g.state.Complete(i) < silent.After {
 			g.showOutput(i)
 		}
-		if g.state.Complete(i) >= silent.after {
-			g.state.Close(i, silent.through, 0)
+		if g.state.Complete(i) >= silent.After {
+			g.state.Close(i, silent.Through, 0)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func (t *target) flushReaders() error {
 			return
 		}
 		defer r.mu.Unlock()
-		if !r.closed && r.applied >= r.view.created && !r.dirtyFrom.IsZero() && time.Since(r.dirtyFrom) > r.flushAge()/2 {
+		if !r.closed && r.applied >= r.view.Created && !r.dirtyFrom.IsZero() && time.Since(r.dirtyFrom) > r.flushAge()/2 {
 			err = r.flush()
 		}
 	})
@@ -49,7 +49,7 @@ func (t *target) needed() ids.Tick {
 			return
 		}
 		saved := r.saved.Load()
-		if saved.tick < r.view.created {
+		if saved.tick < r.view.Created {
 			stored = 0
 			return
 		}
@@ -60,30 +60,30 @@ func (t *target) needed() ids.Tick {
 
 // handsOver tells whether t's output is only for stages whose state is in the same store, and in no other.
 func (t *target) handsOver(inv *inventory) bool {
-	return inv.alone && !t.plan.last && t.applied >= t.view.created && len(*t.outs.Load()) > 0
+	return inv.alone && !t.plan.Last && t.applied >= t.view.Created && len(*t.outs.Load()) > 0
 }
 
 // eachReader calls fn for each target that reads t's output, with the place of it among the target's sources; with nil for one that isn't there.
 func (t *target) eachReader(inv *inventory, fn func(r *target, src int)) {
 	for _, s := range *t.outs.Load() {
-		for _, plan := range s.view.targets {
-			for i, in := range plan.inputs {
-				if in.source != s.plan {
+		for _, plan := range s.view.Targets {
+			for i, in := range plan.Inputs {
+				if in.Source != s.plan {
 					continue
 				}
-				first, end := 0, s.view.partitions
-				if in.own { // a stage of the same view, so it reads only this partition
+				first, end := 0, s.view.Partitions
+				if in.Local { // a stage of the same view, so it reads only this partition
 					first, end = int(t.p), int(t.p)+1
 				}
 				for p := ids.PartitionID(first); int(p) < end; p++ {
 					at := 0
-					for _, before := range plan.inputs[:i] {
-						at += before.inflowCount(p)
+					for _, before := range plan.Inputs[:i] {
+						at += before.InflowCount(p)
 					}
-					if !in.own {
+					if !in.Local {
 						at += int(t.p)
 					}
-					fn(inv.find[targetKey{s.view.id, plan.index, p}], at)
+					fn(inv.find[targetKey{s.view.ID, plan.Index, p}], at)
 				}
 			}
 		}

@@ -22,7 +22,7 @@ func TestHandOff(t *testing.T) {
 	letGo := func(since ids.Tick) bool {
 		gone := 0
 		for _, t := range n.rt.all.Load().targets {
-			if t.plan.last || ids.Tick(t.lastOut.Load()) <= since {
+			if t.plan.Last || ids.Tick(t.lastOut.Load()) <= since {
 				continue
 			}
 			t.mu.Lock()
@@ -67,7 +67,7 @@ func TestNoHandOff(t *testing.T) {
 		for _, target := range n.rt.all.Load().targets {
 			target.mu.Lock()
 			if floor := target.data.Floor(); floor > m.created {
-				t.Errorf("stage %d has let go of its output up to %d", target.plan.index, floor)
+				t.Errorf("stage %d has let go of its output up to %d", target.plan.Index, floor)
 			}
 			target.mu.Unlock()
 		}

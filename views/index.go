@@ -13,14 +13,14 @@ import (
 
 // setIndexes takes the indexes of a view's definition and tells whether they are others than before.
 func (v *view) setIndexes(def *internalv1.ViewDef) bool {
-	if v.codec == nil {
+	if v.Codec == nil {
 		return false
 	}
 	var defs []store.Index
 	for _, d := range def.Indexes {
 		x := store.Index{ID: d.Id}
 		for _, name := range d.Columns {
-			if c := v.plan.Output.Index(name); c >= 0 {
+			if c := v.Plan.Output.Index(name); c >= 0 {
 				x.Columns = append(x.Columns, c)
 			}
 		}
@@ -39,7 +39,7 @@ func (v *view) setIndexes(def *internalv1.ViewDef) bool {
 // syncIndexes brings the target's indexes in line with the view's. Called with mu held.
 func (t *target) syncIndexes() error {
 	defs := t.view.indexes.Load()
-	if !t.plan.last || defs == t.indexed {
+	if !t.plan.Last || defs == t.indexed {
 		return nil
 	}
 	var want []store.Index
@@ -74,7 +74,7 @@ func (rt *Runtime) indexLoop() {
 		for again := true; again && rt.ctx.Err() == nil; {
 			again = false
 			for _, t := range rt.all.Load().targets {
-				if !t.plan.last || t.view.indexes.Load() == nil || t.view.failed.Load() != nil {
+				if !t.plan.Last || t.view.indexes.Load() == nil || t.view.failed.Load() != nil {
 					continue
 				}
 				more, err := t.buildIndexes()
@@ -120,7 +120,7 @@ func (t *target) buildIndexes() (more bool, err error) {
 	}
 	t.touched()
 	if x.Built && x.Bytes > 0 { // that of a table which was just made is no news, and there may be thousands
-		t.rt.log.Info("finished building an index of a view", "view", t.view.name, "partition", t.p, "index", x.ID, "bytes", x.Bytes)
+		t.rt.log.Info("finished building an index of a view", "view", t.view.Name, "partition", t.p, "index", x.ID, "bytes", x.Bytes)
 	}
 	return true, nil
 }

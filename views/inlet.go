@@ -288,10 +288,10 @@ const attachLeast = 128
 
 func attachOf(f *feed) *internalv1.Attach {
 	a := &internalv1.Attach{
-		Feed: f.id, View: uint64(f.group.view.id), Source: uint32(f.p), Epoch: uint64(f.epoch), Position: f.pos.Proto(),
+		Feed: f.id, View: uint64(f.group.view.ID), Source: uint32(f.p), Epoch: uint64(f.epoch), Position: f.pos.Proto(),
 		Window: uint64(f.window), Durable: uint64(f.durable),
-		SourceIndex: uint32(f.input().source.index), Consumer: uint32(f.input().consumer), MarksOnly: f.input().leaf < 0,
-		LastResort: f.lastResort, InputView: f.input().source.switchedInput(),
+		SourceIndex: uint32(f.input().Source.Index), Consumer: uint32(f.input().Consumer), MarksOnly: f.input().Leaf < 0,
+		LastResort: f.lastResort, InputView: f.input().Source.SwitchedInput(),
 	}
 	for _, t := range f.targets {
 		a.Targets = append(a.Targets, uint32(t))
@@ -329,7 +329,7 @@ func (l *inlet) receive(stream internalv1.Exchange_PullClient) error {
 			if f == nil {
 				continue
 			}
-			st, err := stepOf(s, f.group.view.partitions)
+			st, err := stepOf(s, f.group.view.Partitions)
 			if err != nil {
 				return err
 			}

@@ -11,7 +11,7 @@ func (rt *Runtime) KeepChanges(taken map[ids.StreamID]ids.Tick) { rt.taken.Store
 // HeldChanges returns how many bytes of a view's changes are there only for that reason, in the partitions here.
 func (rt *Runtime) HeldChanges(view ids.StreamID) (bytes uint64) {
 	for _, t := range rt.all.Load().targets {
-		if t.view.id == view && t.plan.last {
+		if t.view.ID == view && t.plan.Last {
 			bytes += uint64(t.late.Load())
 		}
 	}

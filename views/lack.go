@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -37,7 +38,7 @@ func (l *lostInput) hits(pos progress.Position, created ids.Tick, derived bool) 
 // lack is a target that isn't run, as what it needs to go on from its state is gone. What other replicas have may do: the newest
 // such state is taken over, and as long as a replica doesn't answer it may be the one that has it.
 type lack struct {
-	plan       *targetPlan
+	plan       *graph.Target
 	p          ids.PartitionID
 	lost       []lostInput
 	lastResort bool // all have been asked; what can be computed again was
@@ -52,7 +53,7 @@ type lack struct {
 	why   string
 }
 
-func (l *lack) key() targetKey { return targetKey{l.plan.view.id, l.plan.index, l.p} }
+func (l *lack) key() targetKey { return targetKey{l.plan.View.ID, l.plan.Index, l.p} }
 
 // optional reports whether the target could do without another replica's state, by replaying the archive.
 func (l *lack) optional() bool { return !l.replayAt.IsZero() }
@@ -91,26 +92,26 @@ func (l *lack) state() (state, why string) {
 func (l *lack) err() error {
 	state, why := l.state()
 	if state == StateHeld {
-		return fault.New(fault.Unavailable, "view %q is suspended: %s", l.plan.view.name, why).WithReason(ReasonLogTruncated)
+		return fault.New(fault.Unavailable, "view %q is suspended: %s", l.plan.View.Name, why).WithReason(ReasonLogTruncated)
 	}
-	return fault.New(fault.Conflict, "view %q has failed: %s", l.plan.view.name, why).WithReason(ReasonLogTruncated)
+	return fault.New(fault.Conflict, "view %q has failed: %s", l.plan.View.Name, why).WithReason(ReasonLogTruncated)
 }
 
 // losesByRestart tells whether the view may come out with less if it is computed again: it reads logs whose front retention removes,
 // or nothing from before it was made.
-func (rt *Runtime) losesByRestart(v *view) bool {
-	return v.startNow || slices.ContainsFunc(v.sources, func(s *sourcePlan) bool {
-		return s.upView != 0 && s.from.view.plan.Retention > 0 || s.log != nil && !s.log.marks && !s.log.compacted() && rt.truncated(s.log)
+func (rt *Runtime) losesByRestart(v *graph.View) bool {
+	return v.StartNow || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
+		return s.InputView != 0 && s.From.View.Plan.Retention > 0 || s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.truncated(s.Log)
 	})
 }
 
 // restartLoses tells whether that holds for the view or for one over it, which begins anew with it. Called with mu held.
-func (rt *Runtime) restartLoses(v *view) bool {
+func (rt *Runtime) restartLoses(v *graph.View) bool {
 	if rt.losesByRestart(v) {
 		return true
 	}
 	for _, o := range rt.views { // views over views are made later: this ends
-		if slices.Contains(o.uses, v.id) && rt.restartLoses(o) {
+		if slices.Contains(o.Uses, v.ID) && rt.restartLoses(o.View) {
 			return true
 		}
 	}
@@ -136,12 +137,12 @@ func (g *group) lackOf(t *target) *lack {
 		if at := g.state.Received(l.src); pos.Before(at) {
 			pos = at
 		}
-		if !l.hits(pos, g.view.created, g.derived(l.src)) {
+		if !l.hits(pos, g.view.Created, g.derived(l.src)) {
 			continue
 		}
 		if out == nil {
 			out = &lack{plan: t.plan, p: t.p, lost: slices.Clone(t.lost), lastResort: t.lastResort,
-				recomputed: t.recomputed && g.doneOf(t) < g.view.created}
+				recomputed: t.recomputed && g.doneOf(t) < g.view.Created}
 		}
 		out.lost = append(out.lost, l)
 	}
@@ -151,7 +152,7 @@ func (g *group) lackOf(t *target) *lack {
 // hold keeps a target from running until there is state that it can go on from. Called with mu held.
 func (rt *Runtime) hold(l *lack) {
 	if l.say(false, "requesting the state from other replicas") && !l.optional() {
-		rt.log.Warn("a view partition is suspended because its input is no longer retained", "view", l.plan.view.name, "partition", l.p, "reason", l.why)
+		rt.log.Warn("a view partition is suspended because its input is no longer retained", "view", l.plan.View.Name, "partition", l.p, "reason", l.why)
 	}
 	rt.lacking[l.key()] = l
 	rt.wakeRecovery()
@@ -169,7 +170,7 @@ func (rt *Runtime) wakeRecovery() {
 func (rt *Runtime) dropLacks(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
 	views := viewsBorn(st)
 	for k, l := range rt.lacking {
-		if _, ok := here[k.p]; !ok || views[k.view] != l.plan.view.created {
+		if _, ok := here[k.p]; !ok || views[k.view] != l.plan.View.Created {
 			l.end()
 			delete(rt.lacking, k)
 		}
@@ -205,7 +206,7 @@ func (rt *Runtime) recoverAll() bool {
 	rt.mu.Lock()
 	var list []holder
 	for _, l := range rt.lacking {
-		h := holder{l: l, loses: rt.restartLoses(l.plan.view)}
+		h := holder{l: l, loses: rt.restartLoses(l.plan.View)}
 		for _, id := range rt.state.Partitions[l.p].Replicas {
 			if id != string(rt.cfg.NodeID) {
 				h.nodes = append(h.nodes, ids.NodeID(id))
@@ -215,7 +216,7 @@ func (rt *Runtime) recoverAll() bool {
 	}
 	rt.mu.Unlock()
 	slices.SortFunc(list, func(a, b holder) int {
-		return cmp.Or(cmp.Compare(a.l.plan.view.id, b.l.plan.view.id), cmp.Compare(a.l.p, b.l.p), cmp.Compare(a.l.plan.index, b.l.plan.index))
+		return cmp.Or(cmp.Compare(a.l.plan.View.ID, b.l.plan.View.ID), cmp.Compare(a.l.p, b.l.p), cmp.Compare(a.l.plan.Index, b.l.plan.Index))
 	})
 	silent := map[ids.NodeID]bool{} // asked once in a round
 	found := map[*lack]bool{}
@@ -270,11 +271,11 @@ func (rt *Runtime) recoverOne(l *lack, nodes []ids.NodeID, loses bool, silent ma
 	if best != "" {
 		err := rt.takeOver(l, best)
 		if err == nil {
-			rt.log.Info("a view partition resumed from another replica's state", "view", l.plan.view.name, "partition", l.p, "node", best, "tick", newest.tick)
+			rt.log.Info("a view partition resumed from another replica's state", "view", l.plan.View.Name, "partition", l.p, "node", best, "tick", newest.tick)
 			return true
 		}
 		l.say(false, "the state on %s cannot be fetched now: %v", rt.nameOf(best), err)
-		rt.log.Info("could not fetch view state from another replica; retrying", "view", l.plan.view.name, "partition", l.p, "node", best, "error", err)
+		rt.log.Info("could not fetch view state from another replica; retrying", "view", l.plan.View.Name, "partition", l.p, "node", best, "error", err)
 		return l.optional() && time.Now().After(l.replayAt)
 	}
 	if l.optional() {
@@ -292,7 +293,7 @@ func (rt *Runtime) recoverOne(l *lack, nodes []ids.NodeID, loses bool, silent ma
 		return true
 	}
 	if l.say(true, "no other replica has the state; drop the view and create it again to recompute it from the retained records") {
-		rt.log.Error("a view can no longer be computed", "view", l.plan.view.name, "partition", l.p, "reason", l.why)
+		rt.log.Error("a view can no longer be computed", "view", l.plan.View.Name, "partition", l.p, "reason", l.why)
 	}
 	return false
 }
@@ -313,7 +314,7 @@ func (rt *Runtime) nameOf(node ids.NodeID) string {
 func (rt *Runtime) lacksOf(id ids.StreamID) []*lack {
 	var out []*lack
 	for _, l := range *rt.lacks.Load() {
-		if l.plan.view.id == id {
+		if l.plan.View.ID == id {
 			out = append(out, l)
 		}
 	}
@@ -328,14 +329,14 @@ func (rt *Runtime) publishLacks() {
 
 // usable tells whether a target that lacks state can go on from what another replica has.
 func (l *lack) usable(m mark, has *internalv1.TargetProgress) bool {
-	created := l.plan.view.created
-	positions, fits := l.plan.adopt(l.p, has)
-	if m.tick == 0 || m.copying || m.born != created || !m.live() && (l.plan.derived || l.optional()) ||
+	created := l.plan.View.Created
+	positions, fits := l.plan.RestorePositions(l.p, has)
+	if m.tick == 0 || m.copying || m.born != created || !m.live() && (l.plan.Derived || l.optional()) ||
 		has.Version < progressVersion || has.Version > newestVersion || !fits {
 		return false
 	}
 	for _, x := range l.lost {
-		derived := l.plan.inputs[l.plan.inflows(l.p)[x.src].input].source.log == nil
+		derived := l.plan.Inputs[l.plan.Inflows(l.p)[x.src].Input].Source.Log == nil
 		if x.hits(positions[x.src], created, derived) {
 			return false
 		}

@@ -150,7 +150,7 @@ func TestOldStateLeads(t *testing.T) {
 func TestFetchRefused(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 1))
 	c, _ := trimmedCluster(t, rng, perKey())
-	created := uint64(c.nodes[0].rt.all.Load().views[100].created)
+	created := uint64(c.nodes[0].rt.all.Load().views[100].Created)
 	ask := func(change func(*internalv1.FetchRequest)) (*internalv1.FetchResponse, error) {
 		p := ids.PartitionID(0)
 		other := c.nodes[1]
@@ -209,7 +209,7 @@ func TestFetchLarge(t *testing.T) {
 		t.Fatal(err)
 	}
 	stream, err := internalv1.NewShippingClient(conn).Fetch(t.Context(), &internalv1.FetchRequest{
-		ClusterId: "test", To: string(other.id), View: 100, Partition: uint32(p), Born: uint64(other.rt.all.Load().views[100].created),
+		ClusterId: "test", To: string(other.id), View: 100, Partition: uint32(p), Born: uint64(other.rt.all.Load().views[100].Created),
 	})
 	if err != nil {
 		t.Fatal(err)

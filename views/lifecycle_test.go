@@ -497,7 +497,7 @@ func (c *testCluster) awaitReadHistory(t *testing.T, n *testNode) {
 	t.Helper()
 	eventually(t, "all of the history is stored, but that it is complete", func() bool {
 		for _, tg := range n.rt.all.Load().targets {
-			if tg.plan.derived { // it reads a stage, whose history isn't out yet
+			if tg.plan.Derived { // it reads a stage, whose history isn't out yet
 				continue
 			}
 			saved := tg.saved.Load().cut.Positions
@@ -636,7 +636,7 @@ func TestPieceNotStored(t *testing.T) {
 		return tg.partial != 0 && tg.cut.Positions[0].Offset == c.logs.ends[0]
 	})
 	tg.mu.Lock()
-	if tg.account.Grow(tg.view.name, n.rt.cfg.TickBytes+1) == nil {
+	if tg.account.Grow(tg.view.Name, n.rt.cfg.TickBytes+1) == nil {
 		t.Error("there is room for any number of rows")
 	}
 	tg.mu.Unlock()

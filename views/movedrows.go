@@ -12,17 +12,17 @@ import (
 // because a key's records of one tick are all in one partition.
 func (c *chunk) dropMovedRows() {
 	s, in := c.source, c.scan.in
-	l := s.plan.log
-	if l == nil || !l.table || c.tick != s.view.created || in == nil || in.N == 0 {
+	l := s.plan.Log
+	if l == nil || !l.Table || c.tick != s.view.Created || in == nil || in.N == 0 {
 		return
 	}
-	moved := catalog.MovedKeys(l.stream, s.p, s.view.created)
+	moved := catalog.MovedKeys(l.Stream, s.p, s.view.Created)
 	if moved == nil {
 		return
 	}
-	columns, values := make([]*record.Column, len(l.stream.PrimaryKey)), make([]record.Value, len(l.stream.PrimaryKey))
-	for k, name := range l.stream.PrimaryKey {
-		columns[k] = &in.Cols[slices.Index(l.columns, name)]
+	columns, values := make([]*record.Column, len(l.Stream.PrimaryKey)), make([]record.Value, len(l.Stream.PrimaryKey))
+	for k, name := range l.Stream.PrimaryKey {
+		columns[k] = &in.Cols[slices.Index(l.Columns, name)]
 	}
 	var key []byte
 	kept := make([]int32, 0, in.N)

@@ -27,6 +27,7 @@ import (
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
@@ -108,7 +109,7 @@ func nexmarkQueries(t testing.TB) []nexmarkQuery {
 // out.
 type nexmarkRun struct {
 	t         testing.TB
-	v         *view
+	v         *graph.View
 	parts     int
 	store     *storage.Store
 	sources   [][]*nexmarkSource // by source plan, partition
@@ -124,7 +125,7 @@ type nexmarkRun struct {
 }
 
 type nexmarkSource struct {
-	plan  *sourcePlan
+	plan  *graph.Source
 	frag  *dataflow.Fragment
 	split *shuffle.Splitter
 	gen   *datagen.Nexmark
@@ -134,7 +135,7 @@ type nexmarkSource struct {
 }
 
 type nexmarkTarget struct {
-	plan *targetPlan
+	plan *graph.Target
 	p    ids.PartitionID
 	frag *dataflow.Fragment
 	data *store.Partition
@@ -162,54 +163,54 @@ func newNexmarkRun(t testing.TB, q nexmarkQuery, parts int, rate int64, cfg Conf
 		r.kinds[ids.StreamID(o.ID)], _ = datagen.ParseKind(name)
 		r.last[ids.StreamID(o.ID)] = make([]int64, parts)
 	}
-	if r.v, err = compileView(&internalv1.ViewDef{Id: 100, Name: "v", Plan: raw, CreatedTick: 1}, streams, nil, &internalv1.ClusterState{PartitionCount: uint32(parts)}); err != nil {
+	if r.v, err = graph.Compile(&internalv1.ViewDef{Id: 100, Name: "v", Plan: raw, CreatedTick: 1}, streams, nil, &internalv1.ClusterState{PartitionCount: uint32(parts)}); err != nil {
 		t.Fatalf("%s: %v", q.name, err)
 	}
-	for _, s := range r.v.sources {
+	for _, s := range r.v.Sources {
 		var list []*nexmarkSource
 		for p := range parts {
 			list = append(list, r.newSource(s, ids.PartitionID(p), rate))
 		}
 		r.sources = append(r.sources, list)
 	}
-	for _, tp := range r.v.targets {
+	for _, tp := range r.v.Targets {
 		var list []*nexmarkTarget
 		for p := range parts {
 			list = append(list, r.newTarget(tp, ids.PartitionID(p)))
 		}
 		r.targets = append(r.targets, list)
 		var c *progress.Clock
-		if len(tp.marks) > 0 {
-			c = progress.NewClock(tp.clock(tp.inflows(0)))
+		if tp.UsesMarks() {
+			c = progress.NewClock(tp.Clock(tp.Inflows(0)))
 		}
 		r.clocks = append(r.clocks, c)
 	}
 	return r
 }
 
-func (r *nexmarkRun) newSource(s *sourcePlan, p ids.PartitionID, rate int64) *nexmarkSource {
-	out := &nexmarkSource{plan: s, split: shuffle.NewSplitter(s.exchange, r.parts, &sync.Pool{}, &shuffle.Pools{}, nil)}
+func (r *nexmarkRun) newSource(s *graph.Source, p ids.PartitionID, rate int64) *nexmarkSource {
+	out := &nexmarkSource{plan: s, split: shuffle.NewSplitter(s.Exchange, r.parts, &sync.Pool{}, &shuffle.Pools{}, nil)}
 	var err error
-	if s.ops != nil {
-		if out.frag, err = dataflow.New(s.ops, operator.Env{Mode: dataflow.Live, Partition: p, AppendOnly: s.appends}); err != nil {
+	if s.Ops != nil {
+		if out.frag, err = dataflow.New(s.Ops, operator.Env{Mode: dataflow.Live, Partition: p, AppendOnly: s.AppendOnly}); err != nil {
 			r.t.Fatal(err)
 		}
 	}
-	if s.log == nil {
+	if s.Log == nil {
 		return out
 	}
 	columns := []string{"dateTime"}
-	for _, c := range s.log.columns {
+	for _, c := range s.Log.Columns {
 		if !strings.HasPrefix(c, "_") && c != "dateTime" {
 			columns = append(columns, c)
 		}
 	}
-	if out.gen, err = datagen.NewNexmark(r.kinds[s.log.id], rate, columns); err != nil {
+	if out.gen, err = datagen.NewNexmark(r.kinds[s.Log.ID], rate, columns); err != nil {
 		r.t.Fatal(err)
 	}
 	out.made = record.NewDelta(out.gen.Schema(), 0)
-	if !s.log.marks {
-		dec, err := formats.NewDecoder(s.log.stream, s.log.columns)
+	if !s.Log.TimesOnly {
+		dec, err := formats.NewDecoder(s.Log.Stream, s.Log.Columns)
 		if err != nil {
 			r.t.Fatal(err)
 		}
@@ -218,18 +219,18 @@ func (r *nexmarkRun) newSource(s *sourcePlan, p ids.PartitionID, rate int64) *ne
 	return out
 }
 
-func (r *nexmarkRun) newTarget(tp *targetPlan, p ids.PartitionID) *nexmarkTarget {
+func (r *nexmarkRun) newTarget(tp *graph.Target, p ids.PartitionID) *nexmarkTarget {
 	prefix := func(space byte) []byte {
-		if tp.last {
-			return storage.StateKey(r.v.id, p, space, nil)
+		if tp.Last {
+			return storage.StateKey(r.v.ID, p, space, nil)
 		}
-		return storage.StagePrefix(r.v.id, p, byte(tp.index), space)
+		return storage.StagePrefix(r.v.ID, p, byte(tp.Index), space)
 	}
-	t := &nexmarkTarget{plan: tp, p: p, data: store.New(store.Options{Store: r.store, Partition: p, Codec: tp.codec, Last: tp.last, Prefix: prefix})}
+	t := &nexmarkTarget{plan: tp, p: p, data: store.New(store.Options{Store: r.store, Partition: p, Codec: tp.Codec, Last: tp.Last, Prefix: prefix})}
 	t.data.SetLimit(int(r.cfg.CacheBytes))
 	t.data.Empty()
 	var err error
-	if t.frag, err = dataflow.New(tp.ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: p, AppendOnly: tp.appends, Room: r.room}); err != nil {
+	if t.frag, err = dataflow.New(tp.Ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: p, AppendOnly: tp.AppendOnly, Room: r.room}); err != nil {
 		r.t.Fatal(err)
 	}
 	return t
@@ -247,13 +248,13 @@ func (r *nexmarkRun) read(s *nexmarkSource, p int, from, to uint64, tick ids.Tic
 	s.made.Reset()
 	s.gen.Generate(from, to, s.made)
 	r.making += threadTime() - began
-	log, n := s.plan.log, s.made.N
-	last := r.last[log.id]
+	log, n := s.plan.Log, s.made.N
+	last := r.last[log.ID]
 	times := s.made.Cols[0].Ints
 	if s.in != nil {
 		s.in.Reset()
 		next := 1
-		for i, name := range log.columns {
+		for i, name := range log.Columns {
 			c := &s.in.Cols[i]
 			switch name {
 			case "dateTime":
@@ -276,7 +277,7 @@ func (r *nexmarkRun) read(s *nexmarkSource, p int, from, to uint64, tick ids.Tic
 					if before == 0 {
 						c.AppendNull()
 					} else {
-						c.AppendInt(before - log.stream.WatermarkDelayUs)
+						c.AppendInt(before - log.Stream.WatermarkDelayUs)
 					}
 					before = max(before, at)
 				}
@@ -300,7 +301,7 @@ func (r *nexmarkRun) send(source, p int, in *record.Delta, tick ids.Tick, want [
 		r.deliver(source, p, in, want)
 		return
 	}
-	if err := s.frag.Push(s.plan.leaf, in); err != nil {
+	if err := s.frag.Push(s.plan.Leaf, in); err != nil {
 		r.t.Fatal(err)
 	}
 	out, err := s.frag.EndTick(tick, operator.NoMarks)
@@ -315,15 +316,15 @@ func (r *nexmarkRun) deliver(source, p int, d *record.Delta, want []bool) {
 	s := r.sources[source][p]
 	for _, part := range s.split.Split(ids.PartitionID(p), d, want) {
 		rows := part.Rows(&record.Delta{})
-		for t, tp := range r.v.targets {
-			for _, in := range tp.inputs {
-				if in.source != s.plan || in.leaf < 0 {
+		for t, tp := range r.v.Targets {
+			for _, in := range tp.Inputs {
+				if in.Source != s.plan || in.Leaf < 0 {
 					continue
 				}
 				if r.record != nil {
-					r.record(t, in.leaf, rows)
+					r.record(t, in.Leaf, rows)
 				}
-				if err := r.targets[t][part.Target].frag.Push(in.leaf, rows); err != nil {
+				if err := r.targets[t][part.Target].frag.Push(in.Leaf, rows); err != nil {
 					r.t.Fatal(err)
 				}
 			}
@@ -339,10 +340,10 @@ func (r *nexmarkRun) tick(from, to uint64, tick ids.Tick) {
 		before[id] = slices.Clone(l)
 	}
 	for i, list := range r.sources {
-		if r.v.sources[i].log == nil {
+		if r.v.Sources[i].Log == nil {
 			continue
 		}
-		r.last[r.v.sources[i].log.id] = slices.Clone(before[r.v.sources[i].log.id]) // another source may have read the same events
+		r.last[r.v.Sources[i].Log.ID] = slices.Clone(before[r.v.Sources[i].Log.ID]) // another source may have read the same events
 		for p, s := range list {
 			n := to - from
 			r.read(s, p, from+n*uint64(p)/uint64(r.parts), from+n*uint64(p+1)/uint64(r.parts), tick)
@@ -367,8 +368,8 @@ func (r *nexmarkRun) tick(from, to uint64, tick ids.Tick) {
 					r.t.Fatal(err)
 				}
 			}
-			for s, sp := range r.v.sources {
-				if sp.log == nil && sp.upStage == t.plan.index && out.N > 0 {
+			for s, sp := range r.v.Sources {
+				if sp.Log == nil && sp.InputStage == t.plan.Index && out.N > 0 {
 					r.send(s, p, out, tick, all)
 				}
 			}
@@ -391,10 +392,10 @@ func (r *nexmarkRun) marks(target int, tick ids.Tick) operator.Marks {
 	if c == nil {
 		return operator.NoMarks
 	}
-	tp := r.v.targets[target]
-	for i, in := range tp.inflows(0) {
-		if l := tp.inputs[in.input].source.log; l != nil {
-			at := r.last[l.id][in.p]
+	tp := r.v.Targets[target]
+	for i, in := range tp.Inflows(0) {
+		if l := tp.Inputs[in.Input].Source.Log; l != nil {
+			at := r.last[l.ID][in.Partition]
 			c.Observe(i, progress.Position{LastTick: tick, HasEvent: at != 0, MaxEvent: at})
 		}
 	}
@@ -429,7 +430,7 @@ func (r *nexmarkRun) settle(tick ids.Tick, all bool) {
 
 func (r *nexmarkRun) flush(t *nexmarkTarget, tick ids.Tick) {
 	low, retain := maxTick, r.cfg.RetainTicks
-	if !t.plan.last {
+	if !t.plan.Last {
 		low, retain = tick, 0
 	}
 	b := r.store.NewBatchOf(t.data.BatchBytes(low))

@@ -36,9 +36,9 @@ func (o *outputScan) close() {
 // alike tells whether a scan can serve a reader at a position with the same offset.
 func (s *source) alike(sc *scan, pos progress.Position) bool {
 	if s.up == nil {
-		return sc.pos.Through == pos.Through || s.plan.log.id == 0 || !s.plan.log.compacted() || !withinBulk(sc.pos) && !withinBulk(pos)
+		return sc.pos.Through == pos.Through || s.plan.Log.ID == 0 || !s.plan.Log.Compacted() || !withinBulk(sc.pos) && !withinBulk(pos)
 	}
-	return !sc.out.begun() && (sc.pos.Through < s.view.created) == (pos.Through < s.view.created)
+	return !sc.out.begun() && (sc.pos.Through < s.view.Created) == (pos.Through < s.view.Created)
 }
 
 // serves tells whether what a reader needs is retained; if it isn't, the reader is sent away and, as a last resort, what can help is begun:
@@ -51,11 +51,11 @@ func (s *source) serves(r *reader) bool {
 	if !slices.Contains(s.seekers, r) {
 		return false // it came since, which woke the source again
 	}
-	ok, floor := s.retained.has(r.pos, s.view.created)
-	if born := s.up.view.created; s.plan.switchedInput() != 0 && max(r.pos.Through, s.view.created) < born { // the copy is younger than its reader
+	ok, floor := s.retained.has(r.pos, s.view.Created)
+	if born := s.up.view.Created; s.plan.SwitchedInput() != 0 && max(r.pos.Through, s.view.Created) < born { // the copy is younger than its reader
 		ok, floor = false, max(floor, born)
 	}
-	if ok && (!s.outrun || r.pos.Through >= s.view.created) {
+	if ok && (!s.outrun || r.pos.Through >= s.view.Created) {
 		return true
 	}
 	why := refusal{reason: "its input from another stage is no longer retained"}
@@ -71,12 +71,12 @@ func (s *source) serves(r *reader) bool {
 
 // help asks for what makes a position below the retained ones readable.
 func (s *source) help() {
-	if s.plan.upView != 0 && s.plan.from.view.plan.Retention > 0 {
+	if s.plan.InputView != 0 && s.plan.From.View.Plan.Retention > 0 {
 		s.rt.failView(s.view, fault.New(fault.Conflict, "view %q needs rows that the retention of view %q has removed; replace it to compute it from the rows that remain",
-			s.view.name, s.plan.from.view.name))
+			s.view.Name, s.plan.From.View.Name))
 		return
 	}
-	if s.plan.upView != 0 {
+	if s.plan.InputView != 0 {
 		s.rt.wantRestart(s.view)
 		return
 	}
@@ -118,7 +118,7 @@ type retained struct {
 func (t *target) retains() retained {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return retained{coming: t.applied < t.view.created, floor: t.data.ChangesFloor(), oldest: t.data.Floor(), last: t.plan.last, base: t.base}
+	return retained{coming: t.applied < t.view.Created, floor: t.data.ChangesFloor(), oldest: t.data.Floor(), last: t.plan.Last, base: t.base}
 }
 
 // has tells whether that is all of the output after a position, for a reader that begins at created, and above which tick all is there.
@@ -141,7 +141,7 @@ func (c *chunk) readOutput() error {
 	if errors.Is(err, fault.Of(fault.NotFound)) || errors.Is(err, fault.Of(fault.NotPrimary)) || errors.Is(err, fault.Of(fault.Unavailable)) {
 		c.logErr = true // it was trimmed, or has moved: the readers are looked at again
 	}
-	if err == nil && !c.cut && sc.pos.Through < c.closed && sc.pos.Through >= s.view.created {
+	if err == nil && !c.cut && sc.pos.Through < c.closed && sc.pos.Through >= s.view.Created {
 		sc.pos.Through = c.closed
 		if n := len(c.steps); n > 0 && !c.steps[n-1].Partial {
 			c.steps[n-1].Through, c.steps[n-1].Position = c.closed, sc.pos
@@ -155,11 +155,11 @@ func (c *chunk) readOutput() error {
 // output makes steps of the rows with which the view begins, then of what is left of a large delta, then of the deltas after that.
 func (c *chunk) output() error {
 	s, sc := c.source, c.scan
-	if sc.pos.Through < s.view.created {
-		if c.closed < s.view.created {
+	if sc.pos.Through < s.view.Created {
+		if c.closed < s.view.Created {
 			return nil
 		}
-		if err := c.outputRows(); err != nil || sc.pos.Through < s.view.created {
+		if err := c.outputRows(); err != nil || sc.pos.Through < s.view.Created {
 			return err
 		}
 	}
@@ -181,7 +181,7 @@ func (c *chunk) output() error {
 		return err
 	}
 	for i := range deltas {
-		d, err := deltas[i].Decoded(up.plan.schema)
+		d, err := deltas[i].Decoded(up.plan.Schema)
 		if err != nil {
 			return err
 		}
@@ -200,13 +200,13 @@ func (c *chunk) output() error {
 // outputRows makes steps of the rows with which the view begins.
 func (c *chunk) outputRows() error {
 	s, sc := c.source, c.scan
-	created := s.view.created
+	created := s.view.Created
 	var err error
 	if sc.out.rows == nil {
 		if sc.out.rows, err = s.up.open(created, store.Keys{}, nil); err != nil {
 			return err
 		}
-		sc.out.rows.Stamped = s.plan.upView != 0 && slices.Contains(s.plan.columns, plan.ColArrival)
+		sc.out.rows.Stamped = s.plan.InputView != 0 && slices.Contains(s.plan.Columns, plan.ColArrival)
 		s.baseRows.Add(int64(s.up.figures(0).Rows))
 	}
 	for c.bytes < s.rt.cfg.ChunkBytes {
@@ -275,7 +275,7 @@ func (c *chunk) sendOutput(d *record.Delta, tick ids.Tick, part bool) error {
 	c.rows += uint64(d.N)
 	st := &shuffle.Step{Tick: tick, Partial: part, Through: sc.pos.Through, Position: sc.pos}
 	switch {
-	case s.plan.route.placed != nil:
+	case s.plan.PlacementColumns() != nil:
 		if err := s.repartition(st, d); err != nil {
 			return err
 		}
@@ -289,7 +289,7 @@ func (c *chunk) sendOutput(d *record.Delta, tick ids.Tick, part bool) error {
 		}
 		st.Parts = s.desk.split.Split(s.unhashed(), out, s.want)
 		st.Counts = s.desk.frag.TakeCounts()
-	case s.plan.exchange != nil:
+	case s.plan.Exchange != nil:
 		st.Parts = s.desk.split.Split(s.unhashed(), d, s.want)
 	case s.want[s.to]:
 		if sc.out.rows != nil {
@@ -304,15 +304,15 @@ func (c *chunk) sendOutput(d *record.Delta, tick ids.Tick, part bool) error {
 
 // pick returns the columns that the source reads, followed by those that its route needs. The rows appeared at ticks, or all at tick if that is empty.
 func (s *source) pick(d *record.Delta, ticks []int64, tick ids.Tick) (*record.Delta, error) {
-	if s.plan.upView == 0 {
+	if s.plan.InputView == 0 {
 		return d, nil
 	}
 	if s.cols == nil {
 		var err error
-		if s.cols, err = s.plan.columnsOf(s.up.plan.schema); err != nil {
+		if s.cols, err = s.plan.ColumnsOf(s.up.plan.Schema); err != nil {
 			return nil, err
 		}
-		s.cols = append(s.cols, s.plan.route.placed...)
+		s.cols = append(s.cols, s.plan.PlacementColumns()...)
 	}
 	out := &record.Delta{N: d.N, Weights: d.Weights, Cols: make([]record.Column, len(s.cols))}
 	for i, c := range s.cols {
@@ -324,7 +324,7 @@ func (s *source) pick(d *record.Delta, ticks []int64, tick ids.Tick) (*record.De
 			ticks = slices.Repeat([]int64{int64(tick)}, d.N)
 		}
 		out.Cols[i] = record.Column{Type: record.TimestampTZ, N: d.N, Ints: slices.Clone(ticks)}
-		if s.plan.columns[i] == plan.ColTick {
+		if s.plan.Columns[i] == plan.ColTick {
 			out.Cols[i].Type = record.BigInt
 		}
 	}
@@ -350,7 +350,7 @@ func (s *source) noteBehind() {
 	low, waiting := maxTick, false
 	for _, sc := range s.scans {
 		low = min(low, sc.readTo)
-		waiting = waiting || sc.pos.Through < s.view.created
+		waiting = waiting || sc.pos.Through < s.view.Created
 	}
 	s.behind.Store(uint64(low))
 	if s.waiting.Store(waiting); waiting {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 type passing struct {
 	rt *Runtime
 
-	feeds   map[*sourcePlan][]*outFeed
+	feeds   map[*graph.Source][]*outFeed
 	logs    []causeLog // of the feeds; nil: some have come or gone
 	due     []*outFeed // those that weren't told as far as they are owed
 	rises   uint64     // of the board, when logs were looked at
@@ -32,7 +33,7 @@ type passing struct {
 type causeLog struct {
 	id      ids.StreamID
 	last    ids.Tick // with records, as far as the feeds are owed
-	sources []*sourcePlan
+	sources []*graph.Source
 }
 
 // owing is on what else it depends how far feeds have to be told.
@@ -43,7 +44,7 @@ type owing struct {
 
 func (p *passing) add(f *outFeed) {
 	if p.feeds == nil {
-		p.feeds = map[*sourcePlan][]*outFeed{}
+		p.feeds = map[*graph.Source][]*outFeed{}
 	}
 	s := f.reader.source.plan
 	p.feeds[s], p.logs = append(p.feeds[s], f), nil
@@ -112,11 +113,11 @@ func (p *passing) findDue() {
 }
 
 // owe notes how far the feeds of a source have to be told; with once, they are told once more in any case.
-func (p *passing) owe(s *sourcePlan, once bool) {
-	silent := s.silence(p.rt.closed)
-	owed := silent.after
-	if owed > silent.last && !s.view.watchers.any() {
-		owed = min(owed, max(silent.last, p.asOf.unwatched))
+func (p *passing) owe(s *graph.Source, once bool) {
+	silent := s.Silence(p.rt.closed)
+	owed := silent.After
+	if owed > silent.Last && !p.feeds[s][0].reader.source.view.watchers.any() {
+		owed = min(owed, max(silent.Last, p.asOf.unwatched))
 	}
 	for _, f := range p.feeds[s] {
 		if f.owed = owed; !f.due && (once || f.passed < owed) {
@@ -125,10 +126,10 @@ func (p *passing) owe(s *sourcePlan, once bool) {
 	}
 }
 
-func causeLogs(feeds map[*sourcePlan][]*outFeed) []causeLog {
+func causeLogs(feeds map[*graph.Source][]*outFeed) []causeLog {
 	logs, at := []causeLog{}, map[ids.StreamID]int{}
 	for s := range feeds {
-		for _, id := range s.from.causes.logs {
+		for _, id := range s.From.Logs() {
 			i, ok := at[id]
 			if !ok {
 				i, at[id], logs = len(logs), len(logs), append(logs, causeLog{id: id})

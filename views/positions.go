@@ -57,11 +57,11 @@ func (t *target) positionsDue(now time.Time) bool {
 	switch {
 	case !t.packsPositions(), t.positions.at.IsZero(), len(saved.Positions) != len(t.cut.Positions):
 		return true
-	case saved.Tick < t.view.created: // in a backfill the positions identify the state
+	case saved.Tick < t.view.Created: // in a backfill the positions identify the state
 		return true
 	case t.view.switching.Load(): // the swap of its input waits for recent positions
 		return true
-	case t.plan.readsViews(): // a view discards old output even if a reader's stored position needs it
+	case t.plan.ReadsViews(): // a view discards old output even if a reader's stored position needs it
 		return true
 	case t.positions.outdated && t.applied == t.mark.tick:
 		// Replicas confirm ticks, and could not say which of two flushes at this tick they have.
@@ -89,11 +89,6 @@ func (t *target) allRowsIn() (n int64) {
 	return n
 }
 
-// readsViews reports whether an input of the stage is the output of another view.
-func (p *targetPlan) readsViews() bool {
-	return slices.ContainsFunc(p.inputs, func(in *inputPlan) bool { return in.source.upView != 0 })
-}
-
 // writeProgress adds the target's progress to a batch. Called with mu held.
 func (t *target) writeProgress(b *storage.Batch, withPositions bool) error {
 	full, key := progressKeys(laneOf(t))
@@ -107,7 +102,7 @@ func (t *target) writeProgress(b *storage.Batch, withPositions bool) error {
 	}
 	raw, err := proto.Marshal(m)
 	if err != nil {
-		return fault.Wrap(fault.Internal, err, "encode the progress of view %q", t.view.name)
+		return fault.Wrap(fault.Internal, err, "encode the progress of view %q", t.view.Name)
 	}
 	b.Set(key, raw)
 	return nil
@@ -115,7 +110,7 @@ func (t *target) writeProgress(b *storage.Batch, withPositions bool) error {
 
 // describeCut sets the fields of m that belong to the positions. takeCut lists them too.
 func (t *target) describeCut(m *internalv1.TargetProgress) {
-	m.CutTick, m.Inputs = uint64(t.cut.Tick), t.plan.extents(t.p)
+	m.CutTick, m.Inputs = uint64(t.cut.Tick), t.plan.Extents(t.p)
 	if t.packsPositions() {
 		m.PackedPositions = progress.PackPositions(t.cut.Positions)
 	} else {

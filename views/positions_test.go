@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/graph"
 )
 
 func (c *testCluster) raiseVersion() {
@@ -175,7 +176,7 @@ func TestInterimLowWater(t *testing.T) {
 
 // TestSkippedPositionsAreNotDurable: a replica that was ahead has skipped the batch with the positions, whatever it confirms later.
 func TestSkippedPositionsAreNotDurable(t *testing.T) {
-	tg := &target{plan: &targetPlan{view: &view{id: 100}, last: true}}
+	tg := &target{plan: &graph.Target{View: &graph.View{ID: 100}, Last: true}}
 	link := &shipLink{replica: map[laneKey]*shipped{laneOf(tg): {asked: true, base: 2000, durable: 4000, advanced: time.Now()}}}
 	s := &shipper{cfg: DefaultShipConfig(), links: map[ids.NodeID]*shipLink{"n1": link}}
 	for tick, want := range map[ids.Tick]bool{2000: false, 3000: true, 5000: false} {

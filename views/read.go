@@ -37,7 +37,7 @@ func (rt *Runtime) find(id ids.StreamID, p ids.PartitionID) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !v.occupies(p) {
+	if !v.Occupies(p) {
 		return nil, errOutside
 	}
 	for _, l := range rt.lacksOf(id) {
@@ -45,9 +45,9 @@ func (rt *Runtime) find(id ids.StreamID, p ids.PartitionID) (*target, error) {
 			return nil, l.err()
 		}
 	}
-	t := inv.find[targetKey{id, v.last().index, p}]
+	t := inv.find[targetKey{id, v.Last().Index, p}]
 	if t == nil || t.group == nil {
-		return nil, fault.New(fault.NotPrimary, "partition %d of view %q is served by another node; retry", p, v.name)
+		return nil, fault.New(fault.NotPrimary, "partition %d of view %q is served by another node; retry", p, v.Name)
 	}
 	return t, nil
 }
@@ -58,9 +58,9 @@ func (rt *Runtime) findAll(id ids.StreamID, parts []ids.PartitionID) (*view, []*
 	if err != nil {
 		return nil, nil, err
 	}
-	out := make([]*target, 0, min(len(parts), v.partitions))
+	out := make([]*target, 0, min(len(parts), v.Partitions))
 	for _, p := range parts {
-		if !v.occupies(p) {
+		if !v.Occupies(p) {
 			continue
 		}
 		t, err := rt.find(id, p)
@@ -75,7 +75,7 @@ func (rt *Runtime) findAll(id ids.StreamID, parts []ids.PartitionID) (*view, []*
 // failure is the error of a view that has failed on this node, or nil.
 func (v *view) failure() error {
 	if reason := v.failed.Load(); reason != nil {
-		err := fault.New(fault.Conflict, "view %q has failed: %s", v.name, *reason).WithReason(ReasonViewFailed)
+		err := fault.New(fault.Conflict, "view %q has failed: %s", v.Name, *reason).WithReason(ReasonViewFailed)
 		if cause := v.exceeded.Load(); cause != nil {
 			err.SQLState = cause.SQLState
 		}
@@ -104,13 +104,13 @@ func (rt *Runtime) BeginRead(ctx context.Context, view ids.StreamID, parts []ids
 		return nil, nil
 	}
 	if rt.hasSubTicks(v) {
-		tick, err := awaitWhole(ctx, targets, max(minTick, v.created))
+		tick, err := awaitWhole(ctx, targets, max(minTick, v.Created))
 		if err != nil {
 			return nil, err
 		}
 		return slices.Repeat([]ids.Tick{tick}, len(targets)), nil
 	}
-	if _, err := awaitAll(ctx, targets, max(minTick, v.created)); err != nil {
+	if _, err := awaitAll(ctx, targets, max(minTick, v.Created)); err != nil {
 		return nil, err
 	}
 	out := make([]ids.Tick, len(targets))
@@ -124,7 +124,7 @@ func (rt *Runtime) BeginRead(ctx context.Context, view ids.StreamID, parts []ids
 // delta, so a view with retention always counts as changed.
 func (rt *Runtime) Unchanged(view ids.StreamID, parts []ids.PartitionID, since ids.Tick) bool {
 	_, targets, err := rt.findAll(view, parts)
-	return err == nil && !slices.ContainsFunc(targets, func(t *target) bool { return t.view.plan.Retention > 0 || ids.Tick(t.lastOut.Load()) > since })
+	return err == nil && !slices.ContainsFunc(targets, func(t *target) bool { return t.view.Plan.Retention > 0 || ids.Tick(t.lastOut.Load()) > since })
 }
 
 // Oldest returns the oldest tick as of which the view can be read in all of the partitions, which must be here.
@@ -135,8 +135,8 @@ func (rt *Runtime) Oldest(view ids.StreamID, parts []ids.PartitionID) (ids.Tick,
 	}
 	var out ids.Tick
 	for _, t := range targets {
-		out = max(out, t.view.created)
-		if t.plan.codec.Appended() && t.view.plan.Retention == 0 {
+		out = max(out, t.view.Created)
+		if t.plan.Codec.Appended() && t.view.Plan.Retention == 0 {
 			continue // its rows say when they came, and stay
 		}
 		t.mu.Lock()
@@ -150,7 +150,7 @@ func (rt *Runtime) Oldest(view ids.StreamID, parts []ids.PartitionID) (ids.Tick,
 // those of its key, of which a read's prefix fixes the first ones.
 func (rt *Runtime) Order(view ids.StreamID) (by, named []int) {
 	if v := rt.all.Load().views[view]; v != nil {
-		return v.codec.Order(), v.codec.Named()
+		return v.Codec.Order(), v.Codec.Named()
 	}
 	return nil, nil
 }
@@ -158,7 +158,7 @@ func (rt *Runtime) Order(view ids.StreamID) (by, named []int) {
 // Appended tells whether a view's rows only come, and have no key: they are read in the order in which they were stored.
 func (rt *Runtime) Appended(view ids.StreamID) bool {
 	v := rt.all.Load().views[view]
-	return v != nil && v.codec.Appended()
+	return v != nil && v.Codec.Appended()
 }
 
 // ReadScan is Read for a scan, whose key prefix or index says which rows are wanted at least. backwards: rows that come in an order (see Order) come
@@ -167,11 +167,11 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 	if scan.Arrivals {
 		return rt.readArrivals(ctx, view, p, tick, fn)
 	}
-	if t, err := rt.find(view, p); err == nil && scan.Index != nil && tick >= t.view.created {
+	if t, err := rt.find(view, p); err == nil && scan.Index != nil && tick >= t.view.Created {
 		if _, err := t.await(ctx, tick); err != nil {
 			return err
 		}
-		if len(scan.Index.Among) > 0 && t.view.keyed() {
+		if len(scan.Index.Among) > 0 && t.view.Keyed() {
 			at, err := t.asOf(tick, scan.Index)
 			if err != nil {
 				return err
@@ -188,7 +188,7 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 			return drain(ctx, s, fn)
 		}
 	}
-	if t, err := rt.find(view, p); err == nil && len(scan.Keys) > 0 && tick >= t.view.created && t.view.keyed() {
+	if t, err := rt.find(view, p); err == nil && len(scan.Keys) > 0 && tick >= t.view.Created && t.view.Keyed() {
 		if _, err := t.await(ctx, tick); err != nil {
 			return err
 		}
@@ -227,19 +227,19 @@ func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionI
 	if err != nil {
 		return err
 	}
-	key, err := t.plan.codec.Keys(rows.prefix, rows.low, rows.high)
+	key, err := t.plan.Codec.Keys(rows.prefix, rows.low, rows.high)
 	key.Backwards = rows.backwards
 	if err != nil {
 		return err
 	}
-	if _, err := t.await(ctx, max(tick, t.view.created)); err != nil {
+	if _, err := t.await(ctx, max(tick, t.view.Created)); err != nil {
 		return err
 	}
-	if tick < t.view.created {
-		return fault.New(fault.NotFound, "tick %d is earlier than the creation of view %q at tick %d", tick, t.view.name, t.view.created).
+	if tick < t.view.Created {
+		return fault.New(fault.NotFound, "tick %d is earlier than the creation of view %q at tick %d", tick, t.view.Name, t.view.Created).
 			WithReason(ReasonTickNotRetained)
 	}
-	if len(rows.prefix) > 0 && t.view.hasKey(len(rows.prefix)) {
+	if len(rows.prefix) > 0 && t.view.HasKey(len(rows.prefix)) {
 		found, err := t.points(tick, [][]byte{key.Prefix})
 		if err != nil || found.N == 0 {
 			return err
@@ -256,10 +256,10 @@ const pointsAtOnce = 256
 func (t *target) readPoints(ctx context.Context, tick ids.Tick, all []plan.KeyRead, fn func(*record.Delta) error) error {
 	var keys [][]byte
 	for _, k := range all {
-		if ids.PartitionID(k.Partition) != t.p || !t.view.hasKey(len(k.Key)) {
+		if ids.PartitionID(k.Partition) != t.p || !t.view.HasKey(len(k.Key)) {
 			continue
 		}
-		key, err := t.plan.codec.Key(k.Key)
+		key, err := t.plan.Codec.Key(k.Key)
 		if err != nil {
 			return err
 		}
@@ -267,7 +267,7 @@ func (t *target) readPoints(ctx context.Context, tick ids.Tick, all []plan.KeyRe
 	}
 	for chunk := range slices.Chunk(keys, pointsAtOnce) {
 		if err := ctx.Err(); err != nil {
-			return fault.Wrap(kindOfContext(ctx), err, "read of view %q", t.view.name)
+			return fault.Wrap(kindOfContext(ctx), err, "read of view %q", t.view.Name)
 		}
 		rows, err := t.points(tick, chunk)
 		if err != nil {
@@ -300,7 +300,7 @@ func (t *target) points(tick ids.Tick, keys [][]byte) (*record.Delta, error) {
 // gone tells whether the target was closed meanwhile. Called with mu held.
 func (t *target) gone() error {
 	if t.closed {
-		return fault.New(fault.NotPrimary, "partition %d of view %q has moved; retry", t.p, t.view.name)
+		return fault.New(fault.NotPrimary, "partition %d of view %q has moved; retry", t.p, t.view.Name)
 	}
 	return nil
 }
@@ -338,7 +338,7 @@ func (t *target) asOf(tick ids.Tick, read *plan.IndexRead) (*store.AsOf, error) 
 		}
 		if t.data.RowsDirty() {
 			return nil, fault.New(fault.Unavailable, "view %q cannot be read in partition %d until its pending state is stored; retry",
-				t.view.name, t.p)
+				t.view.Name, t.p)
 		}
 	}
 	return t.data.AsOf(tick, read)

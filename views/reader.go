@@ -52,7 +52,7 @@ type goneInput struct {
 }
 
 func newReader(s *source, consumer int, targets []ids.PartitionID, rows bool, pos progress.Position, window int64) *reader {
-	r := &reader{source: s, consumer: consumer, targets: targets, want: make([]bool, s.view.partitions), pos: pos, window: window}
+	r := &reader{source: s, consumer: consumer, targets: targets, want: make([]bool, s.view.Partitions), pos: pos, window: window}
 	for _, t := range targets {
 		r.want[t] = rows
 	}

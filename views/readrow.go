@@ -39,10 +39,10 @@ func (rt *Runtime) findRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, 
 	if err != nil {
 		return nil, nil, err
 	}
-	if !t.view.hasKey(len(values)) || tick < t.view.created {
-		return nil, nil, fault.New(fault.Unsupported, "view %q cannot be read by %d key columns at tick %d", t.view.name, len(values), tick)
+	if !t.view.HasKey(len(values)) || tick < t.view.Created {
+		return nil, nil, fault.New(fault.Unsupported, "view %q cannot be read by %d key columns at tick %d", t.view.Name, len(values), tick)
 	}
-	key, err := t.plan.codec.Key(values)
+	key, err := t.plan.Codec.Key(values)
 	return t, key, err
 }
 

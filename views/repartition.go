@@ -12,16 +12,16 @@ import (
 //
 // The last columns of d are those of route.placed; see pick.
 func (s *source) repartition(st *shuffle.Step, d *record.Delta) error {
-	read := len(s.plan.columns)
+	read := len(s.plan.Columns)
 	by := make([]int, len(d.Cols)-read)
 	for i := range by {
 		by[i] = read + i
 	}
-	rows := make([][]int32, s.view.partitions)
+	rows := make([][]int32, s.view.Partitions)
 	var key []byte
 	for i := range d.N {
 		key = record.AppendPartitionKey(key[:0], d, by, i)
-		t := ring.Partition(key, s.view.partitions)
+		t := ring.Partition(key, s.view.Partitions)
 		rows[t] = append(rows[t], int32(i))
 	}
 	d = &record.Delta{N: d.N, Weights: d.Weights, Cols: d.Cols[:read]}

@@ -9,19 +9,19 @@ import (
 // history is for how long the target keeps its output deltas although no reader needs them. It is 0 for an earlier stage.
 func (t *target) history() ids.Tick {
 	switch {
-	case !t.plan.last:
+	case !t.plan.Last:
 		return 0
 	case t.view.pending.Load(): // for the readers that will switch to it
-		return max(ids.Tick(t.view.def.HistoryUs), t.rt.cfg.RetainTicks)
-	case t.view.def.HistoryUs > 0:
-		return ids.Tick(t.view.def.HistoryUs)
+		return max(ids.Tick(t.view.Def.HistoryUs), t.rt.cfg.RetainTicks)
+	case t.view.Def.HistoryUs > 0:
+		return ids.Tick(t.view.Def.HistoryUs)
 	}
 	return t.rt.cfg.RetainTicks
 }
 
 // withSinks lowers the tick up to which views have durably read the target's output to what sinks have taken of it.
 func (t *target) withSinks(low ids.Tick) ids.Tick {
-	if taken, ok := (*t.rt.taken.Load())[t.view.id]; ok && t.plan.last {
+	if taken, ok := (*t.rt.taken.Load())[t.view.ID]; ok && t.plan.Last {
 		return min(low, taken)
 	}
 	return low
@@ -33,23 +33,23 @@ const leastGrace = ids.Tick(10_000_000)
 // grace is for how long expired rows of an append-only view stay in the store, for reads at earlier ticks. Without the option
 // history, a short retention shortens it: the expired rows should not outnumber the others.
 func (t *target) grace() ids.Tick {
-	if t.view.def.HistoryUs > 0 {
+	if t.view.Def.HistoryUs > 0 {
 		return t.history()
 	}
-	return min(t.history(), max(ids.Tick(t.view.plan.Retention), leastGrace))
+	return min(t.history(), max(ids.Tick(t.view.Plan.Retention), leastGrace))
 }
 
 // deletable returns the highest tick whose rows may be deleted from an append-only view with a retention, or 0. done is the
 // target's tick, and low is that of needed.
 func (t *target) deletable(now time.Time, done, low ids.Tick) ids.Tick {
-	if !t.plan.last || t.view.plan.Retention == 0 || !t.plan.codec.Appended() || t.applied < t.view.created {
+	if !t.plan.Last || t.view.Plan.Retention == 0 || !t.plan.Codec.Appended() || t.applied < t.view.Created {
 		return 0
 	}
 	// After a start, sinks have not reported their positions yet.
 	if now.Sub(t.since) < time.Duration(min(t.rt.cfg.RetainTicks, leastGrace))*time.Microsecond {
 		return 0
 	}
-	age := ids.Tick(t.view.plan.Retention) + t.grace()
+	age := ids.Tick(t.view.Plan.Retention) + t.grace()
 	return min(done-min(done, age), t.withSinks(low))
 }
 
@@ -64,7 +64,7 @@ func (t *target) expireRows(now time.Time, low ids.Tick) error {
 // hasExpired reports whether a flush would delete rows or output deltas. Without it, a view whose input has stopped would
 // keep them indefinitely, including the retractions of all that has expired. Called with mu held.
 func (t *target) hasExpired(now time.Time) bool {
-	if t.applied < t.view.created || t.view.plan.Retention == 0 && !t.plan.causes.timed {
+	if t.applied < t.view.Created || t.view.Plan.Retention == 0 && !t.plan.Timed() {
 		return false
 	}
 	oldest, hasDeltas := t.data.OldestDeltas()

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/closedticks"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
@@ -233,7 +234,7 @@ func (rt *Runtime) save() error {
 		t.mu.Lock()
 		if t.view.failed.Load() == nil {
 			if err := t.endPieces(); err != nil {
-				rt.log.Warn("could not store a view's latest state; it will resume from an earlier checkpoint when the node starts", "view", t.view.name, "partition", t.p, "error", err)
+				rt.log.Warn("could not store a view's latest state; it will resume from an earlier checkpoint when the node starts", "view", t.view.Name, "partition", t.p, "error", err)
 			} else if err := t.flush(); err != nil && !errors.Is(err, fault.Of(fault.Exhausted)) && first == nil {
 				first = err
 			}
@@ -257,7 +258,7 @@ func (rt *Runtime) loop(ctx context.Context) {
 			}
 			inv, closed := rt.all.Load(), rt.closed.Highest()
 			for _, g := range inv.groups {
-				if !g.plan.derived && !g.rests(closed) {
+				if !g.plan.Derived && !g.rests(closed) {
 					g.refresh()
 				}
 			}
@@ -394,7 +395,7 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 // wakeSources wakes those of a log that have something to read now that it has closed a tick after before, with news if it has got records.
 func (rt *Runtime) wakeSources(sources []*source, before, closed ids.Tick, news bool) {
 	for _, s := range sources {
-		if before < s.view.created || news && !rt.deferred.add(s, before, closed) {
+		if before < s.view.Created || news && !rt.deferred.add(s, before, closed) {
 			rt.sched.Wake(s)
 		}
 	}
@@ -410,7 +411,7 @@ func (rt *Runtime) failView(v *view, err error) {
 		return
 	}
 	if v.fail(err) {
-		rt.log.Error("a view has failed on this node", "view", v.name, "error", err)
+		rt.log.Error("a view has failed on this node", "view", v.Name, "error", err)
 		rt.wakeReap()
 	}
 }
@@ -539,7 +540,7 @@ func (g *group) heldBack() bool {
 		return true
 	}
 	for i, f := range g.sources {
-		l := g.plan.inputs[f.input].source.log
+		l := g.plan.Inputs[f.Input].Source.Log
 		if l != nil && !g.rt.truncated(l) {
 			continue
 		}
@@ -582,7 +583,7 @@ func (rt *Runtime) Taken(stream ids.StreamID) (ids.Tick, bool) {
 	inv := rt.all.Load()
 	low, read := maxTick, false
 	for _, v := range inv.views {
-		if v.failed.Load() == nil && slices.ContainsFunc(v.streams, func(l *logPlan) bool { return l.id == stream }) {
+		if v.failed.Load() == nil && slices.ContainsFunc(v.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
 			read = true
 		}
 	}
@@ -590,7 +591,7 @@ func (rt *Runtime) Taken(stream ids.StreamID) (ids.Tick, bool) {
 		return 0, false
 	}
 	for _, t := range inv.targets {
-		if t.view.failed.Load() != nil || !slices.ContainsFunc(t.view.streams, func(l *logPlan) bool { return l.id == stream }) {
+		if t.view.failed.Load() != nil || !slices.ContainsFunc(t.view.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
 			continue
 		}
 		low = min(low, t.done())
@@ -630,11 +631,11 @@ func (rt *Runtime) LowWater(stream ids.StreamID, p ids.PartitionID) (low ids.Off
 	}
 	low = math.MaxUint64
 	for id, v := range inv.views {
-		for _, plan := range v.sources {
-			if plan.log == nil || plan.log.log() != stream {
+		for _, plan := range v.Sources {
+			if plan.Log == nil || plan.Log.StoredIn() != stream {
 				continue
 			}
-			s := inv.sources[sourceKey{id, plan.index, p}]
+			s := inv.sources[sourceKey{id, plan.Index, p}]
 			if s == nil {
 				return 0, inv.next
 			}

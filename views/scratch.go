@@ -45,8 +45,8 @@ func (rt *Runtime) restScratch(now time.Time) {
 	rt.memory.Buffers().Rest()
 	inv := rt.all.Load()
 	for _, v := range inv.views {
-		for _, plan := range v.sources {
-			plan.desks.rest(now)
+		for _, plan := range v.Sources {
+			v.desks[plan.Index].rest(now)
 		}
 	}
 	for _, s := range inv.sources {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -42,13 +43,13 @@ type laneKey struct {
 	stage uint8
 }
 
-func laneOf(t *target) laneKey { return t.plan.lane(t.p) }
+func laneOf(t *target) laneKey { return KeyOf(t.plan, t.p) }
 
-// lane names the lane of a stage in a partition.
-func (t *targetPlan) lane(p ids.PartitionID) laneKey {
-	k := laneKey{view: t.view.id, p: p}
-	if !t.last {
-		k.stage = uint8(t.index + 1)
+// KeyOf names the lane of a stage in a partition.
+func KeyOf(t *graph.Target, p ids.PartitionID) laneKey {
+	k := laneKey{view: t.View.ID, p: p}
+	if !t.Last {
+		k.stage = uint8(t.Index + 1)
 	}
 	return k
 }
@@ -201,7 +202,7 @@ func newShipper(rt *Runtime) *shipper {
 
 // commit commits what a target has flushed and keeps it for the replicas. Called with the target's mu held.
 func (s *shipper) commit(t *target, b *storage.Batch) error {
-	if t.applied < t.view.created && t.plan.derived {
+	if t.applied < t.view.Created && t.plan.Derived {
 		return s.rt.store.Commit(b, false)
 	}
 	k, head := laneOf(t), t.nextMark()
@@ -244,7 +245,7 @@ func (s *shipper) commit(t *target, b *storage.Batch) error {
 
 // nextMark is the mark of what is flushed now. Called with mu held.
 func (t *target) nextMark() mark {
-	m := mark{born: t.view.created, tick: t.applied, floor: t.data.FloorAfter()}
+	m := mark{born: t.view.Created, tick: t.applied, floor: t.data.FloorAfter()}
 	if t.applied < m.born {
 		m.tick, m.origin = t.mark.tick+1, t.origin
 	}
@@ -397,7 +398,7 @@ func (s *shipper) prepare(st *internalv1.ClusterState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dismiss(func(k laneKey, l *lane) bool {
-		return views[k.view] != l.target.view.created || st.Partitions[k.p].Primary != string(s.rt.cfg.NodeID)
+		return views[k.view] != l.target.view.Created || st.Partitions[k.p].Primary != string(s.rt.cfg.NodeID)
 	})
 }
 

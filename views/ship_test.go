@@ -30,9 +30,9 @@ func (c *testCluster) lanesOf(views ...ids.StreamID) []laneKey {
 		if v == nil {
 			c.t.Fatalf("view %d isn't there", id)
 		}
-		for _, target := range v.targets {
+		for _, target := range v.Targets {
 			for p := range c.state.Partitions {
-				out = append(out, target.lane(ids.PartitionID(p)))
+				out = append(out, KeyOf(target, ids.PartitionID(p)))
 			}
 		}
 	}

@@ -90,8 +90,8 @@ func (rt *Runtime) followed(p ids.PartitionID) bool { return len(rt.state.Partit
 // retains tells whether something is kept of what a view reads until the view's state is durable: a log that is truncated,
 // or the output of a stage.
 func (rt *Runtime) retains(v *view) bool {
-	for _, s := range v.sources {
-		if s.log == nil || rt.truncated(s.log) {
+	for _, s := range v.Sources {
+		if s.Log == nil || rt.truncated(s.Log) {
 			return true
 		}
 	}

@@ -24,7 +24,7 @@ func (x shippingServer) Fetch(req *internalv1.FetchRequest, stream internalv1.Sh
 		return fault.New(fault.Unavailable, "state replication: this node has not received the cluster state yet, or is stopping")
 	case req.ClusterId != inv.clusterID || req.To != string(rt.cfg.NodeID):
 		return fault.New(fault.Invalid, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", req.To, req.ClusterId, rt.cfg.NodeID, inv.clusterID)
-	case v == nil || uint64(v.created) < req.Born:
+	case v == nil || uint64(v.Created) < req.Born:
 		return fault.New(fault.Conflict, "state replication: view %d is not known on this node yet", k.view)
 	case rt.runsLane(inv, k):
 		return fault.New(fault.Conflict, "state replication: this node is the primary of partition %d of view %d", k.p, k.view)
@@ -107,10 +107,10 @@ func (rt *Runtime) fetch(ctx context.Context, l *lack, node ids.NodeID, look boo
 	if err != nil {
 		return nil, err
 	}
-	k := l.plan.lane(l.p)
+	k := KeyOf(l.plan, l.p)
 	stream, err := internalv1.NewShippingClient(conn).Fetch(ctx, &internalv1.FetchRequest{
 		ClusterId: rt.clusterID(), To: string(node), View: uint64(k.view), Partition: uint32(k.p), Stage: uint32(k.stage),
-		Born: uint64(l.plan.view.created), Look: look,
+		Born: uint64(l.plan.View.Created), Look: look,
 	})
 	return stream, fault.FromGRPC(err)
 }
@@ -123,7 +123,7 @@ func (l *lack) first(stream internalv1.Shipping_FetchClient) (mark, error) {
 	}
 	has := &internalv1.TargetProgress{}
 	if err := proto.Unmarshal(resp.Progress, has); err != nil {
-		return mark{}, fault.Wrap(fault.Corrupted, err, "another replica's progress of view %q", l.plan.view.name)
+		return mark{}, fault.Wrap(fault.Corrupted, err, "another replica's progress of view %q", l.plan.View.Name)
 	}
 	if m := markOf(resp.Mark); l.usable(m, has) {
 		return m, nil
@@ -186,7 +186,7 @@ func (rt *Runtime) nextChunk(stream internalv1.Shipping_FetchClient, alive func(
 
 // storeChunk commits a piece of another replica's state with the mark of what is here then.
 func (rt *Runtime) storeChunk(l *lack, m mark, changes []byte, restart bool) error {
-	k := l.plan.lane(l.p)
+	k := KeyOf(l.plan, l.p)
 	lo, hi := laneRange(k)
 	b := rt.store.NewBatch()
 	defer b.Close()
@@ -202,7 +202,7 @@ func (rt *Runtime) storeChunk(l *lack, m mark, changes []byte, restart bool) err
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
-		return fault.New(fault.Canceled, "partition %d of view %q has moved", l.p, l.plan.view.name)
+		return fault.New(fault.Canceled, "partition %d of view %q has moved", l.p, l.plan.View.Name)
 	}
 	return rt.store.Commit(b, false)
 }

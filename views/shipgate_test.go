@@ -200,7 +200,7 @@ func TestDroppedFreed(t *testing.T) {
 	for _, n := range c.nodes {
 		n.rt.mu.Lock()
 		for _, x := range n.rt.targets {
-			ran[weak.Make(x)] = fmt.Sprintf("partition %d of view %s", x.p, x.view.name)
+			ran[weak.Make(x)] = fmt.Sprintf("partition %d of view %s", x.p, x.view.Name)
 		}
 		n.rt.mu.Unlock()
 	}

@@ -41,7 +41,7 @@ func (rt *Runtime) ReplicaTick(object ids.StreamID, isView bool, parts []ids.Par
 	}
 	least := maxTick
 	for _, p := range parts {
-		if isView && !v.occupies(p) {
+		if isView && !v.Occupies(p) {
 			continue
 		}
 		var tick ids.Tick
@@ -93,13 +93,13 @@ func (rt *Runtime) localLog(inv *inventory, p ids.PartitionID) (ids.Tick, string
 
 // localView is the newest tick at which a view can be read here in a partition.
 func (rt *Runtime) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Tick, string) {
-	if len(v.targets) == 0 {
+	if len(v.Targets) == 0 {
 		return 0, "the view has failed"
 	}
-	if t := inv.find[targetKey{v.id, v.last().index, p}]; t != nil && t.group != nil {
+	if t := inv.find[targetKey{v.ID, v.Last().Index, p}]; t != nil && t.group != nil {
 		t.group.mu.Lock()
 		defer t.group.mu.Unlock()
-		if done := t.group.doneOf(t); done >= v.created {
+		if done := t.group.doneOf(t); done >= v.Created {
 			return done, ""
 		}
 		return 0, "the view is still backfilling"
@@ -113,7 +113,7 @@ func (rt *Runtime) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Ti
 	}
 	part.mu.Lock()
 	defer part.mu.Unlock()
-	if l := part.lanes[laneKey{view: v.id, p: p}]; l != nil && l.readable(v) {
+	if l := part.lanes[laneKey{view: v.ID, p: p}]; l != nil && l.readable(v) {
 		return max(l.mark.tick, l.covered), ""
 	}
 	return 0, "it does not have the view's state"
@@ -121,7 +121,7 @@ func (rt *Runtime) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Ti
 
 // readable tells whether the lane is whole, and of this view.
 func (l *inLane) readable(v *view) bool {
-	return l.mark.live() && !l.mark.copying && l.mark.born == v.created
+	return l.mark.live() && !l.mark.copying && l.mark.born == v.Created
 }
 
 // shippedAt returns a snapshot of the store in which a lane is the view's state at tick, or can be taken back to it, and
@@ -129,14 +129,14 @@ func (l *inLane) readable(v *view) bool {
 func (in *intake) shippedAt(v *view, p ids.PartitionID, tick ids.Tick) (*storage.Snapshot, ids.Tick, error) {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
-	none := fault.New(fault.NotPrimary, "partition %d of view %q is served by another node; retry", p, v.name)
+	none := fault.New(fault.NotPrimary, "partition %d of view %q is served by another node; retry", p, v.Name)
 	part := in.parts[p]
 	if part == nil {
 		return nil, 0, none
 	}
 	part.mu.Lock()
 	defer part.mu.Unlock()
-	l := part.lanes[laneKey{view: v.id, p: p}]
+	l := part.lanes[laneKey{view: v.ID, p: p}]
 	if l == nil || !l.readable(v) || tick > max(l.mark.tick, l.covered) {
 		return nil, 0, none
 	}
@@ -147,7 +147,7 @@ func (in *intake) shippedAt(v *view, p ids.PartitionID, tick ids.Tick) (*storage
 func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange,
 	fn func(*record.Delta) error, notHere error) error {
 	v := rt.all.Load().views[id]
-	if v == nil || len(v.targets) == 0 || tick < v.created {
+	if v == nil || len(v.Targets) == 0 || tick < v.Created {
 		return notHere
 	}
 	ranges, err := rows.in(v, p)
@@ -159,7 +159,7 @@ func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.Parti
 		return notHere
 	}
 	defer snap.Close()
-	t := &target{rt: rt, view: v, plan: v.last(), p: p} // nothing runs it: it says where its rows are
+	t := &target{rt: rt, view: v, plan: v.Last(), p: p} // nothing runs it: it says where its rows are
 	at, err := store.ShippedAsOf(t.storeOptions(), snap, floor, tick)
 	if err != nil {
 		return err
@@ -178,18 +178,18 @@ func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.Parti
 
 // in returns the disjoint ranges of keys that a read needs in a partition: one for each row that it names, or else its whole range.
 func (r keyRange) in(v *view, p ids.PartitionID) ([]store.Keys, error) {
-	if len(r.points) == 0 || !v.keyed() {
-		keys, err := v.codec.Keys(r.prefix, r.low, r.high)
+	if len(r.points) == 0 || !v.Keyed() {
+		keys, err := v.Codec.Keys(r.prefix, r.low, r.high)
 		keys.Backwards = r.backwards
 		return []store.Keys{keys}, err
 	}
 	var out []store.Keys
 	seen := map[string]bool{}
 	for _, k := range r.points {
-		if ids.PartitionID(k.Partition) != p || !v.hasKey(len(k.Key)) {
+		if ids.PartitionID(k.Partition) != p || !v.HasKey(len(k.Key)) {
 			continue
 		}
-		keys, err := v.codec.Keys(k.Key, nil, nil)
+		keys, err := v.Codec.Keys(k.Key, nil, nil)
 		if err != nil {
 			return nil, err
 		}

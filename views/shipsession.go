@@ -429,7 +429,7 @@ func (o *shipSession) copyChunk(out *outLane, head mark, snap *storage.Snapshot)
 // tooLarge fails the view of a lane that no replica can take: it would stand still, with the logs that it reads kept for its sake.
 func (o *shipSession) tooLarge(out *outLane, size int) {
 	v := out.lane.target.view
-	o.s.rt.failView(v, fault.New(fault.TooLarge, "partition %d of view %q has a row of about %d bytes, which exceeds the replication limit of %d bytes; change the view to produce smaller rows", out.key.p, v.name, size, o.s.cfg.BatchBytes))
+	o.s.rt.failView(v, fault.New(fault.TooLarge, "partition %d of view %q has a row of about %d bytes, which exceeds the replication limit of %d bytes; change the view to produce smaller rows", out.key.p, v.Name, size, o.s.cfg.BatchBytes))
 	o.forget(out)
 }
 
@@ -523,7 +523,7 @@ func (out *outLane) covered() (ids.Tick, bool) {
 
 // quiet tells whether all that the target has done is stored, and up to which tick it is done. Called with mu held.
 func (t *target) quiet() (ids.Tick, bool) {
-	if t.closed || t.group == nil || !t.dirtyFrom.IsZero() || t.partial != 0 || t.applied < t.view.created {
+	if t.closed || t.group == nil || !t.dirtyFrom.IsZero() || t.partial != 0 || t.applied < t.view.Created {
 		return 0, false
 	}
 	t.group.mu.Lock()

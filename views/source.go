@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
@@ -28,7 +29,7 @@ type source struct {
 	// immutable
 	rt    *Runtime
 	view  *view
-	plan  *sourcePlan
+	plan  *graph.Source
 	up    *target // whose output it reads; nil: it reads a log
 	p     ids.PartitionID
 	to    ids.PartitionID // the localTarget of p
@@ -97,15 +98,15 @@ type scan struct {
 	consumer int                   // of the first reader
 }
 
-func newSource(rt *Runtime, plan *sourcePlan, p ids.PartitionID, epoch ids.Epoch, up *target) *source {
-	s := &source{rt: rt, view: plan.view, plan: plan, p: p, to: plan.localTarget(p), epoch: epoch, up: up, account: rt.memory.NewAccount()}
+func newSource(rt *Runtime, v *view, plan *graph.Source, p ids.PartitionID, epoch ids.Epoch, up *target) *source {
+	s := &source{rt: rt, view: v, plan: plan, p: p, to: plan.LocalTarget(p), epoch: epoch, up: up, account: rt.memory.NewAccount()}
 	s.Join(&s.view.tasks, false)
-	for range plan.consumers {
-		s.durable = append(s.durable, make([]ids.Offset, plan.view.partitions))
+	for range plan.Consumers {
+		s.durable = append(s.durable, make([]ids.Offset, plan.View.Partitions))
 	}
 	s.keptUp.Store(time.Now().UnixNano())
 	s.lowMoved.Store(time.Now().UnixNano())
-	rt.decoded.add(p, plan.log)
+	rt.decoded.add(p, plan.Log)
 	return s
 }
 
@@ -123,7 +124,7 @@ func (s *source) stop(reason string) {
 		}
 	}
 	if !s.stopped {
-		s.rt.decoded.remove(s.p, s.plan.log)
+		s.rt.decoded.remove(s.p, s.plan.Log)
 	}
 	s.stopped, s.readers, s.scans = true, nil, nil
 	s.rt.memory.AddScratch(-s.scratch.Swap(0))
@@ -178,7 +179,7 @@ func (s *source) Run() bool {
 	sc := s.choose(closed, now)
 	c := &chunk{source: s, scan: sc, closed: closed}
 	if sc != nil {
-		s.want = wanted(s.want, sc.readers, s.view.partitions)
+		s.want = wanted(s.want, sc.readers, s.view.Partitions)
 		c.stops = s.stops(sc)
 	}
 	s.reading = sc
@@ -195,7 +196,7 @@ func (s *source) Run() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.measure(c)
-	s.plan.desks.giveBack(s.desk, err == nil && !s.stopped, now)
+	s.view.desks[s.plan.Index].giveBack(s.desk, err == nil && !s.stopped, now)
 	s.reading, s.desk = nil, nil
 	if s.stopped {
 		sc.out.close()
@@ -216,8 +217,8 @@ func (s *source) Run() bool {
 		sc.readTo = c.closed
 	}
 	s.keepScratch(now)
-	s.bulk.Store(sc.pos.Through < s.view.created || c.cut)
-	s.light.Store(c.live && !c.cut && c.bytes <= deferBytes*len(c.steps) && !s.plan.log.compacted())
+	s.bulk.Store(sc.pos.Through < s.view.Created || c.cut)
+	s.light.Store(c.live && !c.cut && c.bytes <= deferBytes*len(c.steps) && !s.plan.Log.Compacted())
 	s.merge(sc)
 	s.noteBehind()
 	return !s.finished(sc, closed) // choose says whether there is more
@@ -238,9 +239,9 @@ func (s *source) finished(sc *scan, closed ids.Tick) bool {
 // watch ends the work on a tick that takes too much memory, or that nobody waits for.
 func (s *source) watch(more int64) error {
 	if s.ended.Load() {
-		return fault.New(fault.Canceled, "partition %d of view %q is no longer read on this node", s.p, s.view.name)
+		return fault.New(fault.Canceled, "partition %d of view %q is no longer read on this node", s.p, s.view.Name)
 	}
-	return s.account.Grow(s.view.name, more)
+	return s.account.Grow(s.view.Name, more)
 }
 
 // endTick ends a tick of the fragment.
@@ -279,7 +280,7 @@ func (s *source) trouble(sc *scan, err error, ofLog bool) bool {
 		s.rt.failView(s.view, err)
 		return false
 	}
-	if f := (*fault.Error)(nil); s.plan.upView != 0 && sc.pos.Through < s.view.created && errors.As(err, &f) && f.GetReason() == ReasonTickNotRetained {
+	if f := (*fault.Error)(nil); s.plan.InputView != 0 && sc.pos.Through < s.view.Created && errors.As(err, &f) && f.GetReason() == ReasonTickNotRetained {
 		s.outrun = true // trying again can't help: the changes only get more
 	}
 	// The scan may have read ahead of the steps that it made: it begins again where its readers are.
@@ -293,7 +294,7 @@ func (s *source) trouble(sc *scan, err error, ofLog bool) bool {
 func (s *source) retry(err error) {
 	s.pause = s.rt.backoff().After(s.pause)
 	if s.pause == s.rt.cfg.RetryMax {
-		s.rt.log.Warn("a view could not read its stream's log; retrying", "view", s.view.name, "partition", s.p, "error", err)
+		s.rt.log.Warn("a view could not read its stream's log; retrying", "view", s.view.Name, "partition", s.p, "error", err)
 	}
 	s.until = time.Now().Add(s.pause)
 	s.wakeAt(s.until)
@@ -303,34 +304,34 @@ func (s *source) retry(err error) {
 // retention may have moved before the view was made. A reader that needs more is sent away: its targets would count from less than
 // they should. Called with mu held.
 func (s *source) checkReaders() error {
-	if s.up != nil || s.plan.log.id == 0 {
+	if s.up != nil || s.plan.Log.ID == 0 {
 		return nil
 	}
 	for _, r := range slices.Clone(s.readers) {
 		if r.checked || r.scan != nil {
 			continue
 		}
-		start, since, err := s.rt.logs.Start(s.p, s.plan.log.log())
+		start, since, err := s.rt.logs.Start(s.p, s.plan.Log.StoredIn())
 		if err != nil {
 			return err
 		}
-		fresh := r.pos.Offset == 0 && r.pos.Through < s.view.created
+		fresh := r.pos.Offset == 0 && r.pos.Through < s.view.Created
 		switch {
 		case start <= r.pos.Low():
-		case fresh && (since <= s.view.id || s.startDoes(r)):
+		case fresh && (since <= s.view.ID || s.startDoes(r)):
 			r.pos.Offset = start
-		case s.plan.log.compacted() && r.lastResort:
+		case s.plan.Log.Compacted() && r.lastResort:
 			// What was removed is told by later records: the view's rows would be right now, but not its changes since it was made.
 			s.rt.wantRestart(s.view)
-			return fault.New(fault.Unavailable, "view %q is restarting", s.view.name)
+			return fault.New(fault.Unavailable, "view %q is restarting", s.view.Name)
 		default:
 			need := fmt.Sprintf("from offset %d", r.pos.Low())
 			if fresh {
 				need = "as of the view's creation"
 			}
 			s.sendAway(r, refusal{
-				reason: fmt.Sprintf("the records of %q %s are needed, but the log now starts at offset %d", s.plan.log.stream.Name, need, start),
-				gone:   &goneInput{start, s.plan.log.compacted()},
+				reason: fmt.Sprintf("the records of %q %s are needed, but the log now starts at offset %d", s.plan.Log.Stream.Name, need, start),
+				gone:   &goneInput{start, s.plan.Log.Compacted()},
 			})
 			continue
 		}
@@ -345,7 +346,7 @@ func (s *source) startDoes(r *reader) bool {
 	if !slices.Contains(r.want, true) {
 		return true
 	}
-	return s.plan.log.compacted() && s.closed() <= s.view.created+s.rt.cfg.RetainTicks
+	return s.plan.Log.Compacted() && s.closed() <= s.view.Created+s.rt.cfg.RetainTicks
 }
 
 // sendAway refuses and drops a reader that can't be served. Called with mu held.
@@ -400,7 +401,7 @@ func (s *source) choose(closed ids.Tick, now time.Time) *scan {
 }
 
 // past tells whether a scan is in the history of a log.
-func (s *source) past(sc *scan) bool { return s.up == nil && sc.pos.Through < s.view.created }
+func (s *source) past(sc *scan) bool { return s.up == nil && sc.pos.Through < s.view.Created }
 
 // joinsSoon tells whether a scan of the history waits for one that stands below, to go on as one from where it is: after partitions
 // have moved each of them would else read the whole log for itself. It doesn't wait for readers that take nothing for long.
@@ -460,13 +461,13 @@ func (s *source) stops(sc *scan) map[ids.Offset]bool {
 // allHere tells whether there are readers for all target partitions: then nobody else has to be waited for.
 func (s *source) allHere() bool {
 	n, want := 0, 0
-	for _, in := range s.plan.consumers {
+	for _, in := range s.plan.Consumers {
 		switch {
-		case int(s.p) >= in.span:
-		case in.own:
+		case int(s.p) >= in.Span:
+		case in.Local:
 			want++
 		default:
-			want += s.view.partitions
+			want += s.view.Partitions
 		}
 	}
 	for _, r := range s.readers {
@@ -575,13 +576,13 @@ func (s *source) place(now time.Time) {
 		}
 		var found *scan
 		for _, sc := range s.scans {
-			if sc.pos.Offset == r.pos.Offset && s.alike(sc, r.pos) && (s.up == nil || r.pos.Through >= s.view.created || sc.consumer == r.consumer) {
+			if sc.pos.Offset == r.pos.Offset && s.alike(sc, r.pos) && (s.up == nil || r.pos.Through >= s.view.Created || sc.consumer == r.consumer) {
 				found = sc
 			}
 		}
 		if found == nil {
 			found = &scan{pos: r.pos, readTo: r.pos.Through, consumer: r.consumer}
-			if r.pos.Through < s.view.created {
+			if r.pos.Through < s.view.Created {
 				found.notTill = now.Add(s.rt.cfg.ShareWait)
 			}
 			s.scans = append(s.scans, found)
@@ -609,7 +610,7 @@ func (s *source) attach(r *reader) error {
 	s.mu.Lock()
 	if s.stopped || r.closed {
 		s.mu.Unlock()
-		return fault.New(fault.NotPrimary, "partition %d of view %q is no longer read on this node", s.p, s.view.name)
+		return fault.New(fault.NotPrimary, "partition %d of view %q is no longer read on this node", s.p, s.view.Name)
 	}
 	s.readers = append(s.readers, r)
 	for _, t := range r.targets {
@@ -667,10 +668,10 @@ func (s *source) forgetDurable(targets []ids.PartitionID) {
 // setLow computes low: the lowest offset, or tick of an output, that any target may still ask for.
 func (s *source) setLow() {
 	low := ids.Offset(math.MaxUint64)
-	for i, in := range s.plan.consumers {
+	for i, in := range s.plan.Consumers {
 		switch {
-		case int(s.p) >= in.span:
-		case in.own:
+		case int(s.p) >= in.Span:
+		case in.Local:
 			low = min(low, s.durable[i][s.to])
 		default:
 			low = min(low, slices.Min(s.durable[i]))
@@ -697,8 +698,8 @@ func (s *source) String() string {
 
 // unhashed returns the target of the source's rows if they are not distributed by a key.
 func (s *source) unhashed() ids.PartitionID {
-	if s.plan.exchange != nil {
-		return s.view.home
+	if s.plan.Exchange != nil {
+		return s.view.Keyless
 	}
 	return s.to
 }

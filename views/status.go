@@ -32,7 +32,7 @@ func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewSt
 	rt.mu.Lock()
 	views := make([]*view, 0, len(rt.views))
 	for _, v := range rt.views {
-		if only == 0 || v.id == only {
+		if only == 0 || v.ID == only {
 			views = append(views, v)
 		}
 	}
@@ -49,14 +49,14 @@ func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewSt
 		}
 	}
 	rt.mu.Unlock()
-	slices.SortFunc(views, func(a, b *view) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(views, func(a, b *view) int { return cmp.Compare(a.ID, b.ID) })
 	out := make([]*internalv1.ViewStats, len(views))
 	for i, v := range views {
-		out[i] = v.stats(targets[v.id], sources[v.id], v.id == detail)
-		v.addWidening(out[i], targets[v.id], v.id == detail)
-		addLacks(out[i], rt.lacksOf(v.id))
-		if v.id == detail {
-			v.addKept(out[i], targets[v.id])
+		out[i] = v.stats(targets[v.ID], sources[v.ID], v.ID == detail)
+		v.addWidening(out[i], targets[v.ID], v.ID == detail)
+		addLacks(out[i], rt.lacksOf(v.ID))
+		if v.ID == detail {
+			v.addKept(out[i], targets[v.ID])
 		}
 	}
 	return out
@@ -65,7 +65,7 @@ func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewSt
 // addLacks adds the partitions that lack state.
 func addLacks(st *internalv1.ViewStats, lacks []*lack) {
 	for _, l := range lacks {
-		if l.plan.last {
+		if l.plan.Last {
 			st.Partitions++
 		}
 		st.DurableTick = 0
@@ -79,16 +79,16 @@ func addLacks(st *internalv1.ViewStats, lacks []*lack) {
 const partsMost = 1 << 14
 
 func (v *view) stats(targets []*target, sources []*source, detailed bool) *internalv1.ViewStats {
-	st := &internalv1.ViewStats{View: uint64(v.id), State: StateLive, Progress: 1}
+	st := &internalv1.ViewStats{View: uint64(v.ID), State: StateLive, Progress: 1}
 	stages := map[int]*internalv1.StageStats{}
 	parts := map[[2]int]*internalv1.StagePartition{} // by stage and partition; empty unless detailed
-	for i := range v.plan.Stages {
-		g := &internalv1.StageStats{Stage: uint32(i), Tick: math.MaxUint64, Source: true, OpRows: make([]uint64, len(v.plan.Stages[i].Ops))}
-		if t := v.targetOf(i); t != nil {
+	for i := range v.Plan.Stages {
+		g := &internalv1.StageStats{Stage: uint32(i), Tick: math.MaxUint64, Source: true, OpRows: make([]uint64, len(v.Plan.Stages[i].Ops))}
+		if t := v.TargetOf(i); t != nil {
 			g.Source = false
-			for _, in := range t.inputs {
-				if in.leaf >= 0 {
-					g.Inputs = append(g.Inputs, &internalv1.InputStats{Op: uint32(in.leaf)})
+			for _, in := range t.Inputs {
+				if in.Leaf >= 0 {
+					g.Inputs = append(g.Inputs, &internalv1.InputStats{Op: uint32(in.Leaf)})
 				}
 			}
 		}
@@ -104,16 +104,16 @@ func (v *view) stats(targets []*target, sources []*source, detailed bool) *inter
 		return parts[at]
 	}
 	for _, t := range targets {
-		g, part := stages[t.plan.index], partOf(t.plan.index, t.p)
+		g, part := stages[t.plan.Index], partOf(t.plan.Index, t.p)
 		t.AddUsage(g, t.p, part)
-		if done := t.addTo(st, g, part); done < v.created {
+		if done := t.addTo(st, g, part); done < v.Created {
 			st.State = StateBackfilling
 		}
 	}
 	for _, s := range sources {
-		part := partOf(s.plan.owner, s.p)
-		s.AddUsage(stages[s.plan.owner], s.p, part)
-		if g := stages[s.plan.stage]; g != nil {
+		part := partOf(s.plan.Owner, s.p)
+		s.AddUsage(stages[s.plan.Owner], s.p, part)
+		if g := stages[s.plan.Stage]; g != nil {
 			s.addTo(g, part)
 		}
 	}
@@ -146,7 +146,7 @@ func (s *source) addTo(stage *internalv1.StageStats, part *internalv1.StageParti
 			stage.RowsOut += n
 		}
 	}
-	if s.plan.ops == nil {
+	if s.plan.Ops == nil {
 		stage.RowsOut += s.rowsIn
 		stage.OpRows[0] += s.rowsIn
 	}
@@ -163,8 +163,8 @@ func (s *source) addTo(stage *internalv1.StageStats, part *internalv1.StageParti
 	if part != nil {
 		part.Tick, part.RowsIn = uint64(low), s.rowsIn
 	}
-	if s.up == nil && s.plan.log.id != 0 {
-		_, end, err := s.rt.logs.End(s.p, s.plan.log.log())
+	if s.up == nil && s.plan.Log.ID != 0 {
+		_, end, err := s.rt.logs.End(s.p, s.plan.Log.StoredIn())
 		at := end
 		for _, r := range s.readers {
 			if r.pos.Through < done {
@@ -260,7 +260,7 @@ func (t *target) figuresNow() figures {
 // addTo adds one partition's figures to those of its view and stage and returns its tick.
 func (t *target) addTo(st *internalv1.ViewStats, stage *internalv1.StageStats, part *internalv1.StagePartition) ids.Tick {
 	f := t.figures(figuresPatience)
-	if t.plan.last {
+	if t.plan.Last {
 		st.Partitions++
 		st.Rows += f.Rows
 		addIndexes(st, f.Indexes)
@@ -277,7 +277,7 @@ func (t *target) addTo(st *internalv1.ViewStats, stage *internalv1.StageStats, p
 	n := 0
 	for i, rows := range f.rowsIn {
 		stage.RowsIn += uint64(rows)
-		if t.plan.inputs[i].leaf >= 0 {
+		if t.plan.Inputs[i].Leaf >= 0 {
 			stage.Inputs[n].Rows += uint64(rows)
 			n++
 		}
@@ -316,13 +316,13 @@ func (v *view) addKept(st *internalv1.ViewStats, targets []*target) {
 		g.OpBytes = make([]uint64, len(g.OpRows))
 	}
 	for _, t := range targets {
-		for op := range t.plan.ops {
+		for op := range t.plan.Ops {
 			n, err := t.keptBy(byte(op))
 			if err != nil {
-				t.rt.log.Info("could not read an operator's state", "view", v.name, "partition", t.p, "error", err)
+				t.rt.log.Info("could not read an operator's state", "view", v.Name, "partition", t.p, "error", err)
 				return
 			}
-			st.Stages[t.plan.index].OpBytes[op] += n
+			st.Stages[t.plan.Index].OpBytes[op] += n
 		}
 	}
 }
@@ -358,21 +358,21 @@ func (t *target) keptBy(op byte) (uint64, error) {
 func progressOf(sources []*source) float64 {
 	var done, total float64
 	for _, s := range sources {
-		if s.plan.upView != 0 {
+		if s.plan.InputView != 0 {
 			read, rows := s.baseProgress()
 			done, total = done+float64(read), total+float64(rows)
 		}
-		if s.up != nil || s.plan.log.id == 0 {
+		if s.up != nil || s.plan.Log.ID == 0 {
 			continue
 		}
-		start, end, err := s.rt.logs.End(s.p, s.plan.log.log())
+		start, end, err := s.rt.logs.End(s.p, s.plan.Log.StoredIn())
 		if err != nil || end <= start {
 			continue
 		}
 		at := end
 		s.mu.Lock()
 		for _, r := range s.readers {
-			if r.pos.Through < s.view.created {
+			if r.pos.Through < s.view.Created {
 				at = min(at, max(r.pos.Offset, start))
 			}
 		}
@@ -391,7 +391,7 @@ func (s *source) baseProgress() (read, rows int64) {
 	rows = max(1, s.baseRows.Load())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.readers) > 0 && !slices.ContainsFunc(s.readers, func(r *reader) bool { return r.pos.Through < s.view.created }) {
+	if len(s.readers) > 0 && !slices.ContainsFunc(s.readers, func(r *reader) bool { return r.pos.Through < s.view.Created }) {
 		return rows, rows
 	}
 	return min(s.baseRead.Load(), rows), rows
@@ -422,16 +422,16 @@ func (rt *Runtime) Metrics() Metrics {
 // TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.
 func (rt *Runtime) TakeKeyLoads() (out []*internalv1.KeyLoad) {
 	for _, v := range rt.all.Load().views {
-		for _, s := range v.sources {
-			load := s.desks.keys.Take()
+		for _, s := range v.Sources {
+			load := v.desks[s.Index].keys.Take()
 			if load == nil {
 				continue
 			}
 			var names []string
-			for _, c := range s.exchange.Key {
-				names = append(names, s.schema[c].Name)
+			for _, c := range s.Exchange.Key {
+				names = append(names, s.Schema[c].Name)
 			}
-			load.Object, load.Exchange, load.Columns = uint64(v.id), uint32(s.index), strings.Join(names, ", ")
+			load.Object, load.Exchange, load.Columns = uint64(v.ID), uint32(s.Index), strings.Join(names, ", ")
 			out = append(out, load)
 		}
 	}

@@ -1,10 +1,14 @@
 package views
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/millrace/millrace/views/graph"
+)
 
 // TestProgressOverView: a view over another one tells how many of that one's rows it has read, and is at nothing while these aren't there.
 func TestProgressOverView(t *testing.T) {
-	s := &source{plan: &sourcePlan{upView: 100}, up: &target{}, view: &view{created: 10}, readers: []*reader{{}}}
+	s := &source{plan: &graph.Source{InputView: 100}, up: &target{}, view: &view{View: &graph.View{Created: 10}}, readers: []*reader{{}}}
 	want := func(share float64) {
 		t.Helper()
 		if got := progressOf([]*source{s}); got != share {

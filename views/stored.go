@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/store"
 )
@@ -33,19 +34,19 @@ func (t *target) storedVersion() uint32 {
 	if t.data.SharesTexts() {
 		return store.SharedTextsVersion
 	}
-	return t.plan.storedVersion()
+	return stageVersion(t.plan)
 }
 
-// storedVersion is the version of the target's state and rows.
-func (p *targetPlan) storedVersion() uint32 {
+// stageVersion is the version of the target's state and rows.
+func stageVersion(p *graph.Target) uint32 {
 	switch {
-	case p.codec.Grouped():
+	case p.Codec.Grouped():
 		return store.SharedTextsVersion
-	case p.codec.Ranked():
+	case p.Codec.Ranked():
 		return orderedVersion
 	}
-	for i := range p.ops {
-		if k := p.ops[i].Kind; k == plan.OpWindow || k == plan.OpSession {
+	for i := range p.Ops {
+		if k := p.Ops[i].Kind; k == plan.OpWindow || k == plan.OpSession {
 			return orderedVersion
 		}
 	}
@@ -57,7 +58,7 @@ func (t *target) describe() *internalv1.TargetProgress {
 	rows := t.countedRows()
 	m := &internalv1.TargetProgress{
 		Version: t.storedVersion(), Done: uint64(t.applied),
-		Created: uint64(t.view.created), Base: t.base, RowsIn: rows.rowsIn, RowsOut: t.rowsOut,
+		Created: uint64(t.view.Created), Base: t.base, RowsIn: rows.rowsIn, RowsOut: t.rowsOut,
 		Late: rows.counts.Late, Errors: rows.counts.Errors, LastError: rows.counts.LastError,
 	}
 	t.data.Describe(m)
@@ -65,22 +66,21 @@ func (t *target) describe() *internalv1.TargetProgress {
 }
 
 // loadTarget makes a target from what the state store has of it; from nothing, if it has nothing.
-func loadTarget(rt *Runtime, plan *targetPlan, p ids.PartitionID) (*target, error) {
-	v := plan.view
-	sources := len(plan.inflows(p))
+func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*target, error) {
+	sources := len(plan.Inflows(p))
 	t := &target{rt: rt, view: v, plan: plan, p: p, origin: rand.Uint64(), since: time.Now()}
 	t.Join(&v.tasks, true)
 	t.outs.Store(&[]*source{})
 	t.begin(sources)
-	m, err := storedProgress(rt.store, plan.lane(p))
+	m, err := storedProgress(rt.store, KeyOf(plan, p))
 	switch {
 	case err != nil:
-		err = fault.Wrap(fault.KindOf(err), err, "the stored progress of view %q in partition %d", v.name, p)
+		err = fault.Wrap(fault.KindOf(err), err, "the stored progress of view %q in partition %d", v.Name, p)
 	case m == nil:
 		err = t.wipe(sources)
 	default:
-		anew := m.Created != 0 && ids.Tick(m.Created) != v.created // it has begun anew while this node was down
-		if anew || plan.derived && ids.Tick(m.Done) < v.created {
+		anew := m.Created != 0 && ids.Tick(m.Created) != v.Created // it has begun anew while this node was down
+		if anew || plan.Derived && ids.Tick(m.Done) < v.Created {
 			err = t.wipe(sources) // which pieces of its history it has can't be told
 		} else {
 			err = t.restore(m, sources)
@@ -93,11 +93,11 @@ func loadTarget(rt *Runtime, plan *targetPlan, p ids.PartitionID) (*target, erro
 		return nil, err
 	}
 	t.loaded = t.cut
-	if t.mark, err = readMark(rt.store, plan.lane(p)); err != nil {
+	if t.mark, err = readMark(rt.store, KeyOf(plan, p)); err != nil {
 		return nil, err
 	}
 	t.noteSaved()
-	t.bulk.Store(t.applied < v.created)
+	t.bulk.Store(t.applied < v.Created)
 	return t, nil
 }
 
@@ -107,16 +107,16 @@ func (t *target) begin(sources int) {
 	t.account = t.rt.memory.NewAccount()
 	t.setLimit()
 	t.cut = progress.Cut{Positions: make([]progress.Position, sources)}
-	t.base, t.rowsIn = !t.plan.last, make([]int64, len(t.plan.inputs))
+	t.base, t.rowsIn = !t.plan.Last, make([]int64, len(t.plan.Inputs))
 }
 
 // standing is where the target stands once it is loaded. What its state holds back is known only when the operators have been asked.
 func (t *target) standing() progress.Standing {
 	s := progress.Standing{Done: t.applied, NextDue: progress.DueUnknown, NextTick: maxTick}
-	if len(t.plan.marks) == 0 {
+	if !t.plan.UsesMarks() {
 		s.NextDue = progress.DueNever
 	}
-	if slices.ContainsFunc(t.plan.ops, func(op plan.Op) bool { return op.Timed() }) || t.plan.marksRiseByTime() {
+	if slices.ContainsFunc(t.plan.Ops, func(op plan.Op) bool { return op.Timed() }) || t.plan.MarksRiseByTime() {
 		s.NextTick = 0
 	}
 	return s
@@ -148,16 +148,16 @@ func (t *target) wipe(sources int) error {
 
 func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 	if m.Version > newestVersion {
-		return version.Newer("the state of view "+strconv.Quote(t.view.name), int(m.Version), newestVersion)
+		return version.Newer("the state of view "+strconv.Quote(t.view.Name), int(m.Version), newestVersion)
 	}
-	if m.Version < min(t.plan.storedVersion(), orderedVersion) {
+	if m.Version < min(stageVersion(t.plan), orderedVersion) {
 		return fault.New(fault.Unsupported, "view %q, partition %d: its state has format %d, which predates the first release; rebuild the view with CREATE OR REPLACE",
-			t.view.name, t.p, m.Version)
+			t.view.Name, t.p, m.Version)
 	}
-	positions, ok := t.plan.adopt(t.p, m)
+	positions, ok := t.plan.RestorePositions(t.p, m)
 	if !ok {
 		return fault.New(fault.Corrupted, "view %q, partition %d: stored positions of %d sources instead of %d",
-			t.view.name, t.p, len(m.Positions), sources)
+			t.view.Name, t.p, len(m.Positions), sources)
 	}
 	t.applied = ids.Tick(m.Done)
 	t.cut.Tick = ids.Tick(m.CutTick)
@@ -171,7 +171,7 @@ func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 	copy(t.rowsIn, m.RowsIn)
 	t.base, t.rowsOut = m.Base, m.RowsOut
 	t.counts.Late, t.counts.Errors, t.counts.LastError = m.Late, m.Errors, m.LastError
-	last, err := t.data.Restore(m, t.view.created)
+	last, err := t.data.Restore(m, t.view.Created)
 	t.lastOut.Store(uint64(last))
 	return err
 }
@@ -180,7 +180,7 @@ func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 func (t *target) storeOptions() store.Options {
 	cfg := &t.rt.cfg
 	return store.Options{
-		Store: t.rt.store, Node: string(cfg.NodeID), Partition: t.p, Codec: t.plan.codec, Last: t.plan.last, Prefix: t.prefix, Watch: t.watch,
+		Store: t.rt.store, Node: string(cfg.NodeID), Partition: t.p, Codec: t.plan.Codec, Last: t.plan.Last, Prefix: t.prefix, Watch: t.watch,
 		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !t.rt.upgraded.Load(),
 	}
 }

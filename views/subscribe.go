@@ -40,11 +40,11 @@ func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts 
 		gap = 1
 		defer rt.watch(v)()
 	}
-	if after < v.created {
-		if _, err := awaitAll(ctx, targets, v.created); err != nil {
+	if after < v.Created {
+		if _, err := awaitAll(ctx, targets, v.Created); err != nil {
 			return err
 		}
-		return fault.New(fault.NotFound, "tick %d is earlier than the creation of view %q at tick %d", after, v.name, v.created).
+		return fault.New(fault.NotFound, "tick %d is earlier than the creation of view %q at tick %d", after, v.Name, v.Created).
 			WithReason(ReasonTickNotRetained)
 	}
 	for {
@@ -58,7 +58,7 @@ func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts 
 			return err
 		}
 		for _, td := range deltas {
-			d, err := td.Decoded(v.codec.Schema())
+			d, err := td.Decoded(v.Codec.Schema())
 			if err != nil {
 				return err
 			}
@@ -74,7 +74,7 @@ func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts 
 			return err
 		}
 		if err := ctx.Err(); err != nil {
-			return fault.Wrap(kindOfContext(ctx), err, "a subscription to view %q ended", v.name)
+			return fault.Wrap(kindOfContext(ctx), err, "a subscription to view %q ended", v.Name)
 		}
 	}
 }

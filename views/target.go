@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
@@ -26,7 +27,7 @@ type target struct {
 	// immutable once its group is made
 	rt     *Runtime
 	view   *view
-	plan   *targetPlan
+	plan   *graph.Target
 	p      ids.PartitionID
 	group  *group
 	loaded progress.Cut // stored positions that it began with
@@ -119,7 +120,7 @@ func (t *target) Run() bool {
 	}
 	tick, more := g.finished(t, now)
 	if tick != 0 && t.rt.readable != nil {
-		t.rt.readable(t.view.id, max(0, time.Since(time.UnixMicro(int64(tick)))))
+		t.rt.readable(t.view.ID, max(0, time.Since(time.UnixMicro(int64(tick)))))
 	}
 	t.tellReaders()
 	return more
@@ -233,10 +234,10 @@ func (t *target) prepare() error {
 		return nil
 	}
 	// Operators produce constant rows, and the row of an aggregate without input, in partition 0. They therefore count from the keyless partition.
-	width := ids.PartitionID(t.view.partitions)
-	number := (t.p + width - t.view.home) % width
+	width := ids.PartitionID(t.view.Partitions)
+	number := (t.p + width - t.view.Keyless) % width
 	var err error
-	t.frag, err = dataflow.New(t.plan.ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.appends, Room: t.rt.memory.Buffers(), Watch: t.watchOps,
+	t.frag, err = dataflow.New(t.plan.Ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.AppendOnly, Room: t.rt.memory.Buffers(), Watch: t.watchOps,
 		Withhold: t.rt.upgraded.Load()})
 	return err
 }
@@ -252,10 +253,10 @@ func (t *target) watchOps(more int64) error {
 // watch ends the work on a tick that takes too much memory, or that nobody waits for.
 func (t *target) watch(more int64) error {
 	if t.hurry.Load() {
-		return fault.New(fault.Canceled, "partition %d of view %q has stopped on this node", t.p, t.view.name)
+		return fault.New(fault.Canceled, "partition %d of view %q has stopped on this node", t.p, t.view.Name)
 	}
 	t.account.AwaitTurn(&t.hurry)
-	return t.account.Grow(t.view.name, more)
+	return t.account.Grow(t.view.Name, more)
 }
 
 // push gives the operators the items' rows and their senders their credit back.
@@ -268,15 +269,15 @@ func (t *target) push(items []item) error {
 	defer t.rt.ranges.Put(view)
 	for i := range items {
 		it := &items[i]
-		from := t.group.sources[it.Source].input
-		in := t.plan.inputs[from]
-		d, err := it.Data.part.Decoded(in.source.schema, view)
+		from := t.group.sources[it.Source].Input
+		in := t.plan.Inputs[from]
+		d, err := it.Data.part.Decoded(in.Source.Schema, view)
 		if err == nil && d != nil {
 			t.rowsIn[from] += int64(d.N)
 			t.pushed += workBytes(d, d.N)
-			err = t.frag.Push(in.leaf, d)
+			err = t.frag.Push(in.Leaf, d)
 			// An upsert doesn't tell what it gathers: a table must not fail for a large transaction. Its history must end in pieces all the same.
-			if err == nil && t.plan.upserts && t.applied < t.view.created {
+			if err == nil && t.plan.Upserts && t.applied < t.view.Created {
 				err = t.watch(d.Bytes())
 			}
 		}
@@ -328,7 +329,7 @@ func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (ope
 	if t.rt.traces(tick) {
 		start, before := time.Now(), t.rowsOut
 		defer func() {
-			t.rt.tracer.Worked(Work{Tick: tick, View: t.view.name, Partition: t.p, Stage: t.plan.index, Last: t.plan.last, Rows: int(t.rowsOut - before), Start: start})
+			t.rt.tracer.Worked(Work{Tick: tick, View: t.view.Name, Partition: t.p, Stage: t.plan.Index, Last: t.plan.Last, Rows: int(t.rowsOut - before), Start: start})
 		}()
 	}
 	t.account.InputComplete()
@@ -368,7 +369,7 @@ func (t *target) keepOutput(tick ids.Tick, out *record.Delta) error {
 		return err
 	}
 	t.rowsOut += int64(out.N)
-	if t.plan.last {
+	if t.plan.Last {
 		t.group.unread.CompareAndSwap(0, uint64(tick))
 	}
 	t.lastOut.Store(uint64(tick))
@@ -416,7 +417,7 @@ func (t *target) processHistory(w *work) (err error) {
 	if t.closed {
 		return nil
 	}
-	created := t.view.created
+	created := t.view.Created
 	if len(w.Items) > 0 {
 		if err := t.push(w.Items); err != nil {
 			return err
@@ -466,7 +467,7 @@ func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
 		return err
 	}
 	if t.data.Silent() {
-		more, ok, err := t.frag.EndQuietly(t.view.created, marks)
+		more, ok, err := t.frag.EndQuietly(t.view.Created, marks)
 		if err != nil {
 			return err
 		}
@@ -480,7 +481,7 @@ func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
 			return nil
 		}
 	}
-	out, err := t.frag.EndTick(t.view.created, marks)
+	out, err := t.frag.EndTick(t.view.Created, marks)
 	if err != nil {
 		return err
 	}
@@ -489,14 +490,14 @@ func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
 	t.count(t.frag.TakeCounts())
 	t.touched()
 	t.rowsOut += int64(out.N)
-	err = t.data.ApplyHistory(t.view.created, out)
+	err = t.data.ApplyHistory(t.view.Created, out)
 	t.frag.Release()
 	return err
 }
 
 // endPieces ends the pieces of the history that the operators hold. Called with mu held.
 func (t *target) endPieces() error {
-	if t.partial == 0 || t.applied >= t.view.created || t.closed {
+	if t.partial == 0 || t.applied >= t.view.Created || t.closed {
 		return nil
 	}
 	err := t.endHistory(operator.PhasePiece, operator.NoMarks)
@@ -535,7 +536,7 @@ func (t *target) house(now time.Time, refresh bool) error {
 		t.group.mu.Unlock()
 	}
 	due = due || t.dirtyFrom.IsZero() && t.positions.outdated && t.positionsExpired(now)
-	due = due || t.view.switching.Load() && t.dirtyFrom.IsZero() && t.applied >= t.view.created // the wider input lacks older changes
+	due = due || t.view.switching.Load() && t.dirtyFrom.IsZero() && t.applied >= t.view.Created // the wider input lacks older changes
 	if !due && !blocked && !(t.dirtyFrom.IsZero() && t.hasExpired(now)) {
 		return nil
 	}

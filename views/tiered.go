@@ -36,10 +36,10 @@ func (f *prefetched) waits(now time.Time) bool { return now.Before(f.retryAt) &&
 func (c *chunk) prefetch() bool {
 	s, sc := c.source, c.scan
 	logs, tiered := s.rt.logs.(TieredLogs)
-	if !tiered || s.up != nil || s.plan.log.id == 0 || sc.pos.Low() >= logs.LocalStart(s.p, s.plan.log.log()) {
+	if !tiered || s.up != nil || s.plan.Log.ID == 0 || sc.pos.Low() >= logs.LocalStart(s.p, s.plan.Log.StoredIn()) {
 		return true
 	}
-	if s.view.startNow && !s.plan.log.events && sc.pos.Through < s.view.created {
+	if s.view.StartNow && !s.plan.Log.NeedsPastTimes && sc.pos.Through < s.view.Created {
 		return true // the history is skipped
 	}
 	f, bytes, full := &sc.fetched, 0, false
@@ -52,7 +52,7 @@ func (c *chunk) prefetch() bool {
 		f.woken.Store(true)
 		s.rt.sched.Wake(s)
 	}
-	complete := logs.Prefetch(s.p, s.plan.log.log(), max(f.next, sc.pos.Low()), wake, func(base, end ids.Offset, size int) bool {
+	complete := logs.Prefetch(s.p, s.plan.Log.StoredIn(), max(f.next, sc.pos.Low()), wake, func(base, end ids.Offset, size int) bool {
 		f.last, f.next = base, end
 		bytes += size
 		full = bytes >= s.rt.cfg.ChunkBytes && base > sc.pos.Offset
@@ -72,7 +72,7 @@ func (c *chunk) prefetch() bool {
 // localStart returns the offset from which reading the source's log does not wait for the archive.
 func (s *source) localStart() ids.Offset {
 	if logs, ok := s.rt.logs.(TieredLogs); ok {
-		return logs.LocalStart(s.p, s.plan.log.log())
+		return logs.LocalStart(s.p, s.plan.Log.StoredIn())
 	}
 	return 0
 }
@@ -87,13 +87,13 @@ func (rt *Runtime) archiveReplay(st *internalv1.ClusterState, t *target) *lack {
 	if !tiered || st.Archive == nil || len(st.Partitions[t.p].Replicas) < 2 {
 		return nil
 	}
-	for src, in := range t.plan.inflows(t.p) {
-		log, at := t.plan.inputs[in.input].source.log, t.loaded.Positions[src].Low()
-		if log == nil || log.id == 0 || log.compacted() || at >= logs.LocalStart(in.p, log.log()) {
+	for src, in := range t.plan.Inflows(t.p) {
+		log, at := t.plan.Inputs[in.Input].Source.Log, t.loaded.Positions[src].Low()
+		if log == nil || log.ID == 0 || log.Compacted() || at >= logs.LocalStart(in.Partition, log.StoredIn()) {
 			continue
 		}
 		// Any state that is further in this log is newer.
-		lost := lostInput{src: src, reason: fmt.Sprintf("the records of %q are in the archive", log.stream.Name), goneInput: goneInput{start: at + 1}}
+		lost := lostInput{src: src, reason: fmt.Sprintf("the records of %q are in the archive", log.Stream.Name), goneInput: goneInput{start: at + 1}}
 		return &lack{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(replicaPatience)}
 	}
 	return nil
@@ -115,11 +115,11 @@ func (rt *Runtime) LiveLowWater(stream ids.StreamID, p ids.PartitionID) ids.Offs
 	}
 	low, now := ids.Offset(math.MaxUint64), time.Now().UnixNano()
 	for id, v := range inv.views {
-		for _, plan := range v.sources {
-			if plan.log == nil || plan.log.log() != stream {
+		for _, plan := range v.Sources {
+			if plan.Log == nil || plan.Log.StoredIn() != stream {
 				continue
 			}
-			switch s := inv.sources[sourceKey{id, plan.index, p}]; {
+			switch s := inv.sources[sourceKey{id, plan.Index, p}]; {
 			case v.failed.Load() != nil:
 			case s == nil:
 				return 0 // this node has just become the primary

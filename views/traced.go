@@ -41,6 +41,6 @@ func (s *source) traceSteps(steps []*shuffle.Step, start time.Time) {
 		for _, p := range st.Parts {
 			rows += p.Len()
 		}
-		s.rt.tracer.Worked(Work{Tick: st.Tick, View: s.view.name, Partition: s.p, Stage: s.plan.stage, Read: true, Rows: rows, Start: start})
+		s.rt.tracer.Worked(Work{Tick: st.Tick, View: s.view.Name, Partition: s.p, Stage: s.plan.Stage, Read: true, Rows: rows, Start: start})
 	}
 }

@@ -14,7 +14,7 @@ import (
 func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 	s := c.source
 	var own error
-	err = s.rt.logs.ReadTicks(s.p, s.plan.log.log(), marker.First, marker.Tick, func(b *LogBatch) (bool, error) {
+	err = s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), marker.First, marker.Tick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
@@ -24,7 +24,7 @@ func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 		b.Tick = marker.Tick
 		first := c.scan.in.N
 		n, err := c.records(b)
-		if err == nil && s.plan.log.table {
+		if err == nil && s.plan.Log.Table {
 			// The records replace all rows before the marker. Otherwise the result would depend on which records share a tick.
 			offsets := c.scan.in.Cols[len(c.scan.in.Cols)-1].Ints
 			for i := first; i < c.scan.in.N; i++ {
@@ -68,7 +68,7 @@ func (c *chunk) findOpen() error {
 		return nil
 	}
 	at := sc.pos
-	err := s.rt.logs.ReadTicks(s.p, s.plan.log.log(), at.Low(), maxTick, func(b *LogBatch) (bool, error) {
+	err := s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), at.Low(), maxTick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= at.Offset {
 			return false, nil
 		}
@@ -83,11 +83,11 @@ func (c *chunk) findOpen() error {
 func (c *chunk) skipOpen() error {
 	s, sc := c.source, c.scan
 	// Those that are still open, first: one that ends meanwhile is found behind.
-	first, err := s.rt.logs.Stable(s.p, s.plan.log.log())
+	first, err := s.rt.logs.Stable(s.p, s.plan.Log.StoredIn())
 	if err != nil {
 		return err
 	}
-	err = s.rt.logs.ReadTicks(s.p, s.plan.log.log(), sc.pos.Offset, maxTick, func(b *LogBatch) (bool, error) {
+	err = s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, maxTick, func(b *LogBatch) (bool, error) {
 		if b.Committed {
 			first = min(first, b.First)
 		}

@@ -27,7 +27,7 @@ func (rt *Runtime) watch(v *view) (done func()) {
 	if inlets := *rt.pulling.Load(); len(inlets) > 0 && !within(&v.watchers.told, watchedFor/2) {
 		v.watchers.told.Store(new(time.Now()))
 		for _, l := range inlets {
-			l.watched(v.id)
+			l.watched(v.ID)
 		}
 	}
 	return rt.watchHere(v)

@@ -67,7 +67,7 @@ func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.
 	if err != nil {
 		return 0, 0, err
 	}
-	if _, err := awaitAll(ctx, targets, max(tick, v.created)); err != nil {
+	if _, err := awaitAll(ctx, targets, max(tick, v.Created)); err != nil {
 		return 0, 0, err
 	}
 	// All scans are opened first, because the changes to undo would grow while the earlier partitions are read.
@@ -84,7 +84,7 @@ func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.
 		}
 		scans = append(scans, s)
 	}
-	columns := make([]int, len(v.plan.Output))
+	columns := make([]int, len(v.Plan.Output))
 	for i := range columns {
 		columns[i] = i
 	}
@@ -107,7 +107,7 @@ func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.
 // have been removed from the log since.
 func (rt *Runtime) HighestEventTime(stream ids.StreamID, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool) {
 	for k, s := range rt.all.Load().sources {
-		if k.p != p || s.plan.log == nil || s.plan.log.id != stream {
+		if k.p != p || s.plan.Log == nil || s.plan.Log.ID != stream {
 			continue
 		}
 		s.mu.Lock()

@@ -16,7 +16,6 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/ring"
 )
 
 // placedAt declares where a view's rows are, which lets the views above it read them without an exchange.
@@ -186,8 +185,12 @@ func (r *widthRun) add(v testView, width int) *runView {
 		Id: uint64(r.nextView), Name: fmt.Sprint(v.name, r.nextView), Plan: raw, CreatedTick: uint64(r.c.tick),
 		Partitions: uint32(width), KeylessPartition: uint32(r.rng.IntN(width)),
 	}
-	for _, id := range scannedViews(v.plan) {
-		def.DependsOn = append(def.DependsOn, uint64(id))
+	for _, stage := range v.plan.Stages {
+		for _, op := range stage.Ops {
+			if op.Scan != nil && op.Scan.Kind == plan.ScanView {
+				def.DependsOn = append(def.DependsOn, op.Scan.Object)
+			}
+		}
 	}
 	r.c.change(func(st *internalv1.ClusterState) { st.Views = append(st.Views, def) })
 	m := *r.c.model
@@ -355,34 +358,5 @@ func TestWidthMistakes(t *testing.T) {
 				return differs(r, v)
 			})
 		})
-	}
-}
-
-// TestInflows checks that every partition of a local input feeds exactly one target, and every target has a source.
-func TestInflows(t *testing.T) {
-	for width := 1; width <= 8; width++ {
-		for fold := 0; fold <= 8; fold++ {
-			for _, span := range []int{max(fold, 1), 3 * max(fold, 1)} {
-				s := &sourcePlan{view: &view{partitions: width}, route: route{fold: fold}, log: &logPlan{layout: ring.Topic{Cluster: span}}}
-				if !s.local() {
-					continue
-				}
-				in := &inputPlan{source: s, own: true}
-				in.setSpan()
-				readers := make([]int, in.span)
-				for p := range ids.PartitionID(width) {
-					flows := in.appendInflows(nil, 0, p)
-					if len(flows) == 0 || len(flows) != in.inflowCount(p) {
-						t.Fatalf("width %d, fold %d, span %d: target %d has %d inflows, and counts %d", width, fold, span, p, len(flows), in.inflowCount(p))
-					}
-					for _, f := range flows {
-						readers[f.p]++
-					}
-				}
-				if slices.Min(readers) != 1 || slices.Max(readers) != 1 {
-					t.Fatalf("width %d, fold %d, span %d: the partitions have %v readers", width, fold, span, readers)
-				}
-			}
-		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // Snapshot is one published state, indexed for statements and appends. It never changes.
@@ -205,7 +205,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 		copied := *o
 		o = &copied
 	} else {
-		p, err := views.PlanOf(v, c.Streams)
+		p, err := graph.PlanOf(v, c.Streams)
 		if err != nil {
 			return nil, err
 		}

@@ -27,7 +27,7 @@ import (
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // patience is how long a view may take to come to a tick, and a read to answer. It is shorter only while a case in which
@@ -144,7 +144,7 @@ func (m *memory) create(o *Object) error {
 	if o.Table {
 		m.next++
 		view := &internalv1.ViewDef{Id: m.next, Name: o.Name, Table: def.Id, Columns: def.Columns, CreatedTick: uint64(firstTick)}
-		p, err := views.PlanOf(view, map[ids.StreamID]*internalv1.StreamDef{ids.StreamID(def.Id): stream})
+		p, err := graph.PlanOf(view, map[ids.StreamID]*internalv1.StreamDef{ids.StreamID(def.Id): stream})
 		if err != nil {
 			return err
 		}

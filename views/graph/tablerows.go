@@ -1,4 +1,4 @@
-package views
+package graph
 
 import (
 	"github.com/millrace/millrace/internal/fault"

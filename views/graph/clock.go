@@ -1,4 +1,4 @@
-package views
+package graph
 
 import (
 	"cmp"
@@ -13,17 +13,17 @@ import (
 // other partitions at all. Restarting it would only hide a window from a read that follows the record that closes it.
 const minRestartedIdle = 100_000
 
-// marksRiseByTime reports whether the stage's marks can rise although no partition gets a record or becomes idle.
-func (t *targetPlan) marksRiseByTime() bool {
-	return slices.ContainsFunc(t.marks, func(m markPlan) bool { return m.stream.stream.MaxBehindUs > 0 })
+// MarksRiseByTime reports whether the stage's marks can rise although no partition gets a record or becomes idle.
+func (t *Target) MarksRiseByTime() bool {
+	return slices.ContainsFunc(t.marks, func(m markPlan) bool { return m.stream.Stream.MaxBehindUs > 0 })
 }
 
-// clock says how the marks of the stage follow from the event times that its inputs bring; nil: it needs none.
-func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
+// Clock returns how the stage's marks follow from the event times of its inflows, or nil if it uses no marks.
+func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 	if len(t.marks) == 0 {
 		return nil
 	}
-	c := &progress.ClockPlan{Places: make([]progress.ClockPlace, len(in)), Idleness: t.view.plan.Revision >= plan.RevisionIdleness}
+	c := &progress.ClockPlan{Places: make([]progress.ClockPlace, len(in)), Idleness: t.View.Plan.Revision >= plan.RevisionIdleness}
 	// The lanes of a topic have one watermark: one without records must not hold back the others, as another stream would. A plan may read them
 	// several times.
 	type reading struct {
@@ -33,7 +33,7 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 	streams, times := map[reading]int{}, map[uint64]int{}
 	first := make([]progress.ClockPlace, len(t.marks)) // of each input: where the clock has its partition 0
 	for i, m := range t.marks {
-		def := m.stream.stream
+		def := m.stream.Stream
 		r := reading{cmp.Or(def.Topic.GetLaneOf(), def.Id), times[def.Id]}
 		times[def.Id]++
 		at, ok := streams[r]
@@ -45,22 +45,22 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 				Restarts: def.IdleUs >= minRestartedIdle, Awaited: m.versions,
 			})
 			w := &c.Streams[at].Initial
-			w.Value, w.Set = t.view.def.Widening.GetWatermarks()[r.stream]
+			w.Value, w.Set = t.View.Def.Widening.GetWatermarks()[r.stream]
 		}
 		s := &c.Streams[at]
 		first[i] = progress.ClockPlace{Stream: at, Source: len(s.Absent)}
 		layout, lane := m.stream.layout, int(def.Topic.GetLane())
-		for p := range ids.PartitionID(t.inputs[m.input].span) {
+		for p := range ids.PartitionID(t.Inputs[m.input].Span) {
 			_, present := layout.Partition(p, lane)
 			s.Absent, s.AddedAfter = append(s.Absent, !present), append(s.AddedAfter, layout.AddedAfter(p, lane))
 		}
 	}
-	c.Initial.Value, c.Initial.Set = t.view.def.Widening.GetWatermarks()[c.WatermarkID(len(c.Streams))]
+	c.Initial.Value, c.Initial.Set = t.View.Def.Widening.GetWatermarks()[c.WatermarkID(len(c.Streams))]
 	for i, f := range in {
 		c.Places[i] = progress.ClockPlace{Stream: -1}
 		for s, m := range t.marks {
-			if m.input == f.input {
-				c.Places[i] = progress.ClockPlace{Stream: first[s].Stream, Source: first[s].Source + int(f.p)}
+			if m.input == f.Input {
+				c.Places[i] = progress.ClockPlace{Stream: first[s].Stream, Source: first[s].Source + int(f.Partition)}
 			}
 		}
 	}
@@ -69,10 +69,13 @@ func (t *targetPlan) clock(in []inflow) *progress.ClockPlan {
 
 // versionStreams returns the streams on the right side of the stage's temporal joins, if one of these is by event time. Such a
 // join never corrects a row, so it must not start before the versions are loaded.
-func (t *targetPlan) versionStreams() []*logPlan {
-	if !slices.ContainsFunc(t.ops, func(op plan.Op) bool { return op.TemporalJoin != nil && op.TemporalJoin.LeftTime >= 0 }) {
+func (t *Target) versionStreams() []*Log {
+	if !slices.ContainsFunc(t.Ops, func(op plan.Op) bool { return op.TemporalJoin != nil && op.TemporalJoin.LeftTime >= 0 }) {
 		return nil
 	}
-	left := slices.IndexFunc(t.inputs, func(in *inputPlan) bool { return in.level == t.inputs[len(t.inputs)-1].level })
-	return t.view.streamsOf(&targetPlan{inputs: t.inputs[:max(left, 0)]})
+	left := slices.IndexFunc(t.Inputs, func(in *Input) bool { return in.Level == t.Inputs[len(t.Inputs)-1].Level })
+	return t.View.streamsOf(&Target{Inputs: t.Inputs[:max(left, 0)]})
 }
+
+// UsesMarks reports whether the stage needs event-time marks.
+func (t *Target) UsesMarks() bool { return len(t.marks) > 0 }

@@ -1,0 +1,163 @@
+package graph
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/store"
+)
+
+// View is the compiled definition of a materialized view, or of a table's rows.
+type View struct {
+	ID       ids.StreamID
+	Name     string
+	Def      *internalv1.ViewDef
+	Plan     *plan.Plan
+	Created  ids.Tick // the backfill covers all input up to this tick
+	StartNow bool     // records up to Created count only for the watermark
+	Start    ids.Tick // the backfill ignores records up to this tick; set when a view with start = 'now' has been rebuilt
+
+	Sources    []*Source
+	Targets    []*Target      // in the order of the plan; the last is the view's
+	Streams    []*Log         // that it reads, also through other views
+	Uses       []ids.StreamID // the views that it reads directly
+	Codec      *store.Codec
+	depth      int             // above that of all views that it reads
+	Keyless    ids.PartitionID // the partition that runs the stages without a key
+	Partitions int             // its width
+
+}
+
+// CompiledFrom reports whether def has the view's plan and starting point.
+func (v *View) CompiledFrom(def *internalv1.ViewDef) bool {
+	return v.Def == def || v.Def.CreatedTick == def.CreatedTick && v.Def.StartNow == def.StartNow && bytes.Equal(v.Def.Plan, def.Plan)
+}
+
+// Compile validates a view's plan and divides it into sources and targets. With an error it returns an incomplete view, which must not be
+// run.
+func Compile(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.StreamDef, views Lookup, st *internalv1.ClusterState) (*View, error) {
+	v := &View{
+		ID: ids.StreamID(def.Id), Name: def.Name, Def: def, Created: ids.Tick(def.CreatedTick), StartNow: def.StartNow && def.StartTick == 0,
+		Start: ids.Tick(def.StartTick), Partitions: catalog.ViewWidth(st, def), Keyless: ids.PartitionID(def.KeylessPartition), Plan: &plan.Plan{},
+	}
+	p, err := PlanOf(def, streams)
+	if err != nil {
+		return v, err
+	}
+	v.Plan = p
+	v.Uses = scannedViews(p)
+	for _, id := range v.Uses {
+		if up, _ := views(id); up != nil {
+			v.depth = max(v.depth, up.depth+1)
+		}
+	}
+	v.Codec = store.NewCodec(p)
+	g := &grapher{v: v, sources: map[int]*Source{}, views: views, find: func(id ids.StreamID) (*Log, error) {
+		s := streams[id]
+		if s == nil {
+			return nil, fault.New(fault.NotFound, "view %q reads stream %d, which does not exist", def.Name, id)
+		}
+		l := &Log{Stream: formats.SchemaAsOf(s.Stream, catalog.PlannedTick(def)), ID: id, born: ids.Tick(s.CreatedTick), layout: catalog.Layout(st, s.Stream)}
+		if def.Table == uint64(id) {
+			l.Stream = formats.SchemaAt(s.Stream, def.Schema)
+		}
+		return l, nil
+	}}
+	return v, g.compile()
+}
+
+// Compare orders views so that each follows those that it reads.
+func Compare(a, b *View) int {
+	return cmp.Or(cmp.Compare(a.depth, b.depth), cmp.Compare(a.ID, b.ID))
+}
+
+// StreamsByID indexes the streams of a state.
+func StreamsByID(st *internalv1.ClusterState) map[ids.StreamID]*internalv1.StreamDef {
+	streams := make(map[ids.StreamID]*internalv1.StreamDef, len(st.Streams))
+	for _, s := range st.Streams {
+		streams[ids.StreamID(s.Stream.Id)] = s
+	}
+	return streams
+}
+
+// scannedViews returns the views that a plan reads.
+func scannedViews(p *plan.Plan) []ids.StreamID {
+	var out []ids.StreamID
+	for i := range p.Stages {
+		for _, op := range p.Stages[i].Ops {
+			if op.Scan != nil && op.Scan.Kind == plan.ScanView {
+				out = append(out, ids.StreamID(op.Scan.Object))
+			}
+		}
+	}
+	return out
+}
+
+// addStreams notes that the view reads streams.
+func (v *View) addStreams(more []*Log) {
+	v.Streams = addStreams(v.Streams, more)
+}
+
+func addStreams(list, more []*Log) []*Log {
+next:
+	for _, l := range more {
+		for _, have := range list {
+			if have.ID == l.ID {
+				continue next
+			}
+		}
+		list = append(list, l)
+	}
+	return list
+}
+
+// streamsOf returns the streams that a target's rows come from.
+func (v *View) streamsOf(t *Target) []*Log {
+	var out []*Log
+	for _, in := range t.Inputs {
+		s := in.Source
+		switch {
+		case s.Log != nil:
+			out = addStreams(out, []*Log{s.Log})
+		case s.InputView != 0:
+			out = addStreams(out, s.upStreams)
+		default:
+			out = addStreams(out, v.streamsOf(v.TargetOf(s.InputStage)))
+		}
+	}
+	return out
+}
+
+// Keyed reports whether rows can be looked up by key.
+func (v *View) Keyed() bool {
+	_, ok := v.Codec.Keyed()
+	return ok
+}
+
+// HasKey reports whether the key consists of exactly this number of columns.
+func (v *View) HasKey(columns int) bool {
+	n, ok := v.Codec.Keyed()
+	return ok && columns == n
+}
+
+// TargetOf returns the target of a stage of the plan.
+func (v *View) TargetOf(stage int) *Target {
+	for _, t := range v.Targets {
+		if t.Index == stage {
+			return t
+		}
+	}
+	return nil
+}
+
+// Last is the stage whose output is the view.
+func (v *View) Last() *Target { return v.Targets[len(v.Targets)-1] }
+
+// Lookup returns a view that is already compiled, or nil. failure is not nil if that view has failed, and gives the reason.
+type Lookup func(id ids.StreamID) (v *View, failure *string)
