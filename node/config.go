@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/server/httpsql"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // Config is a node's settings. DefaultConfig sets all of them except DataDir.
@@ -115,7 +115,7 @@ func DefaultConfig() Config {
 		Partitions: 8, Replicas: 3,
 		MaxRecordBytes: 8 << 20, MaxMessageBytes: 16 << 20, MaxConnections: 10_000, MaxPGConnections: 10_000, MaxKafkaConnections: 10_000,
 		CompactBytes: partition.DefaultConfig().CompactBytes,
-		ShipRate:     views.DefaultShipConfig().BytesPerSecond,
+		ShipRate:     shipping.DefaultConfig().BytesPerSecond,
 		MaxStaleness: 10 * time.Second, StatementTimeout: 30 * time.Second,
 		OpenArchive: objstore.Open, ArchiveGrace: time.Minute,
 		CopyRate: 64 << 20, CopiesPerNode: 1,

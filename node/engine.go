@@ -27,6 +27,7 @@ import (
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // composeEngine creates the coordinator, the partitions and the view runtime.
@@ -226,7 +227,7 @@ func (n *Node) load() coordinator.Load {
 		p    ids.PartitionID
 		node ids.NodeID
 	}
-	behind := map[replica]views.ShippedReplica{}
+	behind := map[replica]shipping.Replica{}
 	for _, s := range n.runtime.Shipped() {
 		if s.Behind {
 			behind[replica{s.Partition, s.Node}] = s

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // Config is the settings of a Runtime.
@@ -71,7 +72,7 @@ type Config struct {
 	ShareWait time.Duration
 
 	// Ship is how state gets to the other replicas.
-	Ship ShipConfig
+	Ship shipping.Config
 }
 
 // DefaultConfig returns the defaults; NodeID and Workers must be set.
@@ -96,7 +97,7 @@ func DefaultConfig() Config {
 		RetryMin:        10 * time.Millisecond,
 		RetryMax:        2 * time.Second,
 		ShareWait:       200 * time.Millisecond,
-		Ship:            DefaultShipConfig(),
+		Ship:            shipping.DefaultConfig(),
 	}
 }
 
@@ -145,7 +146,7 @@ func (c *Config) Validate() error {
 	case c.ShareWait < 0:
 		return fault.New(fault.Invalid, "views: ShareWait must not be negative")
 	}
-	return c.Ship.validate()
+	return c.Ship.Validate()
 }
 
 // LogBatch is one committed batch of a stream's log.

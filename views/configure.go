@@ -14,6 +14,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // Configure brings the runtime in line with a new state of the cluster: views come and go, and so do the partitions
@@ -35,7 +36,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	rt.decoded.learn(st)
 	rt.closed.Resize(int(st.PartitionCount))
 	rt.holder.configure(rt.router.configure(st))
-	rt.ship.prepare(st)
+	rt.ship.Prepare(st)
 	here := rt.primaryEpochs(st)
 	rt.dropLacks(st, here)
 	streams := graph.StreamsByID(st)
@@ -63,7 +64,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 
 // settle connects what has changed with what hasn't.
 func (rt *Runtime) settle(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
-	rt.ship.configure(st)
+	rt.configureShipping(st)
 	rt.configureSources(here)
 	rt.publish(st, here)
 	rt.configureFeeds(st)
@@ -98,7 +99,7 @@ func (rt *Runtime) redo() {
 				rt.hold(l)
 			}
 			if lost {
-				rt.ship.release(t)
+				t.writer.Withdraw()
 				lo, hi := t.stored()
 				rt.deleteRange(lo, hi)
 				rt.redone.Add(1)
@@ -445,7 +446,7 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 				if rt.targets[k] != nil || held != nil && !held.resume {
 					continue
 				}
-				if err := rt.ship.discard(KeyOf(plan, p), v.Created); err != nil {
+				if err := rt.ship.DiscardUnusable(shipping.KeyOf(plan, p), v.Created); err != nil {
 					rt.failView(v, err)
 					break
 				}
@@ -553,7 +554,11 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 	}
 	for p := range here {
 		inv.primaries = append(inv.primaries, p)
-		rt.held[p] = true
+	}
+	for p := range ids.PartitionID(len(st.Partitions)) {
+		if rt.replicaHere(p) {
+			rt.held[p] = true
+		}
 	}
 	slices.Sort(inv.primaries)
 	inv.alone = len(here) == len(st.Partitions) && !slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) > 1 })

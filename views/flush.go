@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -127,7 +128,7 @@ func (t *target) flush() error {
 	if err := t.writeProgress(b, withPositions); err != nil {
 		return err
 	}
-	if err := t.rt.ship.commit(t, b); err != nil {
+	if err := t.commit(b); err != nil {
 		return err
 	}
 	t.data.Written(t.rt.tight())
@@ -148,7 +149,7 @@ func (t *target) flush() error {
 
 // noteSaved notes the positions that are stored by now, for who can't wait for mu. Called with mu held.
 func (t *target) noteSaved() {
-	t.saved.Store(&heldCut{target: t, tick: t.mark.tick, cut: t.cut})
+	t.saved.Store(&shipping.Positions{Tick: t.writer.Tick(), Cut: t.cut})
 }
 
 // begun tells whether the target has anything to store: in the history not before its group has begun.

@@ -49,11 +49,11 @@ func (t *target) needed() ids.Tick {
 			return
 		}
 		saved := r.saved.Load()
-		if saved.tick < r.view.Created {
+		if saved.Tick < r.view.Created {
 			stored = 0
 			return
 		}
-		stored = min(stored, ids.Tick(saved.cut.Positions[src].Low()))
+		stored = min(stored, ids.Tick(saved.Cut.Positions[src].Low()))
 	})
 	return max(low, stored)
 }

@@ -2,7 +2,6 @@ package views
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,8 +12,10 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // ReasonLogTruncated is the reason of errors of a view that can't be computed any more from what retention has left.
@@ -58,7 +59,7 @@ func (l *lack) key() targetKey { return targetKey{l.plan.View.ID, l.plan.Index, 
 // optional reports whether the target could do without another replica's state, by replaying the archive.
 func (l *lack) optional() bool { return !l.replayAt.IsZero() }
 
-// end gives the lane up: when it returns, nothing more is stored.
+// end gives the shard up: when it returns, nothing more is stored.
 func (l *lack) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -168,7 +169,7 @@ func (rt *Runtime) wakeRecovery() {
 // dropLacks forgets the targets that lack state of partitions that have moved, and of views that are gone or begin anew. Called with mu
 // held, before anyone else stores or deletes anything of them.
 func (rt *Runtime) dropLacks(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
-	views := viewsBorn(st)
+	views := graph.CreatedTicks(st)
 	for k, l := range rt.lacking {
 		if _, ok := here[k.p]; !ok || views[k.view] != l.plan.View.Created {
 			l.end()
@@ -249,29 +250,29 @@ func (rt *Runtime) recoverAll() bool {
 // to be loaded again. loses: computed again the view could come out with less, so whoever doesn't answer is waited for.
 func (rt *Runtime) recoverOne(l *lack, nodes []ids.NodeID, loses bool, silent map[ids.NodeID]bool) bool {
 	var best ids.NodeID
-	var newest mark
+	var newest shipping.Mark
 	var waits []string
 	if l.recomputed { // theirs was computed from the same logs
 		nodes = nil
 	}
 	// All are asked before one is chosen: the first to answer may have older state, of which the logs lack more.
 	for _, node := range nodes {
-		m, err := mark{}, error(nil)
+		m, err := shipping.Mark{}, error(nil)
 		if !silent[node] {
-			m, err = rt.offered(l, node)
+			m, err = rt.ship.Probe(l.request(rt.store), node)
 		}
 		switch {
 		case silent[node] || err != nil:
 			silent[node] = silent[node] || fault.KindOf(err) != fault.Conflict
 			waits = append(waits, rt.nameOf(node))
-		case m.tick > 0 && (best == "" || m.live() && (!newest.live() || m.tick > newest.tick)):
+		case m.Tick > 0 && (best == "" || m.Live() && (!newest.Live() || m.Tick > newest.Tick)):
 			best, newest = node, m
 		}
 	}
 	if best != "" {
-		err := rt.takeOver(l, best)
+		err := rt.ship.Fetch(l.request(rt.store), best)
 		if err == nil {
-			rt.log.Info("a view partition resumed from another replica's state", "view", l.plan.View.Name, "partition", l.p, "node", best, "tick", newest.tick)
+			rt.log.Info("a view partition resumed from another replica's state", "view", l.plan.View.Name, "partition", l.p, "node", best, "tick", newest.Tick)
 			return true
 		}
 		l.say(false, "the state on %s cannot be fetched now: %v", rt.nameOf(best), err)
@@ -328,10 +329,10 @@ func (rt *Runtime) publishLacks() {
 }
 
 // usable tells whether a target that lacks state can go on from what another replica has.
-func (l *lack) usable(m mark, has *internalv1.TargetProgress) bool {
+func (l *lack) usable(m shipping.Mark, has *internalv1.TargetProgress) bool {
 	created := l.plan.View.Created
 	positions, fits := l.plan.RestorePositions(l.p, has)
-	if m.tick == 0 || m.copying || m.born != created || !m.live() && (l.plan.Derived || l.optional()) ||
+	if m.Tick == 0 || m.Copying || m.Created != created || !m.Live() && (l.plan.Derived || l.optional()) ||
 		has.Version < progressVersion || has.Version > newestVersion || !fits {
 		return false
 	}
@@ -344,17 +345,14 @@ func (l *lack) usable(m mark, has *internalv1.TargetProgress) bool {
 	return true
 }
 
-// fetchPatience is how long a replica may take to say what it has.
-const fetchPatience = 5 * time.Second
-
-// offered asks a replica what it has of a target that lacks state; a mark without tick: nothing that helps. Conflict: the node answers,
-// but can't tell yet.
-func (rt *Runtime) offered(l *lack, node ids.NodeID) (mark, error) {
-	ctx, cancel := context.WithTimeout(rt.ctx, fetchPatience)
-	defer cancel()
-	stream, err := rt.fetch(ctx, l, node, true)
-	if err != nil {
-		return mark{}, err
-	}
-	return l.first(stream)
+// request describes the missing state to the shipper.
+func (l *lack) request(to Store) *shipping.Recovery {
+	return &shipping.Recovery{Key: shipping.KeyOf(l.plan, l.p), View: l.plan.View, Usable: l.usable, Commit: func(b *storage.Batch) error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.ended {
+			return fault.New(fault.Canceled, "partition %d of view %q has moved", l.p, l.plan.View.Name)
+		}
+		return to.Commit(b, false)
+	}}
 }

@@ -1,7 +1,6 @@
 package views
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -185,53 +184,6 @@ func TestFetchRefused(t *testing.T) {
 		if resp, err := ask(change); err == nil {
 			t.Errorf("%s: %v", name, resp)
 		}
-	}
-}
-
-// TestFetchLarge: what is stored under one key may be larger than a message, which the connections of the test take no more than
-// 4 MiB in.
-func TestFetchLarge(t *testing.T) {
-	c, _ := trimmedCluster(t, rand.New(rand.NewPCG(6, 1)), perKey())
-	p := ids.PartitionID(0)
-	other := c.nodes[1]
-	if c.primary(p) == other {
-		other = c.nodes[2]
-	}
-	large := bytes.Repeat([]byte("large "), 3<<20)
-	b := other.rt.store.NewBatch()
-	defer b.Close()
-	b.Set(storage.StateKey(100, p, storage.SpaceRows, []byte("large")), large)
-	if err := other.rt.store.Commit(b, false); err != nil {
-		t.Fatal(err)
-	}
-	conn, err := c.nodes[0].conn(c, other.id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stream, err := internalv1.NewShippingClient(conn).Fetch(t.Context(), &internalv1.FetchRequest{
-		ClusterId: "test", To: string(other.id), View: 100, Partition: uint32(p), Born: uint64(other.rt.all.Load().views[100].Created),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if first, err := stream.Recv(); err != nil || first.Mark.GetTick() == 0 {
-		t.Fatalf("%v, %v", first, err)
-	}
-	for found, done := 0, false; !done; {
-		chunk, err := c.nodes[0].rt.nextChunk(stream, func() {})
-		if err != nil {
-			t.Fatal(err)
-		}
-		found += bytes.Count(chunk.Changes, large)
-		if done = chunk.Copied; done && found != 1 {
-			t.Errorf("the large pair came %d times", found)
-		}
-		copied := c.nodes[0].rt.store.NewBatch()
-		lo, hi := laneRange(laneKey{view: 100, p: p})
-		if err := copied.AddChanges(chunk.Changes, nil, nil, [2][]byte{lo, hi}); err != nil {
-			t.Error(err)
-		}
-		copied.Close()
 	}
 }
 

@@ -500,7 +500,7 @@ func (c *testCluster) awaitReadHistory(t *testing.T, n *testNode) {
 			if tg.plan.Derived { // it reads a stage, whose history isn't out yet
 				continue
 			}
-			saved := tg.saved.Load().cut.Positions
+			saved := tg.saved.Load().Cut.Positions
 			for p := range saved {
 				if _, end, err := c.logs.End(ids.PartitionID(p), testStream); err != nil || saved[p].Offset != end || saved[p].Through != 0 {
 					return false

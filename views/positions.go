@@ -12,13 +12,14 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // Every target has a position for every source, so a stage's positions grow with the square of its width. A target with many sources
 // therefore leaves them out of most flushes. That is exact, because the stored positions may belong to an earlier tick than the
 // state: input that arrives again is dropped.
 //
-// A flush with positions writes the lane's progress record. A flush without them writes a second, interim record, which supersedes
+// A flush with positions writes the shard's progress record. A flush without them writes a second, interim record, which supersedes
 // the other fields of the first. Any replica with a state thus has positions for it, whichever batches it has skipped.
 const (
 	// fewSources is the most sources for which every flush has the positions, in the format of earlier releases.
@@ -37,11 +38,11 @@ type storedCut struct {
 	outdated bool   // a later flush has left the positions out
 }
 
-// progressKeys returns the keys of a lane's two progress records.
-func progressKeys(k laneKey) (full, interim []byte) {
-	full = storage.StateKey(k.view, k.p, storage.SpaceProgress, nil)
-	if k.stage > 0 {
-		full = storage.StagePrefix(k.view, k.p, k.stage-1, storage.SpaceProgress)
+// progressKeys returns the keys of a shard's two progress records.
+func progressKeys(k shipping.Key) (full, interim []byte) {
+	full = storage.StateKey(k.View, k.Partition, storage.SpaceProgress, nil)
+	if k.Stage > 0 {
+		full = storage.StagePrefix(k.View, k.Partition, k.Stage-1, storage.SpaceProgress)
 	}
 	return full, append(slices.Clip(full), 'i')
 }
@@ -53,7 +54,7 @@ func (t *target) packsPositions() bool {
 
 // positionsDue reports whether a flush must include the positions. Called with mu held.
 func (t *target) positionsDue(now time.Time) bool {
-	saved := t.saved.Load().cut
+	saved := t.saved.Load().Cut
 	switch {
 	case !t.packsPositions(), t.positions.at.IsZero(), len(saved.Positions) != len(t.cut.Positions):
 		return true
@@ -63,7 +64,7 @@ func (t *target) positionsDue(now time.Time) bool {
 		return true
 	case t.plan.ReadsViews(): // a view discards old output even if a reader's stored position needs it
 		return true
-	case t.positions.outdated && t.applied == t.mark.tick:
+	case t.positions.outdated && t.applied == t.writer.Tick():
 		// Replicas confirm ticks, and could not say which of two flushes at this tick they have.
 		return false
 	}
@@ -91,7 +92,7 @@ func (t *target) allRowsIn() (n int64) {
 
 // writeProgress adds the target's progress to a batch. Called with mu held.
 func (t *target) writeProgress(b *storage.Batch, withPositions bool) error {
-	full, key := progressKeys(laneOf(t))
+	full, key := progressKeys(shipping.KeyOf(t.plan, t.p))
 	m := t.describe()
 	if withPositions {
 		if len(t.cut.Positions) > fewSources {
@@ -140,8 +141,8 @@ func positionMessages(positions []progress.Position) []*internalv1.SourcePositio
 	return out
 }
 
-// storedProgress returns a lane's progress as one record with unpacked positions, or nil if it has none.
-func storedProgress(r storage.Reader, k laneKey) (*internalv1.TargetProgress, error) {
+// storedProgress returns a shard's progress as one record with unpacked positions, or nil if it has none.
+func storedProgress(r storage.Reader, k shipping.Key) (*internalv1.TargetProgress, error) {
 	fullKey, interimKey := progressKeys(k)
 	m, err := readProgress(r, fullKey)
 	if m == nil || m.Version > newestVersion {

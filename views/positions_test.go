@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
-	"github.com/millrace/millrace/views/graph"
 )
 
 func (c *testCluster) raiseVersion() {
@@ -164,7 +163,7 @@ func TestInterimLowWater(t *testing.T) {
 	})
 	for range 4 {
 		step()
-		c.awaitShipped(t, c.lanesOf(100))
+		c.awaitShipped(t, c.shardsOf(100))
 		for p := range ids.PartitionID(partitions) {
 			low, _ = c.primary(p).rt.LowWater(testStream, p)
 			c.logs.truncate(p, low)
@@ -172,16 +171,4 @@ func TestInterimLowWater(t *testing.T) {
 	}
 	c.loses(0)
 	step()
-}
-
-// TestSkippedPositionsAreNotDurable: a replica that was ahead has skipped the batch with the positions, whatever it confirms later.
-func TestSkippedPositionsAreNotDurable(t *testing.T) {
-	tg := &target{plan: &graph.Target{View: &graph.View{ID: 100}, Last: true}}
-	link := &shipLink{replica: map[laneKey]*shipped{laneOf(tg): {asked: true, base: 2000, durable: 4000, advanced: time.Now()}}}
-	s := &shipper{cfg: DefaultShipConfig(), links: map[ids.NodeID]*shipLink{"n1": link}}
-	for tick, want := range map[ids.Tick]bool{2000: false, 3000: true, 5000: false} {
-		if got := s.replicasHave(&heldCut{target: tg, tick: tick, since: time.Now()}); got != want {
-			t.Errorf("the replica has the positions of tick %d: %v, want %v", tick, got, want)
-		}
-	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
+	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -33,24 +34,23 @@ const (
 // in the order of what they tell.
 type Runtime struct {
 	// immutable
-	cfg       Config
-	store     Store
-	logs      LogReader
-	peers     Peers
-	log       *slog.Logger
-	committed func(ids.PartitionID) (uint64, error) // this and the next three: see Deps
-	tracer    Tracer                                // nil: nobody wants to know
-	begin     func(ctx context.Context, view ids.StreamID, created ids.Tick) error
-	readable  func(view ids.StreamID, age time.Duration) // may be nil
-	chores    *chores.Clock                              // may be nil
-	ctx       context.Context                            // ends when the runtime stops
-	cancel    context.CancelFunc
+	cfg      Config
+	store    Store
+	logs     LogReader
+	peers    Peers
+	log      *slog.Logger
+	tracer   Tracer // nil: nobody wants to know
+	begin    func(ctx context.Context, view ids.StreamID, created ids.Tick) error
+	readable func(view ids.StreamID, age time.Duration) // may be nil
+	chores   *chores.Clock                              // may be nil
+	ctx      context.Context                            // ends when the runtime stops
+	cancel   context.CancelFunc
 
 	// each with its own lock
 	tasks    sync.WaitGroup // goroutines besides the workers
 	sched    *scheduler.Scheduler
 	closed   *closedticks.Tracker
-	ship     *shipper
+	ship     *shipping.Shipper
 	decoded  *decodedBatches
 	deferred deferredSources
 	router   router
@@ -157,7 +157,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		return nil, fault.New(fault.Invalid, "views: Store, Logs, Peers and Logger must be given")
 	}
 	rt := &Runtime{
-		memory: memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes), cfg: cfg, store: d.Store, logs: d.Logs, peers: d.Peers, committed: d.Committed, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
+		memory: memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes), cfg: cfg, store: d.Store, logs: d.Logs, peers: d.Peers, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
 		closed: closedticks.NewTracker(), look: make(chan struct{}, 1), out: make(chan struct{}, 1), toIndex: make(chan struct{}, 1), begin: d.Restart, readable: d.Readable, chores: d.Chores,
 		toRecover: make(chan struct{}, 1), toRelease: make(chan struct{}, 1), toDurable: make(chan struct{}, 1), lacking: map[targetKey]*lack{}, redoing: map[targetKey]bool{},
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source{}, targets: map[targetKey]*target{},
@@ -168,7 +168,10 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	rt.sched = scheduler.New(rt.holder.idle)
 	rt.KeepChanges(nil)
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
-	rt.ship = newShipper(rt)
+	rt.ship = shipping.New(rt.ctx, cfg.Ship, shipping.Deps{
+		Self: cfg.NodeID, Node: shippingNode{rt}, Store: d.Store, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go,
+		Backoff: rt.backoff(), Chores: d.Chores, Logger: rt.log, Committed: d.Committed,
+	})
 	rt.decoded = newDecodedBatches(cfg.DecodedBytes)
 	rt.decoded.avro, rt.decoded.valid = d.AvroSource, d.Valid
 	rt.all.Store(&inventory{})
@@ -213,7 +216,7 @@ func (rt *Runtime) shut() {
 	rt.mu.Lock()
 	rt.stopped = true
 	rt.cancel()
-	rt.ship.in.stop()
+	rt.ship.Follower().Stop()
 	inv := *rt.all.Load()
 	inv.views, inv.find, inv.byStream = nil, nil, nil
 	rt.all.Store(&inv)
@@ -492,25 +495,22 @@ func (rt *Runtime) ReleaseLogs() {
 // too, nobody will ask for what lies below the stored positions.
 func (rt *Runtime) makeDurable() {
 	inv := rt.all.Load()
-	if !slices.ContainsFunc(inv.groups, (*group).heldBack) && !rt.ship.in.heldBack(inv.views) {
+	retains := func(id ids.StreamID) bool { return inv.views[id] != nil && rt.retains(inv.views[id]) }
+	if !slices.ContainsFunc(inv.groups, (*group).heldBack) && !rt.ship.Follower().HasUnsynced(retains) {
 		return
 	}
-	marks := rt.ship.in.marks()
-	saved := make([]heldCut, 0, len(inv.targets))
-	for _, t := range inv.targets {
-		h := *t.saved.Load()
-		h.since = time.Now()
-		saved = append(saved, h)
+	marks := rt.ship.Follower().Applied()
+	saved, now := make([]*shipping.Positions, len(inv.targets)), time.Now()
+	for i, t := range inv.targets {
+		saved[i] = t.saved.Load()
 	}
 	if err := rt.store.Flush(); err != nil {
 		rt.log.Warn("could not flush the state store; logs are retained until a flush succeeds", "error", err)
 		return
 	}
-	rt.ship.in.flushed(marks)
-	for _, h := range saved {
-		if l := rt.ship.laneOf(h.target); l != nil {
-			l.hold(h)
-		}
+	rt.ship.Follower().Synced(marks)
+	for i, t := range inv.targets {
+		t.writer.Synced(*saved[i], now)
 	}
 	rt.release(inv.groups)
 }
@@ -527,7 +527,7 @@ func (rt *Runtime) release(groups []*group) {
 		g.mu.Lock()
 		targets := g.targets // never changed in place
 		g.mu.Unlock()
-		if c, ok := rt.ship.released(targets, len(g.sources)); ok {
+		if c, ok := replicatedCut(targets, len(g.sources)); ok {
 			g.setDurable(c)
 			g.durableTick.Store(uint64(c.Tick))
 		}

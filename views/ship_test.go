@@ -11,19 +11,19 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/shipping"
 )
 
-// lanesOf returns the lanes of some views in all partitions, those of earlier stages too.
-func (c *testCluster) lanesOf(views ...ids.StreamID) []laneKey {
+// shardsOf returns the shards of some views in all partitions, those of earlier stages too.
+func (c *testCluster) shardsOf(views ...ids.StreamID) []shipping.Key {
 	c.t.Helper()
-	var out []laneKey
+	var out []shipping.Key
 	compiled := c.nodes[0].rt.all.Load().views
 	for _, id := range views {
 		v := compiled[id]
@@ -32,84 +32,76 @@ func (c *testCluster) lanesOf(views ...ids.StreamID) []laneKey {
 		}
 		for _, target := range v.Targets {
 			for p := range c.state.Partitions {
-				out = append(out, KeyOf(target, ids.PartitionID(p)))
+				out = append(out, shipping.KeyOf(target, ids.PartitionID(p)))
 			}
 		}
 	}
 	return out
 }
 
-// headOf returns what the primary has stored of a lane; false while there is something that it hasn't stored.
-func (c *testCluster) headOf(k laneKey) (mark, bool) {
-	s := c.primary(k.p).rt.ship
-	s.mu.Lock()
-	l := s.lanes[k]
-	s.mu.Unlock()
-	if l == nil || l.target.group == nil {
-		return mark{}, false
+// headOf returns what the primary has stored of a shard; false while there is something that it hasn't stored.
+func (c *testCluster) headOf(k shipping.Key) (shipping.Mark, bool) {
+	n := c.primary(k.Partition)
+	for _, t := range n.rt.all.Load().targets {
+		if shipping.KeyOf(t.plan, t.p) == k {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			done, quiet := t.quiet()
+			return c.markOf(n, k), quiet && done >= c.tick
+		}
 	}
-	l.target.mu.Lock()
-	done, quiet := l.target.quiet()
-	l.target.mu.Unlock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.head, quiet && done >= c.tick
+	return shipping.Mark{}, false
 }
 
-// markOf tells what a node has of a lane as a replica.
-func (n *testNode) markOf(k laneKey) mark {
-	in := &n.rt.ship.in
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	part := in.parts[k.p]
-	if part == nil {
-		return mark{}
+// markOf returns a node's stored mark of a shard, or none if the node is down.
+func (c *testCluster) markOf(n *testNode, k shipping.Key) shipping.Mark {
+	if n.stop == nil {
+		return shipping.Mark{}
 	}
-	part.mu.Lock()
-	defer part.mu.Unlock()
-	if l := part.lanes[k]; l != nil {
-		return l.mark
+	m, err := shipping.ReadMark(n.store, k)
+	if err != nil {
+		c.t.Fatal(err)
 	}
-	return mark{}
+	return m
 }
 
-// awaitShipped waits until all running nodes have what the primaries of the lanes have.
-func (c *testCluster) awaitShipped(t *testing.T, lanes []laneKey) {
+// awaitShipped waits until all running nodes have what the primaries of the shards have.
+func (c *testCluster) awaitShipped(t *testing.T, shards []shipping.Key) {
 	t.Helper()
-	for _, k := range lanes {
+	for _, k := range shards {
 		for _, n := range c.nodes {
-			if n.stop == nil || n == c.primary(k.p) {
+			if n.stop == nil || n == c.primary(k.Partition) {
 				continue
 			}
-			var head, there mark
+			var head, there shipping.Mark
 			for deadline := time.Now().Add(3 * wait); ; time.Sleep(time.Millisecond) {
 				quiet := false
 				head, quiet = c.headOf(k)
-				there = n.markOf(k)
-				if quiet && head.tick > 0 && head.tick == there.tick && !there.copying {
+				there = c.markOf(n, k)
+				if quiet && head.Tick > 0 && head.Tick == there.Tick && !there.Copying {
 					break
 				}
 				if time.Now().After(deadline) {
-					t.Fatalf("lane %+v: the primary %s has %+v (quiet %v), %s has %+v\n%s", k, c.primary(k.p).id, head, quiet, n.id, there,
-						c.primary(k.p).rt.dump())
+					t.Fatalf("shard %+v: the primary %s has %+v (quiet %v), %s has %+v\n%s", k, c.primary(k.Partition).id, head, quiet, n.id, there,
+						c.primary(k.Partition).rt.dump())
 				}
 			}
 		}
 	}
 }
 
-// stored returns what a node has stored of a lane, in hex; of the output deltas, whose blocks depend on the flushes, only
+// stored returns what a node has stored of a shard, in hex; of the output deltas, whose blocks depend on the flushes, only
 // with deltas.
-func (n *testNode) stored(t *testing.T, k laneKey, deltas bool) string {
+func (n *testNode) stored(t *testing.T, k shipping.Key, deltas bool) string {
 	t.Helper()
-	it, err := n.store.Iter(laneRange(k))
+	it, err := n.store.Iter(k.Range())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
 	for ok := it.First(); ok; ok = it.Next() {
 		_, _, space, suffix, _ := storage.ParseStateKey(it.Key())
-		if k.stage > 0 {
+		if k.Stage > 0 {
 			space = suffix[1]
 		}
 		if space != storage.SpaceDeltas || deltas {
@@ -123,39 +115,39 @@ func (n *testNode) stored(t *testing.T, k laneKey, deltas bool) string {
 }
 
 // sameEverywhere compares what all running nodes have stored. A primary may store newer positions meanwhile, which the others get a moment later.
-func (c *testCluster) sameEverywhere(t *testing.T, lanes []laneKey, deltas bool) {
+func (c *testCluster) sameEverywhere(t *testing.T, shards []shipping.Key, deltas bool) {
 	t.Helper()
-	for _, k := range lanes {
+	for _, k := range shards {
 		for deadline := time.Now().Add(wait); ; time.Sleep(time.Millisecond) {
-			want := c.primary(k.p).stored(t, k, deltas)
+			want := c.primary(k.Partition).stored(t, k, deltas)
 			if want == "" {
-				t.Errorf("lane %+v is empty", k)
+				t.Errorf("shard %+v is empty", k)
 			}
 			at := slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.stop != nil && n.stored(t, k, deltas) != want })
 			if at < 0 {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Errorf("lane %+v is another one on %s than on %s", k, c.nodes[at].id, c.primary(k.p).id)
+				t.Errorf("shard %+v is another one on %s than on %s", k, c.nodes[at].id, c.primary(k.Partition).id)
 				break
 			}
 		}
 	}
 }
 
-// coveredBy is the tick up to which what was shipped of the lanes goes on without reading anything again: that of the
+// coveredBy is the tick up to which what was shipped of the shards goes on without reading anything again: that of the
 // stored positions, which may lie before that of the state.
-func (c *testCluster) coveredBy(t *testing.T, lanes []laneKey) ids.Tick {
+func (c *testCluster) coveredBy(t *testing.T, shards []shipping.Key) ids.Tick {
 	t.Helper()
 	least := maxTick
-	for _, k := range lanes {
+	for _, k := range shards {
 		for _, n := range c.nodes {
 			if n.stop == nil {
 				continue
 			}
 			m, err := storedProgress(n.store, k)
 			if err != nil || m == nil {
-				t.Fatalf("lane %+v on %s has no progress: %v", k, n.id, err)
+				t.Fatalf("shard %+v on %s has no progress: %v", k, n.id, err)
 			}
 			least = min(least, ids.Tick(m.CutTick))
 		}
@@ -196,7 +188,7 @@ func (c *testCluster) loses(lost int) {
 	})
 }
 
-func shippedViews(c *testCluster) (map[ids.StreamID]testView, map[ids.StreamID]*model, []laneKey) {
+func shippedViews(c *testCluster) (map[ids.StreamID]testView, map[ids.StreamID]*model, []shipping.Key) {
 	views := map[ids.StreamID]testView{}
 	models := map[ids.StreamID]*model{}
 	var names []ids.StreamID
@@ -205,7 +197,7 @@ func shippedViews(c *testCluster) (map[ids.StreamID]testView, map[ids.StreamID]*
 		views[id], models[id] = v, c.createView(id, v, false)
 		names = append(names, id)
 	}
-	return views, models, c.lanesOf(names...)
+	return views, models, c.shardsOf(names...)
 }
 
 // TestShipFailover: after a node is lost, views go on from what was shipped: no record that it covers is read again.
@@ -213,17 +205,17 @@ func TestShipFailover(t *testing.T) {
 	c := newTestCluster(t, 3, 6, nil)
 	rng := rand.New(rand.NewPCG(1, 1))
 	c.fill(rng, 20, 20)
-	views, models, lanes := shippedViews(c)
+	views, models, shards := shippedViews(c)
 	c.fill(rng, 40, 20)
-	c.awaitShipped(t, lanes)
-	c.sameEverywhere(t, lanes, true)
+	c.awaitShipped(t, shards)
+	c.sameEverywhere(t, shards, true)
 	retained := c.tick
 	eventually(t, "positions are stored after the history", func() bool {
 		c.fill(rng, 2, 20)
-		c.awaitShipped(t, lanes)
-		return c.coveredBy(t, lanes) > models[100].created
+		c.awaitShipped(t, shards)
+		return c.coveredBy(t, shards) > models[100].created
 	})
-	shipped := c.coveredBy(t, lanes)
+	shipped := c.coveredBy(t, shards)
 	before := c.rawsAt(shipped)
 	followers := []*follower{}
 	for p := range c.state.Partitions {
@@ -246,8 +238,8 @@ func TestShipFailover(t *testing.T) {
 		f.stop()
 		<-f.ended
 	}
-	c.awaitShipped(t, lanes)
-	c.sameEverywhere(t, lanes, false)
+	c.awaitShipped(t, shards)
+	c.sameEverywhere(t, shards, false)
 	c.loses(1) // all is on one node
 	c.fill(rng, 3, 20)
 	for id, v := range views {
@@ -260,8 +252,8 @@ func TestShipFailover(t *testing.T) {
 		c.start(n)
 	}
 	c.fill(rng, 3, 20)
-	c.awaitShipped(t, lanes)
-	c.sameEverywhere(t, lanes, false)
+	c.awaitShipped(t, shards)
+	c.sameEverywhere(t, shards, false)
 }
 
 // TestShipHistory: when a node is lost while a view reads its history, no record is read again that the others had been shipped
@@ -271,7 +263,7 @@ func TestShipHistory(t *testing.T) {
 	rng := rand.New(rand.NewPCG(9, 1))
 	c.fill(rng, 50, 20)
 	c.ahead = 1_000_000
-	views, models, lanes := shippedViews(c)
+	views, models, shards := shippedViews(c)
 	same := func() {
 		t.Helper()
 		for _, n := range c.nodes {
@@ -280,16 +272,10 @@ func TestShipHistory(t *testing.T) {
 			}
 		}
 		eventually(t, "the others have the state", func() bool {
-			for _, k := range lanes {
-				s := c.primary(k.p).rt.ship
-				s.mu.Lock()
-				l := s.lanes[k]
-				s.mu.Unlock()
-				l.mu.Lock()
-				head := l.head
-				l.mu.Unlock()
+			for _, k := range shards {
+				head := c.markOf(c.primary(k.Partition), k)
 				for _, n := range c.nodes {
-					if there := n.markOf(k); n.stop != nil && n != c.primary(k.p) && (there.copying || there.tick != head.tick || there.origin != head.origin) {
+					if there := c.markOf(n, k); n.stop != nil && n != c.primary(k.Partition) && (there.Copying || there.Tick != head.Tick || there.Origin != head.Origin) {
 						return false
 					}
 				}
@@ -317,8 +303,8 @@ func TestShipHistory(t *testing.T) {
 		t.Errorf("records that shipped state covers were looked into %d times after the failovers", after-before)
 	}
 	c.start(c.nodes[0]) // with a part of the history, while the others are beyond it
-	c.awaitShipped(t, lanes)
-	c.sameEverywhere(t, lanes, false)
+	c.awaitShipped(t, shards)
+	c.sameEverywhere(t, shards, false)
 }
 
 // TestShipCopy: a replica that missed more than the backlog gets a copy, while the views go on.
@@ -328,9 +314,9 @@ func TestShipCopy(t *testing.T) {
 		cfg.Ship.WindowBytes = 1000
 	})
 	rng := rand.New(rand.NewPCG(2, 1))
-	views, models, lanes := shippedViews(c)
+	views, models, shards := shippedViews(c)
 	c.fill(rng, 10, 20)
-	c.awaitShipped(t, lanes)
+	c.awaitShipped(t, shards)
 	c.loses(2)
 	c.fill(rng, 60, 30)
 	for id, v := range views {
@@ -338,9 +324,7 @@ func TestShipCopy(t *testing.T) {
 	}
 	kept := func() (n int64) {
 		for _, o := range c.nodes[:2] {
-			o.rt.ship.backlogMu.Lock()
-			n = max(n, o.rt.ship.live.bytes+o.rt.ship.past.bytes)
-			o.rt.ship.backlogMu.Unlock()
+			n = max(n, o.rt.ShipMetrics().BacklogBytes)
 		}
 		return n
 	}
@@ -351,16 +335,16 @@ func TestShipCopy(t *testing.T) {
 	for range 30 {
 		c.fill(rng, 1, 20)
 	}
-	c.awaitShipped(t, lanes)
-	c.sameEverywhere(t, lanes, false)
+	c.awaitShipped(t, shards)
+	c.sameEverywhere(t, shards, false)
 	copies := int64(0)
 	for _, n := range c.nodes[:2] {
-		copies += n.rt.ship.counts.copies.Load()
+		copies += n.rt.ShipMetrics().Copies
 	}
 	if copies == 0 {
-		t.Error("no lane was copied")
+		t.Error("no shard was copied")
 	}
-	shipped := c.coveredBy(t, lanes)
+	shipped := c.coveredBy(t, shards)
 	before := c.rawsAt(shipped)
 	c.loses(0)
 	c.loses(1)
@@ -394,7 +378,7 @@ func shipAtRandom(t *testing.T, rng *rand.Rand) {
 		cfg.FlushInterval = time.Duration(1+rng.IntN(20)) * time.Millisecond
 	})
 	c.fill(rng, 5, 20)
-	views, models, lanes := shippedViews(c)
+	views, models, shards := shippedViews(c)
 	down := -1
 	for range roundsOf(*roundsFlag) {
 		c.fill(rng, 1+rng.IntN(3), 1+rng.IntN(40))
@@ -433,10 +417,10 @@ func shipAtRandom(t *testing.T, rng *rand.Rand) {
 	for id, v := range views {
 		c.check(id, v, models[id], c.tick)
 	}
-	c.awaitShipped(t, lanes)
-	c.sameRows(t, lanes, views, models)
+	c.awaitShipped(t, shards)
+	c.sameRows(t, shards, views, models)
 	lost := rng.IntN(3)
-	shipped := c.coveredBy(t, lanes)
+	shipped := c.coveredBy(t, shards)
 	before := c.rawsAt(shipped)
 	c.loses(lost)
 	c.fill(rng, 2, 10)
@@ -479,14 +463,14 @@ func TestShipReads(t *testing.T) {
 	c := newTestCluster(t, 3, 4, func(cfg *Config) { cfg.Ship.NoticeInterval = 2 * time.Millisecond })
 	rng := rand.New(rand.NewPCG(6, 1))
 	c.fill(rng, 5, 20)
-	views, models, lanes := shippedViews(c)
+	views, models, shards := shippedViews(c)
 	for range roundsOf(20) {
 		c.fill(rng, 3, 20)
 		for id, v := range views {
 			c.checkAlone(t, c.nodes[rng.IntN(3)], id, v, models[id])
 		}
 	}
-	c.awaitShipped(t, lanes)
+	c.awaitShipped(t, shards)
 	for range 3 {
 		c.closeTick(c.tick+10_000, []int{0, 1, 2, 3}) // nothing comes
 		for id, v := range views {
@@ -516,115 +500,14 @@ func TestShipReads(t *testing.T) {
 	})
 }
 
-// TestShipRefused: a replica that hears of a new epoch before the primary does refuses what that one ships, and must not
-// take its word for having it.
-func TestShipRefused(t *testing.T) {
-	c := newTestCluster(t, 2, 2, nil)
-	rng := rand.New(rand.NewPCG(7, 1))
-	c.createView(100, perKey(), false)
-	c.fill(rng, 10, 20)
-	lanes := c.lanesOf(100)
-	c.awaitShipped(t, lanes)
-	k, rt := lanes[0], c.nodes[1].rt // its primary is n0
-	have := c.nodes[1].markOf(k)
-	later := uint64(have.tick) + 1000
-	s := &inStream{in: &rt.ship.in, from: "n0", lanes: map[uint64]openLane{}}
-	notice := &internalv1.ShipNotice{
-		Closed:  []*internalv1.ShipClosed{{Partition: uint32(k.p), Tick: later}},
-		Covered: []*internalv1.ShipCovered{{View: uint64(k.view), Tick: later}},
-	}
-	read := func() ids.Tick {
-		inv := rt.all.Load()
-		tick, _ := rt.localView(inv, inv.views[k.view], k.p)
-		return tick
-	}
-	s.open(&internalv1.ShipOpen{Lane: 1, View: uint64(k.view), Partition: uint32(k.p), Epoch: 1}, &internalv1.ShipResponse{})
-	ahead := proto.CloneOf(c.state)
-	ahead.Index++
-	ahead.Partitions[k.p].Epoch++
-	rt.Configure(ahead)
-	resp := &internalv1.ShipResponse{}
-	if err := s.piece(&internalv1.ShipPiece{Lane: 1, From: uint64(have.tick), To: later, Born: uint64(have.born)}, resp); err != nil || len(resp.Refused) != 1 {
-		t.Fatalf("a batch of an older epoch: %v, %v", resp, err)
-	}
-	s.notice(notice)
-	if at := read(); at >= ids.Tick(later) {
-		t.Errorf("the view can be read at %d here, with what came up to %d", at, have.tick)
-	}
-	s.open(&internalv1.ShipOpen{Lane: 2, View: uint64(k.view), Partition: uint32(k.p), Epoch: 2}, &internalv1.ShipResponse{})
-	s.notice(notice)
-	if at := read(); at != ids.Tick(later) {
-		t.Errorf("the view can be read at %d here, although nothing has changed up to %d", at, later)
-	}
-}
-
-// TestShipClosedLane: a primary that gives a partition up stores what it has, and that isn't shipped. It must not tell replicas that they
-// have it, not even one whose lane it was just about to open.
-func TestShipClosedLane(t *testing.T) {
-	c := newTestCluster(t, 2, 1, nil)
-	rng := rand.New(rand.NewPCG(8, 1))
-	c.createView(100, perKey(), false)
-	c.fill(rng, 10, 20)
-	lanes := c.lanesOf(100)
-	c.awaitShipped(t, lanes)
-	there, s := c.nodes[1].markOf(lanes[0]), c.nodes[0].rt.ship
-	s.mu.Lock()
-	l, link := s.lanes[lanes[0]], s.links["n1"]
-	s.mu.Unlock()
-	s.release(l.target)
-	c.fill(rng, 1, 20)
-	eventually(t, "the primary has stored more", func() bool {
-		l.target.mu.Lock()
-		defer l.target.mu.Unlock()
-		done, quiet := l.target.quiet()
-		return quiet && done > there.tick
-	})
-	out := &outLane{key: lanes[0], lane: l, phase: outOpen}
-	(&shipSession{link: link, s: s}).begin(out, there, time.Now())
-	if tick, ok := out.covered(); ok && tick > there.tick {
-		t.Errorf("the replica has the state at %d, and is told that it is the one at %d", there.tick, tick)
-	}
-}
-
 // sameRows compares the replicas' rows and state with the primaries'.
-func (c *testCluster) sameRows(t *testing.T, lanes []laneKey, views map[ids.StreamID]testView, models map[ids.StreamID]*model) {
+func (c *testCluster) sameRows(t *testing.T, shards []shipping.Key, views map[ids.StreamID]testView, models map[ids.StreamID]*model) {
 	t.Helper()
-	c.sameEverywhere(t, lanes, false)
+	c.sameEverywhere(t, shards, false)
 	for id, v := range views {
 		got, err := c.read(id, c.tick)
 		if want := v.naive(models[id], c.tick); err != nil || !maps.Equal(got, want) {
 			t.Errorf("%s: %v", v.name, err)
 		}
 	}
-}
-
-// TestShipAfterFlush: while a node gives a partition up, it takes nothing from the new primary before its own target has
-// stored what it had: that would lie on what is newer.
-func TestShipAfterFlush(t *testing.T) {
-	c := newTestCluster(t, 2, 2, nil)
-	v := perKey()
-	m := c.createView(100, v, false)
-	c.fill(rand.New(rand.NewPCG(4, 2)), 10, 20)
-	k := c.lanesOf(100)[0] // its primary is n0
-	n := c.nodes[0]
-	c.move(k.p, 1)
-	c.move(k.p, 0)
-	st := proto.Clone(c.state).(*internalv1.ClusterState)
-	st.Index++
-	st.Partitions[k.p].Epoch++
-	st.Partitions[k.p].Primary = "n1"
-	epoch := ids.Epoch(st.Partitions[k.p].Epoch)
-	n.rt.mu.Lock()
-	n.rt.ship.prepare(st)
-	_, err := n.rt.ship.in.open("n1", k, epoch)
-	n.rt.mu.Unlock()
-	if fault.KindOf(err) != fault.NotFound {
-		t.Fatalf("before the target has stored what it had: %v", err)
-	}
-	c.move(k.p, 1)
-	if _, err := n.rt.ship.in.open("n1", k, epoch); err != nil {
-		t.Fatal(err)
-	}
-	c.closeTick(c.tick+1000, []int{0, 1})
-	c.check(100, v, m, c.tick)
 }

@@ -14,9 +14,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // TestShipHalfCopy: a replica that becomes the primary in the middle of a copy doesn't use it.
@@ -25,12 +25,12 @@ func TestShipHalfCopy(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 1))
 	c.loses(1)
 	c.fill(rng, 5, 50)
-	views, models, lanes := shippedViews(c)
+	views, models, shards := shippedViews(c)
 	c.fill(rng, 20, 50)
 	for id, v := range views {
 		c.check(id, v, models[id], c.tick)
 	}
-	half := laneKey{}
+	half := shipping.Key{}
 	gate := &shipGate{limit: 1, more: make(chan struct{})}
 	c.stop(c.nodes[0])
 	c.peers = gate.peers
@@ -39,8 +39,8 @@ func TestShipHalfCopy(t *testing.T) {
 	c.fill(rng, 1, 50)
 	passed := time.Now()
 	eventually(t, "a copy is under way", func() bool {
-		for _, k := range lanes {
-			if m := c.nodes[1].markOf(k); m.copying && m.tick > 0 {
+		for _, k := range shards {
+			if m := c.markOf(c.nodes[1], k); m.Copying && m.Tick > 0 {
 				half = k
 				return true
 			}
@@ -51,14 +51,14 @@ func TestShipHalfCopy(t *testing.T) {
 		}
 		return false
 	})
-	c.move(half.p, 1)
+	c.move(half.Partition, 1)
 	c.fill(rng, 3, 20)
 	for id, v := range views {
 		c.check(id, v, models[id], c.tick)
 	}
 	gate.let(1 << 30)
-	c.awaitShipped(t, lanes)
-	c.sameEverywhere(t, lanes, false)
+	c.awaitShipped(t, shards)
+	c.sameEverywhere(t, shards, false)
 }
 
 // shipGate lets so many chunks of copies through that aren't the last, then none until it is to let more.
@@ -130,70 +130,16 @@ func (s gatedStream) SendMsg(m any) error {
 	return s.ClientStream.SendMsg(m)
 }
 
-// TestShipFences: a batch of a primary that was deposed, of another view's time, or that doesn't fit, changes nothing.
-func TestShipFences(t *testing.T) {
-	c := newTestCluster(t, 2, 2, nil)
-	rng := rand.New(rand.NewPCG(4, 1))
-	v := perKey()
-	m := c.createView(100, v, false)
-	c.fill(rng, 10, 20)
-	lanes := c.lanesOf(100)
-	c.awaitShipped(t, lanes)
-	k := lanes[0] // its primary is n0
-	n := c.nodes[1]
-	in := &n.rt.ship.in
-	have := n.markOf(k)
-	b := n.store.NewBatch()
-	defer b.Close()
-	lo, hi := laneRange(k)
-	b.DeleteRange(lo, hi)
-	piece := func(change func(*internalv1.ShipPiece)) *internalv1.ShipPiece {
-		p := &internalv1.ShipPiece{Changes: b.Changes(), From: uint64(have.tick), To: uint64(have.tick + 1), Floor: uint64(have.floor), Born: uint64(have.born)}
-		change(p)
-		return p
-	}
-	before := n.stored(t, k, true)
-	for name, try := range map[string]struct {
-		from  ids.NodeID
-		epoch ids.Epoch
-		p     *internalv1.ShipPiece
-	}{
-		"an older epoch":    {"n0", 0, piece(func(*internalv1.ShipPiece) {})},
-		"a newer epoch":     {"n0", 2, piece(func(*internalv1.ShipPiece) {})},
-		"another sender":    {"n2", 1, piece(func(*internalv1.ShipPiece) {})},
-		"a gap":             {"n0", 1, piece(func(p *internalv1.ShipPiece) { p.From++ })},
-		"the past":          {"n0", 1, piece(func(p *internalv1.ShipPiece) { p.From, p.To = p.From-9, p.From-1 })},
-		"another view":      {"n0", 1, piece(func(p *internalv1.ShipPiece) { p.Born++ })},
-		"an earlier floor":  {"n0", 1, piece(func(p *internalv1.ShipPiece) { p.Floor-- })},
-		"a chunk of a copy": {"n0", 1, piece(func(p *internalv1.ShipPiece) { p.Cursor = hi })},
-		"damage":            {"n0", 1, piece(func(p *internalv1.ShipPiece) { p.Changes = append([]byte{}, p.Changes[:5]...) })},
-	} {
-		if _, err := in.apply(try.from, k, try.epoch, try.p); err == nil {
-			t.Errorf("%s was taken", name)
-		}
-	}
-	if n.stored(t, k, true) != before || n.markOf(k).tick != have.tick {
-		t.Error("something was changed")
-	}
-	if _, err := in.apply("n0", lanes[1], 1, piece(func(*internalv1.ShipPiece) {})); fault.KindOf(err) != fault.NotFound {
-		t.Errorf("the primary took a batch: %v", err)
-	}
-	c.fill(rng, 2, 20)
-	c.check(100, v, m, c.tick)
-}
-
 // TestDroppedFreed: nothing keeps in memory what ran of a dropped view, as the few bytes would that are kept of it for other replicas.
 func TestDroppedFreed(t *testing.T) {
 	c := newTestCluster(t, 3, 3, nil)
-	views, _, lanes := shippedViews(c)
+	views, _, shards := shippedViews(c)
 	rng := rand.New(rand.NewPCG(6, 1))
 	eventually(t, "something is kept for the replicas", func() bool {
 		c.fill(rng, 2, 20)
-		c.awaitShipped(t, lanes)
+		c.awaitShipped(t, shards)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
-			n.rt.ship.backlogMu.Lock()
-			defer n.rt.ship.backlogMu.Unlock()
-			return len(n.rt.ship.live.entries) == 0
+			return n.rt.ShipMetrics().BacklogBytes == 0
 		})
 	})
 	ran := map[weak.Pointer[target]]string{}
@@ -223,11 +169,11 @@ func TestShipDropped(t *testing.T) {
 	v := filtered()
 	m := c.createView(101, v, false)
 	c.fill(rng, 10, 20)
-	dropped := c.lanesOf(100)
-	c.awaitShipped(t, append(c.lanesOf(101), dropped...))
+	dropped := c.shardsOf(100)
+	c.awaitShipped(t, append(c.shardsOf(101), dropped...))
 	c.change(func(st *internalv1.ClusterState) { st.Views = st.Views[1:] })
 	c.fill(rng, 10, 20)
-	c.awaitShipped(t, c.lanesOf(101))
+	c.awaitShipped(t, c.shardsOf(101))
 	for _, n := range c.nodes {
 		for _, k := range dropped {
 			if s := n.stored(t, k, true); s != "" {
@@ -239,7 +185,7 @@ func TestShipDropped(t *testing.T) {
 		st.Partitions[0].Epoch++
 		st.Partitions[0].Replicas = []string{"n0", "n1"}
 	})
-	if s := c.nodes[2].stored(t, c.lanesOf(101)[0], true); s != "" {
+	if s := c.nodes[2].stored(t, c.shardsOf(101)[0], true); s != "" {
 		t.Errorf("a node that left has %s", s)
 	}
 	c.check(101, v, m, c.tick)

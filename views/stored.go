@@ -1,7 +1,6 @@
 package views
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"time"
@@ -13,6 +12,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -68,11 +68,11 @@ func (t *target) describe() *internalv1.TargetProgress {
 // loadTarget makes a target from what the state store has of it; from nothing, if it has nothing.
 func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*target, error) {
 	sources := len(plan.Inflows(p))
-	t := &target{rt: rt, view: v, plan: plan, p: p, origin: rand.Uint64(), since: time.Now()}
+	t := &target{rt: rt, view: v, plan: plan, p: p, since: time.Now()}
 	t.Join(&v.tasks, true)
 	t.outs.Store(&[]*source{})
 	t.begin(sources)
-	m, err := storedProgress(rt.store, KeyOf(plan, p))
+	m, err := storedProgress(rt.store, shipping.KeyOf(plan, p))
 	switch {
 	case err != nil:
 		err = fault.Wrap(fault.KindOf(err), err, "the stored progress of view %q in partition %d", v.Name, p)
@@ -93,9 +93,11 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 		return nil, err
 	}
 	t.loaded = t.cut
-	if t.mark, err = readMark(rt.store, KeyOf(plan, p)); err != nil {
+	stored, err := shipping.ReadMark(rt.store, shipping.KeyOf(plan, p))
+	if err != nil {
 		return nil, err
 	}
+	t.writer = rt.ship.NewWriter(shipping.KeyOf(plan, p), v.View, stored, t)
 	t.noteSaved()
 	t.bulk.Store(t.applied < v.Created)
 	return t, nil

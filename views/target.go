@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
+	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -55,12 +56,11 @@ type target struct {
 	rowsIn    []int64         // by input
 	before    rowCounts       // counts and rowsIn as they were before partial
 	rowsOut   int64
-	opBase    []uint64       // rows out by operator, of fragments that were dropped
-	indexed   *[]store.Index // the view's indexes as data has them
-	mark      mark           // stored with it
-	origin    uint64         // tells the states of this target's history from those of others
-	arrivals  uint64         // of the group, when the positions were stored
-	dirtyFrom time.Time      // since when something isn't stored; zero: all is
+	opBase    []uint64         // rows out by operator, of fragments that were dropped
+	indexed   *[]store.Index   // the view's indexes as data has them
+	writer    *shipping.Writer // commits and ships the flushes
+	arrivals  uint64           // of the group, when the positions were stored
+	dirtyFrom time.Time        // since when something isn't stored; zero: all is
 	flushTook time.Duration
 	positions storedCut
 
@@ -82,8 +82,8 @@ type target struct {
 	redo     atomic.Bool               // it must be computed again from its inputs
 	hurry    atomic.Bool               // a tick that is being worked on is given up
 	shown    lastFigures
-	saved    atomic.Pointer[heldCut] // as stored last
-	late     atomic.Int64            // bytes of output deltas that are kept for sinks alone
+	saved    atomic.Pointer[shipping.Positions] // as stored last
+	late     atomic.Int64                       // bytes of output deltas that are kept for sinks alone
 }
 
 // Background implements task.

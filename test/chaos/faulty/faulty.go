@@ -65,7 +65,7 @@ var changes = []change{
 	{"partition/config.go", "RetentionInterval: 10 * time.Second", "RetentionInterval: switches.Interval(10 * time.Second)"},
 	{"views/config.go", "DurableInterval: 30 * time.Second", "DurableInterval: switches.Interval(30 * time.Second)"},
 	{"views/config.go", "RetainTicks:     60_000_000", "RetainTicks:     ids.Tick(switches.Retained(60_000_000))"},
-	{"views/shipconfig.go", "Patience:       10 * time.Minute", "Patience:       switches.Patience(10 * time.Minute)"},
+	{"views/shipping/config.go", "Patience:       10 * time.Minute", "Patience:       switches.Patience(10 * time.Minute)"},
 	{"partition/tiering.go", "h.cfg.Now().UnixMicro()", "switches.Micros(h.cfg.Now())"},
 	{"partition/driver.go", "d.h.cfg.Now().UnixMicro()", "switches.Micros(d.h.cfg.Now())"},
 	{"partition/tiering/config.go", "{DefaultLocalRetention.Microseconds(),", "{switches.Interval(DefaultLocalRetention).Microseconds(),"},

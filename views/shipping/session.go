@@ -1,4 +1,4 @@
-package views
+package shipping
 
 import (
 	"bytes"
@@ -13,20 +13,20 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// shipSession is what a link does on one stream. Only its run uses it.
-type shipSession struct {
-	link   *shipLink
-	s      *shipper
+// session is what a link does on one stream. Only its run uses it.
+type session struct {
+	link   *link
+	s      *Shipper
 	stream internalv1.Shipping_ShipClient
 
-	outs    map[laneKey]*outLane
-	byID    map[uint64]*outLane
+	outs    map[Key]*outShard
+	byID    map[uint64]*outShard
 	lastID  uint64
-	todo    []*outLane // with something to send, in turn
-	later   []*outLane // the same, in their view's history: when there is nothing else
-	copying *outLane   // one at a time
-	copies  []*outLane // that wait for a copy
-	unacked int64      // bytes
+	todo    []*outShard // with something to send, in turn
+	later   []*outShard // the same, in their view's backfill: when there is nothing else
+	copying *outShard   // one at a time
+	copies  []*outShard // that wait for a copy
+	unacked int64       // bytes
 	noticed time.Time
 	every   time.Duration              // between notices, when making them takes long
 	ends    map[ids.PartitionID]uint64 // of logs, as of the last notice
@@ -37,7 +37,7 @@ type shipSession struct {
 // with each. Whoever takes over has less to look through then, not more.
 const mostCalm = 2
 
-// Phases of an outLane.
+// Phases of an outShard.
 const (
 	outIdle    = iota // nothing to ship yet, or refused for now
 	outOpen           // the replica was asked what it has
@@ -46,14 +46,14 @@ const (
 	outCopies
 )
 
-// outLane is a lane on its way to a replica.
-type outLane struct {
-	key   laneKey
-	lane  *lane
+// outShard is a shard on its way to a replica.
+type outShard struct {
+	key   Key
+	shard *shard
 	epoch ids.Epoch
 	id    uint64
 	phase int
-	there mark   // what the replica has once it has taken all that was sent
+	there Mark   // what the replica has once it has taken all that was sent
 	begun bool   // something was sent on this stream
 	next  uint64 // number of the next batch
 	asked bool   // in todo
@@ -64,10 +64,10 @@ type outLane struct {
 }
 
 // run sends until the stream breaks.
-func (o *shipSession) run(ctx context.Context) error {
+func (o *session) run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	turn := o.s.rt.chores.Every(o.s.cfg.NoticeInterval << mostCalm)
+	turn := o.s.deps.Chores.Every(o.s.cfg.NoticeInterval << mostCalm)
 	defer turn.Stop()
 	for ours := false; ; {
 		now := time.Now()
@@ -106,10 +106,10 @@ func (o *shipSession) run(ctx context.Context) error {
 }
 
 // attend takes what was asked for and answered meanwhile.
-func (o *shipSession) attend(now time.Time) error {
+func (o *session) attend(now time.Time) error {
 	l := o.link
 	l.mu.Lock()
-	var wanted map[laneKey]wantedLane
+	var wanted map[Key]wantedShard
 	if l.renewed {
 		wanted, l.renewed = l.wanted, false
 	}
@@ -133,24 +133,24 @@ func (o *shipSession) attend(now time.Time) error {
 	return nil
 }
 
-// renew takes a new list of lanes. One in another epoch is opened anew.
-func (o *shipSession) renew(wanted map[laneKey]wantedLane) {
+// renew takes a new list of shards. One in another epoch is opened anew.
+func (o *session) renew(wanted map[Key]wantedShard) {
 	for k, out := range o.outs {
-		if w, ok := wanted[k]; !ok || w.lane != out.lane || w.epoch != out.epoch {
+		if w, ok := wanted[k]; !ok || w.shard != out.shard || w.epoch != out.epoch {
 			o.forget(out)
 			delete(o.outs, k)
 		}
 	}
 	for k, w := range wanted {
 		if o.outs[k] == nil {
-			o.outs[k] = &outLane{key: k, lane: w.lane, epoch: w.epoch}
+			o.outs[k] = &outShard{key: k, shard: w.shard, epoch: w.epoch}
 			o.ask(o.outs[k])
 		}
 	}
 }
 
-// forget closes a lane on this stream. It may be opened again.
-func (o *shipSession) forget(out *outLane) {
+// forget closes a shard on this stream. It may be opened again.
+func (o *session) forget(out *outShard) {
 	delete(o.byID, out.id)
 	if o.copying == out {
 		o.copying = nil
@@ -159,11 +159,11 @@ func (o *shipSession) forget(out *outLane) {
 	o.follows(out)
 }
 
-// ask puts a lane among those that may have something to send.
-func (o *shipSession) ask(out *outLane) {
+// ask puts a shard among those that may have something to send.
+func (o *session) ask(out *outShard) {
 	if !out.asked {
 		out.asked = true
-		if out.lane.target.bulk.Load() {
+		if out.shard.writer.target.Background() {
 			o.later = append(o.later, out)
 		} else {
 			o.todo = append(o.todo, out)
@@ -171,13 +171,13 @@ func (o *shipSession) ask(out *outLane) {
 	}
 }
 
-// follows publishes whether the replica follows the lane.
-func (o *shipSession) follows(out *outLane) {
+// follows publishes whether the replica follows the shard.
+func (o *session) follows(out *outShard) {
 	o.link.note(out.key, func(r *shipped) { r.follows = out.phase == outFollows })
 }
 
 // sendNext sends one piece, or the question what the replica has; false when there is nothing to send now.
-func (o *shipSession) sendNext(now time.Time) (bool, error) {
+func (o *session) sendNext(now time.Time) (bool, error) {
 	for o.mayStep() {
 		next := &o.todo
 		if len(o.todo) == 0 {
@@ -199,13 +199,13 @@ func (o *shipSession) sendNext(now time.Time) (bool, error) {
 	return o.mayStep(), nil
 }
 
-// mayStep tells whether some lane may have something to send, and there is room for it on the way.
-func (o *shipSession) mayStep() bool {
+// mayStep tells whether some shard may have something to send, and there is room for it on the way.
+func (o *session) mayStep() bool {
 	return len(o.todo)+len(o.later) > 0 && o.unacked < o.s.cfg.WindowBytes
 }
 
-// step does what is next for a lane.
-func (o *shipSession) step(out *outLane, now time.Time) (sent bool, err error) {
+// step does what is next for a shard.
+func (o *session) step(out *outShard, now time.Time) (sent bool, err error) {
 	switch out.phase {
 	case outIdle:
 		return o.open(out, now)
@@ -213,7 +213,7 @@ func (o *shipSession) step(out *outLane, now time.Time) (sent bool, err error) {
 	default:
 		return false, nil
 	}
-	l := out.lane
+	l := out.shard
 	l.mu.Lock()
 	if out.phase == outCopies && out.there.cursor == nil {
 		out.next = l.next() // the first chunk is as of the last commit
@@ -232,7 +232,7 @@ func (o *shipSession) step(out *outLane, now time.Time) (sent bool, err error) {
 			break
 		}
 		b := l.ring[out.next-l.first]
-		if !out.begun && out.there.live() && b.to.tick <= out.there.tick {
+		if !out.begun && out.there.Live() && b.to.Tick <= out.there.Tick {
 			out.next++ // another primary had brought the replica further
 			continue
 		}
@@ -249,30 +249,30 @@ func (o *shipSession) step(out *outLane, now time.Time) (sent bool, err error) {
 		l.mu.Unlock()
 		return false, nil
 	}
-	head, snap := l.head, o.s.rt.store.Snapshot()
+	head, snap := l.head, o.s.deps.Store.Snapshot()
 	l.mu.Unlock()
 	o.ask(out)
 	return true, o.copyChunk(out, head, snap)
 }
 
-// open asks what the replica has of a lane.
-func (o *shipSession) open(out *outLane, now time.Time) (bool, error) {
-	out.lane.mu.Lock()
-	ready := out.lane.head.tick > 0
-	out.lane.mu.Unlock()
-	if !ready || now.Before(out.notBefore) || out.lane.target.view.failed.Load() != nil {
+// open asks what the replica has of a shard.
+func (o *session) open(out *outShard, now time.Time) (bool, error) {
+	out.shard.mu.Lock()
+	ready := out.shard.head.Tick > 0
+	out.shard.mu.Unlock()
+	if !ready || now.Before(out.notBefore) || out.shard.writer.target.Failed() {
 		return false, nil // the first flush, or the next notice, asks again
 	}
 	o.lastID++
 	out.id, out.phase, out.begun = o.lastID, outOpen, false
 	o.byID[out.id] = out
 	return true, o.stream.Send(&internalv1.ShipRequest{Open: []*internalv1.ShipOpen{{
-		Lane: out.id, View: uint64(out.key.view), Partition: uint32(out.key.p), Stage: uint32(out.key.stage), Epoch: uint64(out.epoch),
+		Lane: out.id, View: uint64(out.key.View), Partition: uint32(out.key.Partition), Stage: uint32(out.key.Stage), Epoch: uint64(out.epoch),
 	}}})
 }
 
 // answered takes a response.
-func (o *shipSession) answered(resp *internalv1.ShipResponse, now time.Time) {
+func (o *session) answered(resp *internalv1.ShipResponse, now time.Time) {
 	for _, b := range resp.Bases {
 		if out := o.byID[b.Lane]; out != nil && out.phase == outOpen {
 			o.begin(out, markOf(b.Mark), now)
@@ -295,42 +295,42 @@ func (o *shipSession) answered(resp *internalv1.ShipResponse, now time.Time) {
 		})
 	}
 	if durable {
-		o.s.rt.wakeRelease()
+		o.s.deps.Node.ReplicaDurable()
 	}
 	for _, x := range resp.Refused {
 		out := o.byID[x.Lane]
 		if out == nil {
 			continue
 		}
-		o.s.rt.log.Debug("a replica temporarily rejected a view's state", "node", o.link.node, "view", out.key.view,
-			"partition", out.key.p, "reason", x.Reason)
+		o.s.deps.Logger.Debug("a replica temporarily rejected a view's state", "node", o.link.node, "view", out.key.View,
+			"partition", out.key.Partition, "reason", x.Reason)
 		o.forget(out)
 		out.refusals++
-		out.notBefore = now.Add(o.s.rt.backoff().Delay(out.refusals + 1))
+		out.notBefore = now.Add(o.s.deps.Backoff.Delay(out.refusals + 1))
 	}
 }
 
-// begin decides how a lane goes on from what the replica has.
-func (o *shipSession) begin(out *outLane, m mark, now time.Time) {
+// begin decides how a shard goes on from what the replica has.
+func (o *session) begin(out *outShard, m Mark, now time.Time) {
 	out.there, out.refusals = m, 0
 	o.link.note(out.key, func(r *shipped) {
 		if !r.asked {
-			r.asked, r.base = true, m.tick
+			r.asked, r.base = true, m.Tick
 		}
 	})
-	l := out.lane
+	l := out.shard
 	l.mu.Lock()
-	i := sort.Search(len(l.ring), func(i int) bool { return l.ring[i].to.tick > m.tick })
+	i := sort.Search(len(l.ring), func(i int) bool { return l.ring[i].to.Tick > m.Tick })
 	out.next = l.first + uint64(i)
 	// The first batch that ends behind the replica's tick must not begin behind it; where there is none, the replica has all.
-	fits := m.tick > 0 && m.born == l.head.born && (i < len(l.ring) && l.ring[i].fits(m) ||
+	fits := m.Tick > 0 && m.Created == l.head.Created && (i < len(l.ring) && l.ring[i].fits(m) ||
 		i == len(l.ring) && m.continues(l.head))
 	l.mu.Unlock()
 	switch {
 	case !fits:
 		o.lost(out, now)
 		return
-	case m.copying:
+	case m.Copying:
 		if o.copying != nil {
 			o.lost(out, now)
 			return
@@ -338,14 +338,14 @@ func (o *shipSession) begin(out *outLane, m mark, now time.Time) {
 		out.phase, o.copying = outCopies, out
 	default:
 		out.phase = outFollows
-		o.link.note(out.key, func(r *shipped) { r.tick = max(r.tick, m.tick) })
+		o.link.note(out.key, func(r *shipped) { r.tick = max(r.tick, m.Tick) })
 	}
 	o.follows(out)
 	o.ask(out)
 }
 
-// lost makes a lane wait for a copy. The first begins at once; one after another that fell behind takes its time.
-func (o *shipSession) lost(out *outLane, now time.Time) {
+// lost makes a shard wait for a copy. The first begins at once; one after another that fell behind takes its time.
+func (o *session) lost(out *outShard, now time.Time) {
 	if out.phase == outCopies {
 		out.pause = retry.Backoff{Min: o.s.cfg.CopyPause, Max: 64 * o.s.cfg.CopyPause}.After(out.pause)
 		o.s.counts.lost.Add(1)
@@ -359,7 +359,7 @@ func (o *shipSession) lost(out *outLane, now time.Time) {
 }
 
 // beginCopy begins the next copy that is due.
-func (o *shipSession) beginCopy(now time.Time) {
+func (o *session) beginCopy(now time.Time) {
 	if o.copying != nil {
 		return
 	}
@@ -374,7 +374,7 @@ func (o *shipSession) beginCopy(now time.Time) {
 		if gone {
 			continue
 		}
-		out.phase, out.there, o.copying = outCopies, mark{copying: true}, out
+		out.phase, out.there, o.copying = outCopies, Mark{Copying: true}, out
 		o.link.note(out.key, func(r *shipped) { r.copied = 0 })
 		o.s.counts.copies.Add(1)
 		o.ask(out)
@@ -383,13 +383,13 @@ func (o *shipSession) beginCopy(now time.Time) {
 }
 
 // copyChunk sends the next part of a copy, as of head; it closes the snapshot.
-func (o *shipSession) copyChunk(out *outLane, head mark, snap *storage.Snapshot) error {
-	lo, hi := laneRange(out.key)
+func (o *session) copyChunk(out *outShard, head Mark, snap *storage.Snapshot) error {
+	lo, hi := out.key.Range()
 	restart := out.there.cursor == nil
 	if !restart {
 		lo = out.there.cursor
 	}
-	b := o.s.rt.store.NewBatch()
+	b := o.s.deps.Store.NewBatch()
 	defer b.Close()
 	cursor, err := fillChunk(b, snap, lo, hi, min(o.s.cfg.ChunkBytes, o.s.cfg.BatchBytes/2))
 	if e := snap.Close(); err == nil {
@@ -426,10 +426,10 @@ func (o *shipSession) copyChunk(out *outLane, head mark, snap *storage.Snapshot)
 	return nil
 }
 
-// tooLarge fails the view of a lane that no replica can take: it would stand still, with the logs that it reads kept for its sake.
-func (o *shipSession) tooLarge(out *outLane, size int) {
-	v := out.lane.target.view
-	o.s.rt.failView(v, fault.New(fault.TooLarge, "partition %d of view %q has a row of about %d bytes, which exceeds the replication limit of %d bytes; change the view to produce smaller rows", out.key.p, v.Name, size, o.s.cfg.BatchBytes))
+// tooLarge fails the view of a shard that no replica can take: it would stand still, with the logs that it reads kept for its sake.
+func (o *session) tooLarge(out *outShard, size int) {
+	w := out.shard.writer
+	w.target.Fail(fault.New(fault.TooLarge, "partition %d of view %q has a row of about %d bytes, which exceeds the replication limit of %d bytes; change the view to produce smaller rows", out.key.Partition, w.view.Name, size, o.s.cfg.BatchBytes))
 	o.forget(out)
 }
 
@@ -450,7 +450,7 @@ func fillChunk(b *storage.Batch, r storage.Reader, lo, hi []byte, most int) (cur
 }
 
 // noticeDue is when the next notice is to be sent.
-func (o *shipSession) noticeDue() time.Time {
+func (o *session) noticeDue() time.Time {
 	wait := o.s.cfg.NoticeInterval << min(o.calm, mostCalm)
 	if o.calm >= mostCalm {
 		wait += wait / 4 // its turn comes before, when the node is awake for something else too
@@ -461,33 +461,33 @@ func (o *shipSession) noticeDue() time.Time {
 }
 
 // notice tells the replica what is closed, and which state hasn't changed.
-func (o *shipSession) notice(now time.Time) error {
+func (o *session) notice(now time.Time) error {
 	n := &internalv1.ShipNotice{}
 	ends := map[ids.PartitionID]uint64{}
 	o.calm++
-	views := map[laneKey]*internalv1.ShipCovered{} // of any partition
+	views := map[Key]*internalv1.ShipCovered{} // of any partition
 	for k, out := range o.outs {
 		if out.phase == outIdle {
 			o.ask(out)
 		}
-		if _, ok := ends[k.p]; !ok {
-			tick, end := o.s.rt.closed.LocalEnd(k.p, out.epoch)
-			if ends[k.p] = end; o.ends[k.p] != end {
+		if _, ok := ends[k.Partition]; !ok {
+			tick, end := o.s.deps.Closed.LocalEnd(k.Partition, out.epoch)
+			if ends[k.Partition] = end; o.ends[k.Partition] != end {
 				o.calm = 0
 			}
-			n.Closed = append(n.Closed, &internalv1.ShipClosed{Partition: uint32(k.p), Tick: uint64(tick), End: end})
+			n.Closed = append(n.Closed, &internalv1.ShipClosed{Partition: uint32(k.Partition), Tick: uint64(tick), End: end})
 		}
-		any := laneKey{view: k.view, stage: k.stage}
+		any := Key{View: k.View, Stage: k.Stage}
 		c := views[any]
 		if c == nil {
-			c = &internalv1.ShipCovered{View: uint64(k.view), Stage: uint32(k.stage)}
+			c = &internalv1.ShipCovered{View: uint64(k.View), Stage: uint32(k.Stage)}
 			views[any] = c
 			n.Covered = append(n.Covered, c)
 		}
 		switch tick, ok := out.covered(); {
 		case !ok:
 			o.calm = 0
-			c.Behind = append(c.Behind, uint32(k.p))
+			c.Behind = append(c.Behind, uint32(k.Partition))
 		case c.Tick == 0 || uint64(tick) < c.Tick:
 			c.Tick = uint64(tick)
 		}
@@ -498,45 +498,34 @@ func (o *shipSession) notice(now time.Time) error {
 	return err
 }
 
-// covered is the tick up to which what the replica has, once it has taken all that was sent, is the lane's state.
-func (out *outLane) covered() (ids.Tick, bool) {
-	if out.phase != outFollows || !out.there.live() {
+// covered is the tick up to which what the replica has, once it has taken all that was sent, is the shard's state.
+func (out *outShard) covered() (ids.Tick, bool) {
+	if out.phase != outFollows || !out.there.Live() {
 		return 0, false
 	}
-	t := out.lane.target
-	if !t.mu.TryLock() {
-		return out.there.tick, true
+	l := out.shard
+	done, flushed, paused := l.writer.target.TryPause()
+	if paused == nil {
+		return out.there.Tick, true
 	}
-	defer t.mu.Unlock()
-	done, quiet := t.quiet()
-	l := out.lane
+	defer paused.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
-		return 0, false // what was stored last isn't in it
+		return 0, false // its last flush was not shipped
 	}
-	if quiet && out.next == l.next() {
-		return max(done, out.there.tick), true
+	if flushed && out.next == l.next() {
+		return max(done, out.there.Tick), true
 	}
-	return out.there.tick, true
-}
-
-// quiet tells whether all that the target has done is stored, and up to which tick it is done. Called with mu held.
-func (t *target) quiet() (ids.Tick, bool) {
-	if t.closed || t.group == nil || !t.dirtyFrom.IsZero() || t.partial != 0 || t.applied < t.view.Created {
-		return 0, false
-	}
-	t.group.mu.Lock()
-	defer t.group.mu.Unlock()
-	return max(t.applied, t.group.doneOf(t)), true
+	return out.there.Tick, true
 }
 
 // send sends changes that lead from one state to another, in pieces, which the other side puts together.
-func (o *shipSession) send(out *outLane, from, to mark, p *internalv1.ShipPiece, changes []byte) error {
+func (o *session) send(out *outShard, from, to Mark, p *internalv1.ShipPiece, changes []byte) error {
 	out.begun = true
-	p.Born, p.From, p.FromOrigin = uint64(to.born), uint64(from.tick), from.origin
-	p.To, p.Origin, p.Floor = uint64(to.tick), to.origin, uint64(to.floor)
-	out.there.born, out.there.tick, out.there.origin, out.there.floor = to.born, to.tick, to.origin, max(out.there.floor, to.floor)
+	p.Born, p.From, p.FromOrigin = uint64(to.Created), uint64(from.Tick), from.Origin
+	p.To, p.Origin, p.Floor = uint64(to.Tick), to.Origin, uint64(to.Floor)
+	out.there.Created, out.there.Tick, out.there.Origin, out.there.Floor = to.Created, to.Tick, to.Origin, max(out.there.Floor, to.Floor)
 	now := time.Now()
 	o.s.pay(now, len(changes))
 	o.unacked += int64(len(changes))

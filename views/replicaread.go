@@ -7,7 +7,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -70,25 +69,7 @@ func (rt *Runtime) localLog(inv *inventory, p ids.PartitionID) (ids.Tick, string
 	if slices.Contains(inv.primaries, p) {
 		return rt.closed.LastLocal(p), "no tick has been closed on this node"
 	}
-	in := &rt.ship.in
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	part := in.parts[p]
-	if part == nil || rt.committed == nil {
-		return 0, "it holds no replica"
-	}
-	at, err := rt.committed(p)
-	if err != nil {
-		return 0, "it has no in-sync replica"
-	}
-	part.mu.Lock()
-	defer part.mu.Unlock()
-	for i := len(part.closed) - 1; i >= 0; i-- {
-		if part.closed[i].end <= at {
-			return part.closed[i].tick, ""
-		}
-	}
-	return 0, "it has lost contact with the primary"
+	return rt.ship.Follower().LogTick(p)
 }
 
 // localView is the newest tick at which a view can be read here in a partition.
@@ -104,43 +85,7 @@ func (rt *Runtime) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Ti
 		}
 		return 0, "the view is still backfilling"
 	}
-	in := &rt.ship.in
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	part := in.parts[p]
-	if part == nil {
-		return 0, "it holds no replica"
-	}
-	part.mu.Lock()
-	defer part.mu.Unlock()
-	if l := part.lanes[laneKey{view: v.ID, p: p}]; l != nil && l.readable(v) {
-		return max(l.mark.tick, l.covered), ""
-	}
-	return 0, "it does not have the view's state"
-}
-
-// readable tells whether the lane is whole, and of this view.
-func (l *inLane) readable(v *view) bool {
-	return l.mark.live() && !l.mark.copying && l.mark.born == v.Created
-}
-
-// shippedAt returns a snapshot of the store in which a lane is the view's state at tick, or can be taken back to it, and
-// the tick above which the past is retained.
-func (in *intake) shippedAt(v *view, p ids.PartitionID, tick ids.Tick) (*storage.Snapshot, ids.Tick, error) {
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	none := fault.New(fault.NotPrimary, "partition %d of view %q is served by another node; retry", p, v.Name)
-	part := in.parts[p]
-	if part == nil {
-		return nil, 0, none
-	}
-	part.mu.Lock()
-	defer part.mu.Unlock()
-	l := part.lanes[laneKey{view: v.ID, p: p}]
-	if l == nil || !l.readable(v) || tick > max(l.mark.tick, l.covered) {
-		return nil, 0, none
-	}
-	return in.rt.store.Snapshot(), l.mark.floor, nil
+	return rt.ship.Follower().ViewTick(v.View, p)
 }
 
 // readShipped is Read where another node is the primary; notHere is what to say if what was shipped doesn't do.
@@ -154,7 +99,7 @@ func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.Parti
 	if err != nil {
 		return err
 	}
-	snap, floor, err := rt.ship.in.shippedAt(v, p, tick)
+	snap, floor, err := rt.ship.Follower().Snapshot(v.View, p, tick)
 	if err != nil {
 		return notHere
 	}

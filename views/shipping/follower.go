@@ -1,7 +1,6 @@
-package views
+package shipping
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"sync"
@@ -11,11 +10,13 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
 )
 
-// intake is the receiving side: the lanes of partitions of which this node is a replica, but not the primary.
-type intake struct {
-	rt *Runtime
+// Follower applies and serves the shards of the partitions that this node replicates without being their primary. It is safe for
+// concurrent use.
+type Follower struct {
+	s *Shipper
 
 	mu      sync.RWMutex // held for reading while anything is applied, so that Configure can end that
 	stopped bool
@@ -26,11 +27,11 @@ type intake struct {
 
 // inPart is a partition.
 type inPart struct {
-	primary ids.NodeID // guarded by the intake's mu
+	primary ids.NodeID // guarded by the follower's mu
 	epoch   ids.Epoch
 
 	mu     sync.Mutex
-	lanes  map[laneKey]*inLane
+	shards map[Key]*inShard
 	closed []shippedClose // the newest few, in order
 }
 
@@ -43,34 +44,34 @@ type shippedClose struct {
 // keptCloses is how many of them are kept: the newest that this node's log has reached counts.
 const keptCloses = 8
 
-// inLane is what is stored here of a lane.
-type inLane struct {
-	mark    mark
+// inShard is what is stored here of a shard.
+type inShard struct {
+	mark    Mark
 	covered ids.Tick // the state at mark.tick is that at this tick too
 	durable ids.Tick // the state at this tick survives a crash
 }
 
-func (in *intake) init(rt *Runtime) {
-	in.rt = rt
+func (in *Follower) init(s *Shipper) {
+	in.s = s
 	in.views, in.parts, in.streams = map[ids.StreamID]ids.Tick{}, map[ids.PartitionID]*inPart{}, map[*inStream]struct{}{}
 }
 
 // configure takes out what a new state doesn't have any more: when it returns, nothing is applied to that. What is new comes
 // with admit, once the targets and views before it have stored what they had and have been deleted: they would
-// write over what is applied. Called with the runtime's mu held.
-func (in *intake) configure(st *internalv1.ClusterState) {
-	views := viewsBorn(st)
+// write over what is applied.
+func (in *Follower) configure(st *internalv1.ClusterState) {
+	views := graph.CreatedTicks(st)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for id, born := range in.views {
-		if views[id] == born {
+	for id, created := range in.views {
+		if views[id] == created {
 			continue
 		}
 		delete(in.views, id)
 		for _, part := range in.parts {
-			for k := range part.lanes {
-				if k.view == id {
-					delete(part.lanes, k)
+			for k := range part.shards {
+				if k.View == id {
+					delete(part.shards, k)
 				}
 			}
 		}
@@ -85,22 +86,21 @@ func (in *intake) configure(st *internalv1.ClusterState) {
 	in.parts = parts
 }
 
-// admit adds what is new in a state that configure was called with. Called with the runtime's mu held.
-func (in *intake) admit(st *internalv1.ClusterState) {
+// admit adds what is new in a state that configure was called with.
+func (in *Follower) admit(st *internalv1.ClusterState) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.views = viewsBorn(st)
+	in.views = graph.CreatedTicks(st)
 	in.eachFollowed(st, func(p ids.PartitionID, cfg *internalv1.PartitionConfig) {
-		in.rt.held[p] = true
 		if in.parts[p] == nil {
-			in.parts[p] = &inPart{primary: ids.NodeID(cfg.Primary), epoch: ids.Epoch(cfg.Epoch), lanes: map[laneKey]*inLane{}}
+			in.parts[p] = &inPart{primary: ids.NodeID(cfg.Primary), epoch: ids.Epoch(cfg.Epoch), shards: map[Key]*inShard{}}
 		}
 	})
 }
 
 // eachFollowed calls fn for the partitions of which this node is a replica, but not the primary.
-func (in *intake) eachFollowed(st *internalv1.ClusterState, fn func(ids.PartitionID, *internalv1.PartitionConfig)) {
-	self := string(in.rt.cfg.NodeID)
+func (in *Follower) eachFollowed(st *internalv1.ClusterState, fn func(ids.PartitionID, *internalv1.PartitionConfig)) {
+	self := string(in.s.deps.Self)
 	for _, cfg := range st.Partitions {
 		if cfg.Primary != self && slices.Contains(cfg.Replicas, self) {
 			fn(ids.PartitionID(cfg.Id), cfg)
@@ -108,157 +108,120 @@ func (in *intake) eachFollowed(st *internalv1.ClusterState, fn func(ids.Partitio
 	}
 }
 
-// viewsBorn returns the views of a state with their created_ticks.
-func viewsBorn(st *internalv1.ClusterState) map[ids.StreamID]ids.Tick {
-	views := map[ids.StreamID]ids.Tick{}
-	for _, v := range st.Views {
-		views[ids.StreamID(v.Id)] = ids.Tick(v.CreatedTick)
-	}
-	return views
-}
-
-// stop refuses everything from now on.
-func (in *intake) stop() {
+// Stop rejects all further data.
+func (in *Follower) Stop() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.stopped = true
 }
 
-// lane returns what is stored of a lane. Called with the part's mu held.
-func (in *intake) lane(k laneKey, part *inPart) (*inLane, error) {
-	if l := part.lanes[k]; l != nil {
+// shard returns what is stored of a shard. Called with the part's mu held.
+func (in *Follower) shard(k Key, part *inPart) (*inShard, error) {
+	if l := part.shards[k]; l != nil {
 		return l, nil
 	}
-	m, err := readMark(in.rt.store, k)
+	m, err := ReadMark(in.s.deps.Store, k)
 	if err != nil {
 		return nil, err
 	}
-	l := &inLane{mark: m}
-	part.lanes[k] = l
+	l := &inShard{mark: m}
+	part.shards[k] = l
 	return l, nil
 }
 
 // enter finds the partition and checks that a sender is its primary. Called with mu held for reading.
-func (in *intake) enter(from ids.NodeID, k laneKey, epoch ids.Epoch) (*inPart, error) {
-	part := in.parts[k.p]
+func (in *Follower) enter(from ids.NodeID, k Key, epoch ids.Epoch) (*inPart, error) {
+	part := in.parts[k.Partition]
 	switch {
 	case in.stopped:
 		return nil, fault.New(fault.Unavailable, "the node is stopping")
 	case part == nil:
-		return nil, fault.New(fault.NotFound, "this node is not a follower of partition %d", k.p)
+		return nil, fault.New(fault.NotFound, "this node is not a follower of partition %d", k.Partition)
 	case part.epoch != epoch || part.primary != from:
-		return nil, fault.New(fault.Stale, "partition %d is in epoch %d on this node, not %d", k.p, part.epoch, epoch)
-	case in.views[k.view] == 0:
-		return nil, fault.New(fault.NotFound, "view %d does not exist on this node", k.view)
+		return nil, fault.New(fault.Stale, "partition %d is in epoch %d on this node, not %d", k.Partition, part.epoch, epoch)
+	case in.views[k.View] == 0:
+		return nil, fault.New(fault.NotFound, "view %d does not exist on this node", k.View)
 	}
 	return part, nil
 }
 
-// open returns what is stored of a lane.
-func (in *intake) open(from ids.NodeID, k laneKey, epoch ids.Epoch) (mark, error) {
+// open returns what is stored of a shard.
+func (in *Follower) open(from ids.NodeID, k Key, epoch ids.Epoch) (Mark, error) {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
 	part, err := in.enter(from, k, epoch)
 	if err != nil {
-		return mark{}, err
+		return Mark{}, err
 	}
 	part.mu.Lock()
 	defer part.mu.Unlock()
-	l, err := in.lane(k, part)
+	l, err := in.shard(k, part)
 	if err != nil {
-		return mark{}, err
+		return Mark{}, err
 	}
 	return l.mark, nil
 }
 
 // apply commits a piece that was put together.
-func (in *intake) apply(from ids.NodeID, k laneKey, epoch ids.Epoch, p *internalv1.ShipPiece) (mark, error) {
+func (in *Follower) apply(from ids.NodeID, k Key, epoch ids.Epoch, p *internalv1.ShipPiece) (Mark, error) {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
 	part, err := in.enter(from, k, epoch)
 	if err != nil {
-		return mark{}, err
+		return Mark{}, err
 	}
 	part.mu.Lock()
 	defer part.mu.Unlock()
-	l, err := in.lane(k, part)
+	l, err := in.shard(k, part)
 	if err != nil {
-		return mark{}, err
+		return Mark{}, err
 	}
-	if born := in.views[k.view]; born != ids.Tick(p.Born) {
-		return mark{}, fault.New(fault.Stale, "view %d begins at tick %d on this node, not %d", k.view, born, p.Born)
+	if created := in.views[k.View]; created != ids.Tick(p.Born) {
+		return Mark{}, fault.New(fault.Stale, "view %d begins at tick %d on this node, not %d", k.View, created, p.Born)
 	}
 	after, err := l.mark.after(k, p)
 	if err != nil {
-		return mark{}, err
+		return Mark{}, err
 	}
-	b := in.rt.store.NewBatch()
+	b := in.s.deps.Store.NewBatch()
 	defer b.Close()
 	if p.Restart {
-		lo, hi := laneRange(k)
+		lo, hi := k.Range()
 		b.DeleteRange(lo, hi)
 	}
-	var upto []byte // of a lane that is being copied, a batch concerns what is there
-	if l.mark.copying && len(p.Cursor) == 0 {
+	var upto []byte // of a shard that is being copied, a batch concerns what is there
+	if l.mark.Copying && len(p.Cursor) == 0 {
 		upto = l.mark.cursor
 	}
-	lo, hi := laneRange(k)
+	lo, hi := k.Range()
 	if err := b.AddChanges(p.Changes, nil, upto, [2][]byte{lo, hi}); err != nil {
-		return mark{}, err
+		return Mark{}, err
 	}
 	if err := writeMark(b, k, after); err != nil {
-		return mark{}, err
+		return Mark{}, err
 	}
-	if err := in.rt.store.Commit(b, false); err != nil {
-		delete(part.lanes, k) // who knows; it is read again
-		return mark{}, err
+	if err := in.s.deps.Store.Commit(b, false); err != nil {
+		delete(part.shards, k) // who knows; it is read again
+		return Mark{}, err
 	}
 	if p.Restart {
 		l.covered, l.durable = 0, 0
 	}
 	l.mark = after
-	in.rt.ship.counts.received.Add(int64(len(p.Changes)))
+	in.s.counts.received.Add(int64(len(p.Changes)))
 	return after, nil
 }
 
-// after is the mark once a piece is applied; an error if the piece doesn't fit on what is there.
-func (m mark) after(k laneKey, p *internalv1.ShipPiece) (mark, error) {
-	from, to, floor := ids.Tick(p.From), ids.Tick(p.To), ids.Tick(p.Floor)
-	chunk := len(p.Cursor) > 0
-	switch {
-	case to == 0 || from > to:
-		return mark{}, fault.New(fault.Invalid, "invalid state batch from tick %d to %d", from, to)
-	case p.Restart && chunk:
-	case m.born != ids.Tick(p.Born) || m.tick == 0 || m.tick < from || m.tick > to || chunk && !m.copying,
-		from < m.born && (m.tick != from || m.origin != p.FromOrigin):
-		return mark{}, fault.New(fault.Conflict, "view %d, partition %d: the state batch from tick %d to %d does not follow the state at tick %d",
-			k.view, k.p, from, to, m.tick)
-	case m.floor > floor:
-		return mark{}, fault.New(fault.Conflict, "view %d, partition %d: history is retained from tick %d on this node, but from tick %d on the primary",
-			k.view, k.p, m.floor, floor)
-	case chunk && bytes.Compare(p.Cursor, m.cursor) <= 0:
-		return mark{}, fault.New(fault.Conflict, "view %d, partition %d: the state copy arrived out of order", k.view, k.p)
-	}
-	out := mark{born: ids.Tick(p.Born), tick: to, floor: floor, origin: p.Origin, copying: m.copying, cursor: m.cursor}
-	if chunk {
-		out.copying, out.cursor = !p.Copied, p.Cursor
-	}
-	if !out.copying {
-		out.cursor = nil
-	}
-	return out, nil
-}
-
-// marks returns how far the lanes are, and flushed notes later that this is on the disk.
-func (in *intake) marks() map[laneKey]ids.Tick {
+// Applied returns the tick of each complete shard. Pass the result to Synced after syncing the store.
+func (in *Follower) Applied() map[Key]ids.Tick {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
-	out := map[laneKey]ids.Tick{}
+	out := map[Key]ids.Tick{}
 	for _, part := range in.parts {
 		part.mu.Lock()
-		for k, l := range part.lanes {
-			if l.mark.tick > 0 && !l.mark.copying {
-				out[k] = l.mark.tick
+		for k, l := range part.shards {
+			if l.mark.Tick > 0 && !l.mark.Copying {
+				out[k] = l.mark.Tick
 			}
 		}
 		part.mu.Unlock()
@@ -266,16 +229,17 @@ func (in *intake) marks() map[laneKey]ids.Tick {
 	return out
 }
 
-func (in *intake) flushed(marks map[laneKey]ids.Tick) {
+// Synced reports to the primaries that an earlier result of Applied is durable.
+func (in *Follower) Synced(marks map[Key]ids.Tick) {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
 	for k, tick := range marks {
-		part := in.parts[k.p]
+		part := in.parts[k.Partition]
 		if part == nil {
 			continue
 		}
 		part.mu.Lock()
-		if l := part.lanes[k]; l != nil && !l.mark.copying && l.mark.tick >= tick {
+		if l := part.shards[k]; l != nil && !l.mark.Copying && l.mark.Tick >= tick {
 			l.durable = max(l.durable, tick)
 		}
 		part.mu.Unlock()
@@ -285,49 +249,50 @@ func (in *intake) flushed(marks map[laneKey]ids.Tick) {
 	}
 }
 
-// durable returns a lane's durable tick.
-func (in *intake) durable(k laneKey) ids.Tick {
+// durable returns a shard's durable tick.
+func (in *Follower) durable(k Key) ids.Tick {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
-	part := in.parts[k.p]
+	part := in.parts[k.Partition]
 	if part == nil {
 		return 0
 	}
 	part.mu.Lock()
 	defer part.mu.Unlock()
-	if l := part.lanes[k]; l != nil {
+	if l := part.shards[k]; l != nil {
 		return l.durable
 	}
 	return 0
 }
 
-// shippingServer implements the service.
-type shippingServer struct {
+// server implements the service.
+type server struct {
 	internalv1.UnimplementedShippingServer
-	rt *Runtime
+	s *Shipper
 }
 
-func registerShipping(s grpc.ServiceRegistrar, rt *Runtime) {
-	internalv1.RegisterShippingServer(s, shippingServer{rt: rt})
+// Register adds the shipping service to a gRPC server.
+func (s *Shipper) Register(r grpc.ServiceRegistrar) {
+	internalv1.RegisterShippingServer(r, server{s: s})
 }
 
 // inStream is one primary's stream.
 type inStream struct {
-	in     *intake
+	in     *Follower
 	from   ids.NodeID
 	stream internalv1.Shipping_ShipServer
 	wake   chan struct{} // buffered: something has become durable
 
-	mu    sync.Mutex // of Send, and of told
-	told  map[uint64]ids.Tick
-	lanes map[uint64]openLane // used by the receiver; written with mu held
-	parts []byte              // of the piece that is being put together
-	size  int                 // of what came of it, in bytes
-	of    uint64              // its lane
+	mu     sync.Mutex // of Send, and of told
+	told   map[uint64]ids.Tick
+	shards map[uint64]openShard // used by the receiver; written with mu held
+	parts  []byte               // of the piece that is being put together
+	size   int                  // of what came of it, in bytes
+	of     uint64               // its shard
 }
 
-type openLane struct {
-	key   laneKey
+type openShard struct {
+	key   Key
 	epoch ids.Epoch
 }
 
@@ -339,23 +304,23 @@ func (s *inStream) signal() {
 }
 
 // Ship implements internalv1.ShippingServer.
-func (x shippingServer) Ship(stream internalv1.Shipping_ShipServer) error {
+func (x server) Ship(stream internalv1.Shipping_ShipServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
-	h, in := first.Hello, &x.rt.ship.in
+	h, in := first.Hello, &x.s.in
 	switch {
-	case h == nil || h.Version != shipVersion:
-		return fault.New(fault.Unsupported, "state replication: protocol version %d is not supported; this node uses version %d", h.GetVersion(), shipVersion)
-	case x.rt.clusterID() == "":
+	case h == nil || h.Version != protocolVersion:
+		return fault.New(fault.Unsupported, "state replication: protocol version %d is not supported; this node uses version %d", h.GetVersion(), protocolVersion)
+	case x.s.deps.Node.ClusterID() == "":
 		return fault.New(fault.Unavailable, "state replication: this node has not received the cluster state yet")
-	case h.ClusterId != x.rt.clusterID() || h.To != string(x.rt.cfg.NodeID):
-		return fault.New(fault.Conflict, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", h.To, h.ClusterId, x.rt.cfg.NodeID, x.rt.clusterID())
+	case h.ClusterId != x.s.deps.Node.ClusterID() || h.To != string(x.s.deps.Self):
+		return fault.New(fault.Conflict, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", h.To, h.ClusterId, x.s.deps.Self, x.s.deps.Node.ClusterID())
 	}
 	s := &inStream{
 		in: in, from: ids.NodeID(h.From), stream: stream, wake: make(chan struct{}, 1),
-		told: map[uint64]ids.Tick{}, lanes: map[uint64]openLane{},
+		told: map[uint64]ids.Tick{}, shards: map[uint64]openShard{},
 	}
 	in.mu.Lock()
 	in.streams[s] = struct{}{}
@@ -372,7 +337,7 @@ func (x shippingServer) Ship(stream internalv1.Shipping_ShipServer) error {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-x.rt.ctx.Done():
+		case <-x.s.ctx.Done():
 			return fault.New(fault.Unavailable, "state replication: this node is stopping")
 		case <-s.wake:
 			if err := s.tellDurable(); err != nil {
@@ -414,20 +379,20 @@ func (s *inStream) receive() error {
 }
 
 func (s *inStream) open(o *internalv1.ShipOpen, resp *internalv1.ShipResponse) {
-	l := openLane{laneKey{ids.StreamID(o.View), ids.PartitionID(o.Partition), uint8(o.Stage)}, ids.Epoch(o.Epoch)}
+	l := openShard{Key{ids.StreamID(o.View), ids.PartitionID(o.Partition), uint8(o.Stage)}, ids.Epoch(o.Epoch)}
 	m, err := s.in.open(s.from, l.key, l.epoch)
 	if err != nil {
 		resp.Refused = append(resp.Refused, &internalv1.ShipRefused{Lane: o.Lane, Reason: err.Error()})
 		return
 	}
 	s.mu.Lock()
-	for id, old := range s.lanes {
+	for id, old := range s.shards {
 		if old.key == l.key {
-			delete(s.lanes, id) // opened anew
+			delete(s.shards, id) // opened anew
 			delete(s.told, id)
 		}
 	}
-	s.lanes[o.Lane] = l
+	s.shards[o.Lane] = l
 	s.mu.Unlock()
 	s.signal() // what is durable already
 	resp.Bases = append(resp.Bases, &internalv1.ShipBase{Lane: o.Lane, Mark: m.proto()})
@@ -438,10 +403,10 @@ func (s *inStream) piece(p *internalv1.ShipPiece, resp *internalv1.ShipResponse)
 	if p.Lane != s.of {
 		s.parts, s.size, s.of = nil, 0, p.Lane
 	}
-	if s.size += len(p.Changes); s.size > s.in.rt.cfg.Ship.BatchBytes {
-		return fault.New(fault.TooLarge, "state replication: a batch exceeds %d bytes", s.in.rt.cfg.Ship.BatchBytes)
+	if s.size += len(p.Changes); s.size > s.in.s.cfg.BatchBytes {
+		return fault.New(fault.TooLarge, "state replication: a batch exceeds %d bytes", s.in.s.cfg.BatchBytes)
 	}
-	l, ok := s.lanes[p.Lane]
+	l, ok := s.shards[p.Lane]
 	if p.More {
 		if ok { // else nobody will want it
 			s.parts = append(s.parts, p.Changes...)
@@ -460,30 +425,30 @@ func (s *inStream) piece(p *internalv1.ShipPiece, resp *internalv1.ShipResponse)
 	m, err := s.in.apply(s.from, l.key, l.epoch, p)
 	if err != nil {
 		s.mu.Lock()
-		delete(s.lanes, p.Lane)
+		delete(s.shards, p.Lane)
 		s.mu.Unlock()
 		resp.Refused = append(resp.Refused, &internalv1.ShipRefused{Lane: p.Lane, Reason: err.Error()})
 		return nil
 	}
-	if !m.copying {
-		done.Tick = uint64(m.tick)
+	if !m.Copying {
+		done.Tick = uint64(m.Tick)
 	}
 	return nil
 }
 
-// notice takes what the primary says about its partitions. What it says of lanes counts for those alone that are open on
+// notice takes what the primary says about its partitions. What it says of shards counts for those alone that are open on
 // this stream: it may not know yet that a batch was refused, because this node has heard of a new epoch earlier.
 func (s *inStream) notice(n *internalv1.ShipNotice) {
 	gone := s.noticed(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range gone {
-		delete(s.lanes, id)
+		delete(s.shards, id)
 		delete(s.told, id)
 	}
 }
 
-// noticed returns the lanes of views that are gone, which no primary closes.
+// noticed returns the shards of views that are gone, which no primary closes.
 func (s *inStream) noticed(n *internalv1.ShipNotice) (gone []uint64) {
 	in := s.in
 	in.mu.RLock()
@@ -505,21 +470,21 @@ func (s *inStream) noticed(n *internalv1.ShipNotice) (gone []uint64) {
 		}
 		part.mu.Unlock()
 	}
-	covered := map[laneKey]*internalv1.ShipCovered{} // of any partition
+	covered := map[Key]*internalv1.ShipCovered{} // of any partition
 	for _, v := range n.Covered {
-		covered[laneKey{view: ids.StreamID(v.View), stage: uint8(v.Stage)}] = v
+		covered[Key{View: ids.StreamID(v.View), Stage: uint8(v.Stage)}] = v
 	}
-	for id, o := range s.lanes {
-		if _, ok := in.views[o.key.view]; !ok {
+	for id, o := range s.shards {
+		if _, ok := in.views[o.key.View]; !ok {
 			gone = append(gone, id)
 			continue
 		}
-		part, v := in.parts[o.key.p], covered[laneKey{view: o.key.view, stage: o.key.stage}]
-		if !said[o.key.p] || part.epoch != o.epoch || v == nil || slices.Contains(v.Behind, uint32(o.key.p)) {
+		part, v := in.parts[o.key.Partition], covered[Key{View: o.key.View, Stage: o.key.Stage}]
+		if !said[o.key.Partition] || part.epoch != o.epoch || v == nil || slices.Contains(v.Behind, uint32(o.key.Partition)) {
 			continue
 		}
 		part.mu.Lock()
-		if l := part.lanes[o.key]; l != nil && l.mark.tick > 0 && !l.mark.copying {
+		if l := part.shards[o.key]; l != nil && l.mark.Tick > 0 && !l.mark.Copying {
 			l.covered = max(l.covered, ids.Tick(v.Tick))
 		}
 		part.mu.Unlock()
@@ -532,7 +497,7 @@ func (s *inStream) tellDurable() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	resp := &internalv1.ShipResponse{}
-	for id, l := range s.lanes {
+	for id, l := range s.shards {
 		if tick := s.in.durable(l.key); tick > s.told[id] {
 			s.told[id] = tick
 			resp.Done = append(resp.Done, &internalv1.ShipDone{Lane: id, Durable: uint64(tick)})

@@ -1,4 +1,4 @@
-package views
+package shipping
 
 import (
 	"context"
@@ -11,31 +11,31 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// shipVersion is the version of the protocol between the two sides.
-const shipVersion = 1
+// protocolVersion is the version of the protocol between the two sides.
+const protocolVersion = 1
 
-// shipLink sends lanes to another node. When its stream breaks it is made again, after a pause, and each lane goes on
+// link sends shards to another node. When its stream breaks it is made again, after a pause, and each shard goes on
 // from what the other node says that it has.
-type shipLink struct {
-	s    *shipper
+type link struct {
+	s    *Shipper
 	node ids.NodeID
 	stop context.CancelFunc
 	wake chan struct{} // buffered
 
 	mu      sync.Mutex
-	wanted  map[laneKey]wantedLane
+	wanted  map[Key]wantedShard
 	renewed bool                       // wanted is new
-	news    map[laneKey]struct{}       // of wanted
+	news    map[Key]struct{}           // of wanted
 	inbox   []*internalv1.ShipResponse // bounded by what was sent and not yet answered
-	replica map[laneKey]*shipped
+	replica map[Key]*shipped
 }
 
-type wantedLane struct {
-	lane  *lane
+type wantedShard struct {
+	shard *shard
 	epoch ids.Epoch
 }
 
-// shipped is what is known of a replica's copy of a lane.
+// shipped is what is known of a replica's copy of a shard.
 type shipped struct {
 	follows  bool      // it has all that was sent, and only what is flushed next is missing
 	tick     ids.Tick  // it has the state at this tick
@@ -47,30 +47,30 @@ type shipped struct {
 	copied   int64     // bytes sent of the copy under way, or of the last one
 }
 
-func newShipLink(s *shipper, node ids.NodeID) *shipLink {
-	ctx, stop := context.WithCancel(s.rt.ctx)
-	l := &shipLink{s: s, node: node, stop: stop, wake: make(chan struct{}, 1), replica: map[laneKey]*shipped{}}
-	s.rt.tasks.Go(func() { l.run(ctx) })
+func newLink(s *Shipper, node ids.NodeID) *link {
+	ctx, stop := context.WithCancel(s.ctx)
+	l := &link{s: s, node: node, stop: stop, wake: make(chan struct{}, 1), replica: map[Key]*shipped{}}
+	s.deps.Go(func() { l.run(ctx) })
 	return l
 }
 
-func (l *shipLink) signal() {
+func (l *link) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
 	}
 }
 
-// want says which lanes the node is to get.
-func (l *shipLink) want(lanes map[laneKey]wantedLane) {
+// want says which shards the node is to get.
+func (l *link) want(shards map[Key]wantedShard) {
 	l.mu.Lock()
-	l.wanted, l.renewed = lanes, true
+	l.wanted, l.renewed = shards, true
 	for k := range l.replica {
-		if _, ok := lanes[k]; !ok {
+		if _, ok := shards[k]; !ok {
 			delete(l.replica, k)
 		}
 	}
-	for k := range lanes {
+	for k := range shards {
 		if l.replica[k] == nil {
 			l.replica[k] = &shipped{advanced: time.Now()}
 		}
@@ -79,22 +79,22 @@ func (l *shipLink) want(lanes map[laneKey]wantedLane) {
 	l.signal()
 }
 
-// hot says that a lane has something new.
-func (l *shipLink) hot(k laneKey) {
+// hot says that a shard has something new.
+func (l *link) hot(k Key) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, ok := l.wanted[k]; !ok {
 		return
 	}
 	if l.news == nil {
-		l.news = map[laneKey]struct{}{}
+		l.news = map[Key]struct{}{}
 	}
 	l.news[k] = struct{}{}
 	l.signal()
 }
 
 // note changes what is known of a replica's copy.
-func (l *shipLink) note(k laneKey, fn func(*shipped)) {
+func (l *link) note(k Key, fn func(*shipped)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if r := l.replica[k]; r != nil {
@@ -102,8 +102,8 @@ func (l *shipLink) note(k laneKey, fn func(*shipped)) {
 	}
 }
 
-func (l *shipLink) run(ctx context.Context) {
-	backoff := l.s.rt.backoff()
+func (l *link) run(ctx context.Context) {
+	backoff := l.s.deps.Backoff
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := l.session(ctx)
@@ -113,18 +113,18 @@ func (l *shipLink) run(ctx context.Context) {
 			r.follows = false
 		}
 		l.mu.Unlock()
-		if time.Since(began) > l.s.rt.cfg.RetryMax {
+		if time.Since(began) > l.s.deps.Backoff.Max {
 			backoff.Reset()
 		}
 		pause := backoff.Next()
-		l.s.rt.log.Debug("view state replication to a node failed; retrying", "node", l.node, "error", err, "pause", pause)
+		l.s.deps.Logger.Debug("view state replication to a node failed; retrying", "node", l.node, "error", err, "pause", pause)
 		_ = retry.Pause(ctx, pause) // the loop checks ctx
 	}
 }
 
 // session opens a stream and sends on it until it breaks.
-func (l *shipLink) session(ctx context.Context) error {
-	conn, err := l.s.rt.peers.Conn(l.node)
+func (l *link) session(ctx context.Context) error {
+	conn, err := l.s.deps.Conn(l.node)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (l *shipLink) session(ctx context.Context) error {
 		return fault.FromGRPC(err)
 	}
 	hello := &internalv1.ShipHello{
-		Version: shipVersion, From: string(l.s.rt.cfg.NodeID), To: string(l.node), ClusterId: l.s.rt.clusterID(),
+		Version: protocolVersion, From: string(l.s.deps.Self), To: string(l.node), ClusterId: l.s.deps.Node.ClusterID(),
 	}
 	if err := stream.Send(&internalv1.ShipRequest{Hello: hello}); err != nil {
 		return fault.FromGRPC(err)
@@ -146,11 +146,11 @@ func (l *shipLink) session(ctx context.Context) error {
 		cancel()
 		received <- err
 	}()
-	out := &shipSession{
-		link: l, s: l.s, stream: stream, outs: map[laneKey]*outLane{}, byID: map[uint64]*outLane{}, noticed: time.Now(),
+	out := &session{
+		link: l, s: l.s, stream: stream, outs: map[Key]*outShard{}, byID: map[uint64]*outShard{}, noticed: time.Now(),
 	}
 	l.mu.Lock()
-	l.renewed = true // the new session knows of no lane yet
+	l.renewed = true // the new session knows of no shard yet
 	l.mu.Unlock()
 	err = out.run(ctx)
 	cancel()
@@ -160,7 +160,7 @@ func (l *shipLink) session(ctx context.Context) error {
 	return fault.FromGRPC(err)
 }
 
-func (l *shipLink) receive(stream internalv1.Shipping_ShipClient) error {
+func (l *link) receive(stream internalv1.Shipping_ShipClient) error {
 	for {
 		resp, err := stream.Recv()
 		if err != nil {

@@ -1,0 +1,113 @@
+package views
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shipping"
+)
+
+// This file connects the runtime and its targets to package shipping.
+
+// Shipped reports how much view state the other replicas have; see shipping.Shipper.Replicas.
+func (rt *Runtime) Shipped() []shipping.Replica { return rt.ship.Replicas() }
+
+// ShipMetrics returns the metrics of state shipping.
+func (rt *Runtime) ShipMetrics() shipping.Metrics { return rt.ship.Metrics() }
+
+// shippingNode implements shipping.Node.
+type shippingNode struct{ rt *Runtime }
+
+func (n shippingNode) ClusterID() string { return n.rt.all.Load().clusterID }
+
+func (n shippingNode) Lookup(k shipping.Key) (v *graph.View, primary, ready bool) {
+	inv := n.rt.all.Load()
+	if found := inv.views[k.View]; found != nil {
+		v = found.View
+	}
+	primary = slices.ContainsFunc(inv.targets, func(t *target) bool { return shipping.KeyOf(t.plan, t.p) == k })
+	return v, primary, inv.clusterID != "" && inv.views != nil
+}
+
+func (n shippingNode) Progress(r storage.Reader, k shipping.Key) (*internalv1.TargetProgress, error) {
+	return storedProgress(r, k)
+}
+
+func (n shippingNode) ReplicaDurable() { n.rt.wakeRelease() }
+
+// StoredBytes implements shipping.Target.
+func (t *target) StoredBytes() int64 { return t.data.StoredBytes() }
+
+// Failed implements shipping.Target.
+func (t *target) Failed() bool { return t.view.failed.Load() != nil }
+
+// Fail implements shipping.Target.
+func (t *target) Fail(err error) { t.rt.failView(t.view, err) }
+
+// TryPause implements shipping.Target.
+func (t *target) TryPause() (done ids.Tick, flushed bool, held sync.Locker) {
+	if !t.mu.TryLock() {
+		return 0, false, nil
+	}
+	done, flushed = t.quiet()
+	return done, flushed, &t.mu
+}
+
+// commit commits a flush. An unfinished backfill from a stage's output cannot be resumed, so it is not shipped. Called with mu held.
+func (t *target) commit(b *storage.Batch) error {
+	if t.applied < t.view.Created && t.plan.Derived {
+		return t.rt.store.Commit(b, false)
+	}
+	return t.writer.Commit(b, t.applied, t.data.FloorAfter())
+}
+
+// configureShipping passes the current targets to the shipper. Called with mu held.
+func (rt *Runtime) configureShipping(st *internalv1.ClusterState) {
+	writers := make([]*shipping.Writer, 0, len(rt.targets))
+	for _, t := range rt.targets {
+		writers = append(writers, t.writer)
+	}
+	rt.ship.Configure(st, writers)
+}
+
+// replicatedCut returns the lowest positions of some targets that are durable on all replicas, or false if a target has none yet.
+func replicatedCut(targets []*target, sources int) (progress.Cut, bool) {
+	cuts := make([]progress.Cut, 0, len(targets))
+	for _, t := range targets {
+		cut, ok := t.writer.Replicated()
+		if !ok {
+			return progress.Cut{}, false
+		}
+		cuts = append(cuts, cut)
+	}
+	return progress.Lowest(cuts, sources), len(cuts) > 0
+}
+
+// quiet tells whether all that the target has done is stored, and up to which tick it is done. Called with mu held.
+func (t *target) quiet() (ids.Tick, bool) {
+	if t.closed || t.group == nil || !t.dirtyFrom.IsZero() || t.partial != 0 || t.applied < t.view.Created {
+		return 0, false
+	}
+	t.group.mu.Lock()
+	defer t.group.mu.Unlock()
+	return max(t.applied, t.group.doneOf(t)), true
+}
+
+// followed tells whether a partition has other replicas than this node's.
+func (rt *Runtime) followed(p ids.PartitionID) bool { return len(rt.state.Partitions[p].Replicas) > 1 }
+
+// retains tells whether something is kept of what a view reads until the view's state is durable: a log that is truncated,
+// or the output of a stage.
+func (rt *Runtime) retains(v *view) bool {
+	for _, s := range v.Sources {
+		if s.Log == nil || rt.truncated(s.Log) {
+			return true
+		}
+	}
+	return false
+}

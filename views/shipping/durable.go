@@ -1,0 +1,94 @@
+package shipping
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/progress"
+)
+
+// A log may be truncated below what no view will ask for again: not this node, should it crash, and not another replica
+// that becomes the primary with what was shipped to it. So a target's stored positions count once this node and all
+// replicas that make progress have made them durable.
+
+// Positions are the source positions that one flush has stored.
+type Positions struct {
+	Tick ids.Tick // Writer.Tick after that flush
+	Cut  progress.Cut
+}
+
+// heldCut is positions that are durable on this node, and wait for the replicas.
+type heldCut struct {
+	Positions
+	since time.Time
+}
+
+// heldCuts bounds what a shard keeps of them: with several, a replica that makes its state durable in between frees the newest that it has.
+const heldCuts = 4
+
+// Synced records that positions are durable on this node. Config.Patience counts from since.
+func (w *Writer) Synced(p Positions, since time.Time) {
+	l, h := w.shard(), heldCut{p, since}
+	if l == nil {
+		return
+	}
+	switch n := len(l.held); {
+	case n > 0 && l.held[n-1].Tick == h.Tick: // nothing has changed since
+	case n == heldCuts:
+		l.held[n-1] = h
+	default:
+		l.held = append(l.held, h)
+	}
+}
+
+// Replicated returns the newest positions passed to Synced that are also durable on all replicas that make progress, or false if there
+// are none. It must not run concurrently with itself or with Synced.
+func (w *Writer) Replicated() (progress.Cut, bool) {
+	l := w.shard()
+	if l == nil {
+		return progress.Cut{}, false // it is moving away
+	}
+	for i := len(l.held) - 1; i >= 0; i-- {
+		if w.shipper.replicasHave(w.key, &l.held[i]) {
+			l.freed, l.free, l.held = l.held[i].Cut, true, l.held[i+1:]
+			break
+		}
+	}
+	return l.freed, l.free
+}
+
+// replicasHave tells whether all other replicas have made durable what a target had stored, leaving out those that make
+// no progress: a dead one doesn't hold logs for ever.
+func (s *Shipper) replicasHave(k Key, h *heldCut) bool {
+	all := true
+	for _, l := range s.allLinks() {
+		l.note(k, func(r *shipped) {
+			switch {
+			case r.hopeless:
+			case r.durable >= h.Tick && h.Tick > r.base: // a replica skips batches up to its base, and later ones may have no positions
+			case time.Since(h.since) >= s.cfg.Patience && time.Since(r.advanced) >= s.cfg.Patience:
+				r.hopeless = true // until it makes progress
+			default:
+				all = false
+			}
+		})
+	}
+	return all
+}
+
+// HasUnsynced reports whether a matching view has applied state that is not known to be durable.
+func (in *Follower) HasUnsynced(matches func(view ids.StreamID) bool) bool {
+	in.mu.RLock()
+	defer in.mu.RUnlock()
+	for _, part := range in.parts {
+		part.mu.Lock()
+		for k, l := range part.shards {
+			if !l.mark.Copying && l.mark.Tick > l.durable && matches(k.View) {
+				part.mu.Unlock()
+				return true
+			}
+		}
+		part.mu.Unlock()
+	}
+	return false
+}

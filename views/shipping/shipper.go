@@ -1,0 +1,300 @@
+package shipping
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/progress"
+)
+
+// shard is one at the primary.
+type shard struct {
+	key    Key
+	writer *Writer
+	size   atomic.Int64 // about how many bytes are stored of it
+
+	mu       sync.Mutex // held while a batch is committed; comes after the target's mu
+	followed bool       // there are other replicas
+	closed   bool
+	head     Mark // of what is stored here; tick 0: nothing that is shipped
+	ring     []shardBatch
+	first    uint64 // number of ring[0]
+
+	// used only by Writer.Synced and Writer.Replicated
+	held  []heldCut    // wait for the replicas, oldest first
+	freed progress.Cut // what they have, once free
+	free  bool
+}
+
+// shardBatch is what one flush has committed.
+type shardBatch struct {
+	from, to Mark
+	changes  []byte
+}
+
+// fits tells whether the batch can be applied to what a replica has of the view.
+func (b *shardBatch) fits(m Mark) bool { return m.continues(b.from) && m.Floor <= b.to.Floor }
+
+// next is the number that the next batch will have. Called with mu held.
+func (l *shard) next() uint64 { return l.first + uint64(len(l.ring)) }
+
+// Shipper is one node's part in shipping. It is safe for concurrent use, but the caller must serialize Prepare, DiscardUnusable and
+// Configure.
+type Shipper struct {
+	ctx  context.Context
+	deps Deps
+	cfg  Config
+	in   Follower
+
+	mu     sync.Mutex
+	shards map[Key]*shard
+	links  map[ids.NodeID]*link
+	peers  atomic.Int32 // len(links)
+
+	backlogMu  sync.Mutex
+	live, past backlog // of views at their ticks, and in their backfill
+
+	paceMu sync.Mutex
+	paced  time.Time // when what was sent so far is paid for
+
+	statusMu sync.Mutex
+	status   []Replica
+	statusAt time.Time
+
+	counts counters
+}
+
+// New returns a shipper whose goroutines and streams end with ctx. cfg must be valid.
+func New(ctx context.Context, cfg Config, deps Deps) *Shipper {
+	s := &Shipper{ctx: ctx, deps: deps, cfg: cfg, shards: map[Key]*shard{}, links: map[ids.NodeID]*link{}}
+	s.in.init(s)
+	return s
+}
+
+// Follower returns the receiving side.
+func (s *Shipper) Follower() *Follower { return &s.in }
+
+// backlogEntry stands for a batch that a shard keeps.
+type backlogEntry struct {
+	shard  *shard
+	number uint64
+	bytes  int64
+}
+
+// backlog is the batches that shards keep for replicas, in the order in which they are dropped.
+type backlog struct {
+	entries []backlogEntry // oldest first; some the shard has dropped already
+	bytes   int64
+}
+
+func (q *backlog) add(e backlogEntry) {
+	q.entries = append(q.entries, e)
+	q.bytes += e.bytes
+}
+
+// dropOldest makes a shard drop the oldest batch.
+func (q *backlog) dropOldest() {
+	old := q.entries[0]
+	q.entries[0] = backlogEntry{}
+	q.entries = q.entries[1:]
+	q.bytes -= old.bytes
+	old.shard.drop(old.number)
+}
+
+// forget takes away the batches of closed shards: each would keep the shard's target in memory, with all that it works with, however small the batch is.
+func (q *backlog) forget(closed map[*shard]bool) {
+	q.entries = slices.DeleteFunc(q.entries, func(e backlogEntry) bool {
+		if closed[e.shard] {
+			q.bytes -= e.bytes
+		}
+		return closed[e.shard]
+	})
+}
+
+// pastShare is the part of what is kept, one in so many, that histories have when it becomes scarce.
+const pastShare = 2
+
+// keep counts a batch and drops the oldest ones beyond the bound: first of histories, which may come faster than they can
+// be sent.
+func (s *Shipper) keep(e backlogEntry, live bool) {
+	s.backlogMu.Lock()
+	defer s.backlogMu.Unlock()
+	if e.shard.over() { // since the batch was committed
+		return
+	}
+	if live {
+		s.live.add(e)
+	} else {
+		s.past.add(e)
+	}
+	for s.live.bytes+s.past.bytes > s.cfg.BacklogBytes {
+		if s.past.bytes > s.cfg.BacklogBytes/pastShare {
+			s.past.dropOldest()
+		} else {
+			s.live.dropOldest()
+		}
+	}
+}
+
+// drop frees the batches up to number.
+func (l *shard) drop(number uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for len(l.ring) > 0 && l.first <= number {
+		l.ring[0] = shardBatch{}
+		l.ring = l.ring[1:]
+		l.first++
+	}
+}
+
+// DiscardUnusable deletes a shard that is a partial copy, or belongs to a view with a different created_tick. Call it after Prepare and
+// before the target is loaded.
+func (s *Shipper) DiscardUnusable(k Key, created ids.Tick) error {
+	m, err := ReadMark(s.deps.Store, k)
+	if err != nil || m.Tick == 0 && !m.Copying || m.Created == created && !m.Copying {
+		return err
+	}
+	s.deps.Logger.Info("recomputing a view's state because the stored state is incomplete or belongs to an earlier view",
+		"view", k.View, "partition", k.Partition, "part", m.Copying)
+	b := s.deps.Store.NewBatch()
+	defer b.Close()
+	b.DeleteRange(wholeRange(k))
+	return s.deps.Store.Commit(b, false)
+}
+
+// close frees all batches. Nothing is read for a copy any more, as what is stored may be deleted next.
+func (l *shard) close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.first, l.ring, l.followed, l.closed = l.next()+1, nil, false, true
+}
+
+func (l *shard) over() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.closed
+}
+
+// dismiss closes the shards that are gone, and forgets what is kept of them. Called with mu held.
+func (s *Shipper) dismiss(gone func(Key, *shard) bool) {
+	closed := map[*shard]bool{}
+	for k, l := range s.shards {
+		if gone(k, l) {
+			l.close()
+			delete(s.shards, k)
+			closed[l] = true
+		}
+	}
+	if len(closed) > 0 {
+		s.backlogMu.Lock()
+		defer s.backlogMu.Unlock()
+		s.live.forget(closed)
+		s.past.forget(closed)
+	}
+}
+
+// Prepare stops sending and receiving the shards that a new cluster state removes from this node. When it returns, they may be loaded or
+// deleted.
+func (s *Shipper) Prepare(st *internalv1.ClusterState) {
+	views := graph.CreatedTicks(st)
+	s.in.configure(st)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dismiss(func(k Key, l *shard) bool {
+		return views[k.View] != l.writer.view.Created || st.Partitions[k.Partition].Primary != string(s.deps.Self)
+	})
+}
+
+// Configure starts shipping for exactly these writers, and accepts the shards of the partitions that this node follows. Call it after
+// Prepare, when departing targets have flushed and before new ones run.
+func (s *Shipper) Configure(st *internalv1.ClusterState, writers []*Writer) {
+	self := string(s.deps.Self)
+	s.in.admit(st)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	current := make(map[*Writer]bool, len(writers))
+	for _, w := range writers {
+		current[w] = true
+	}
+	s.dismiss(func(_ Key, l *shard) bool { return !current[l.writer] })
+	wanted := map[ids.NodeID]map[Key]wantedShard{}
+	for _, w := range writers {
+		k := w.key
+		l := s.shards[k]
+		if l == nil {
+			l = &shard{key: k, writer: w}
+			l.head = w.mark
+			l.size.Store(w.target.StoredBytes())
+			s.shards[k] = l
+		}
+		cfg := st.Partitions[k.Partition]
+		followed := false
+		for _, node := range cfg.Replicas {
+			if node == self {
+				continue
+			}
+			followed = true
+			if wanted[ids.NodeID(node)] == nil {
+				wanted[ids.NodeID(node)] = map[Key]wantedShard{}
+			}
+			wanted[ids.NodeID(node)][k] = wantedShard{l, ids.Epoch(cfg.Epoch)}
+		}
+		l.mu.Lock()
+		l.followed = followed
+		l.mu.Unlock()
+	}
+	for node, link := range s.links {
+		if wanted[node] == nil {
+			link.stop()
+			delete(s.links, node)
+		}
+	}
+	for node, shards := range wanted {
+		if s.links[node] == nil {
+			s.links[node] = newLink(s, node)
+		}
+		s.links[node].want(shards)
+	}
+	s.peers.Store(int32(len(s.links)))
+}
+
+// hot tells the links that a shard has something new.
+func (s *Shipper) hot(k Key) {
+	for _, l := range s.allLinks() {
+		l.hot(k)
+	}
+}
+
+func (s *Shipper) allLinks() []*link {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.links))
+}
+
+// pause returns how long nothing may be sent, so that the rate is kept.
+func (s *Shipper) pause(now time.Time) time.Duration {
+	s.paceMu.Lock()
+	defer s.paceMu.Unlock()
+	return s.paced.Sub(now)
+}
+
+// shipBurst is how much may be sent at once after a silence, in time at the full rate.
+const shipBurst = 50 * time.Millisecond
+
+// pay charges bytes that are being sent to the rate limit.
+func (s *Shipper) pay(now time.Time, bytes int) {
+	s.paceMu.Lock()
+	defer s.paceMu.Unlock()
+	if least := now.Add(-shipBurst); s.paced.Before(least) {
+		s.paced = least
+	}
+	s.paced = s.paced.Add(time.Duration(float64(bytes) / float64(s.cfg.BytesPerSecond) * float64(time.Second)))
+	s.counts.sent.Add(int64(bytes))
+}
