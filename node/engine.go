@@ -27,6 +27,7 @@ import (
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
 )
 
@@ -76,7 +77,7 @@ func (n *Node) composeEngine() (err error) {
 
 func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 	cfg := coordinator.DefaultConfig()
-	cfg.Ticks.Step = views.TickStep
+	cfg.Ticks.Step = progress.TickStep
 	grpcAddress, err := reachable(n.ports.shared.Addr(), n.cfg.Advertise)
 	if err != nil {
 		return nil, err

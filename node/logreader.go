@@ -5,17 +5,17 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/tiering"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/source"
 )
 
 // logReader adapts the partitions' logs to views.LogReader.
 type logReader struct{ host *partition.Host }
 
 // ReadTicks implements views.LogReader.
-func (r logReader) ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*views.LogBatch) (bool, error)) error {
-	var b views.LogBatch
+func (r logReader) ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
+	var b source.LogBatch
 	return r.host.ReadTicks(p, stream, from, maxTick, func(in *logformat.Batch) (bool, error) {
-		b = views.LogBatch{
+		b = source.LogBatch{
 			BaseOffset: in.BaseOffset, Count: in.Count, Tick: in.Tick, TimeMicros: in.TimeMicros, Schema: in.Schema, Raw: in.Raw,
 			Kafka: in.Kafka, ProducerID: in.ProducerID, Transactional: in.Transactional, Control: in.Control, Committed: in.Committed, First: in.First,
 			Bulk: in.Bulk(),
@@ -41,7 +41,7 @@ func (r logReader) Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offs
 	return r.host.Start(p, stream)
 }
 
-var _ views.TieredLogs = logReader{}
+var _ source.TieredLogs = logReader{}
 
 // LocalStart implements views.TieredLogs.
 func (r logReader) LocalStart(p ids.PartitionID, stream ids.StreamID) ids.Offset {

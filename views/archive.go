@@ -36,7 +36,7 @@ func (rt *Runtime) LowWaters(p ids.PartitionID) (lows map[ids.StreamID]ids.Offse
 			}
 			low := ids.Offset(0)
 			if s := inv.sources[sourceKey{id, plan.Index, p}]; s != nil {
-				low = ids.Offset(s.low.Load())
+				low = s.LowWater()
 			}
 			if other, ok := lows[plan.Log.StoredIn()]; !ok || low < other {
 				lows[plan.Log.StoredIn()] = low

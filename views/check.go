@@ -21,7 +21,7 @@ func (rt *Runtime) Check(was, st *internalv1.ClusterState) error {
 		}
 		v, err := rt.compileView(def, streams, views, st)
 		if err != nil {
-			v.fail(err)
+			v.markFailed(err)
 		}
 		views[v.ID] = v
 		// One over a view that has failed is as good as that one, and tells it.

@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/source"
 )
 
 // testNode is one runtime with its state store and server.
@@ -45,7 +46,7 @@ type testNode struct {
 }
 
 // ReadTicks implements LogReader as this node's replicas do.
-func (n *testNode) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (bool, error)) error {
+func (n *testNode) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
 	n.mu.Lock()
 	if lag, ok := n.lag[p]; ok {
 		maxTick = min(maxTick, lag)

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 )
 
 // Config is the settings of a Runtime.
@@ -73,6 +74,8 @@ type Config struct {
 
 	// Ship is how state gets to the other replicas.
 	Ship shipping.Config
+
+	deferPatience time.Duration // set by tests; see source.Config
 }
 
 // DefaultConfig returns the defaults; NodeID and Workers must be set.
@@ -149,45 +152,6 @@ func (c *Config) Validate() error {
 	return c.Ship.Validate()
 }
 
-// LogBatch is one committed batch of a stream's log.
-type LogBatch struct {
-	BaseOffset ids.Offset
-	Count      uint32
-	Tick       ids.Tick
-	TimeMicros int64
-	Schema     uint32 // which of the stream's schemas the records are read by
-
-	Kafka         bool   // the records are the body of a batch of Kafka's clients
-	ProducerID    uint64 // of such a batch
-	Transactional bool   // they count once a marker commits them
-	Control       bool   // it is a marker, which ends a transaction of the producer
-	Committed     bool   // of a marker: the transaction counts, from First on
-	First         ids.Offset
-	Bulk          bool // the batch or marker belongs to a bulk transaction; see bulk.go
-
-	// Raw returns the encoded Records, decompressed, or the body; it may use dst's memory, or return memory that is the batch's own.
-	Raw func(dst []byte) ([]byte, error)
-}
-
-// meta is what a decoder has to know of the batch.
-func (b *LogBatch) meta(p ids.PartitionID) formats.Meta {
-	return formats.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
-}
-
-// LogReader reads the logs of the partitions that this node holds. Calls may run at once.
-type LogReader interface {
-	// ReadTicks hands the committed batches of a stream to fn, in order, from the one that holds from, or the first one
-	// above, up to the last with a tick <= maxTick, until fn returns false or an error. A batch is valid during fn.
-	ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (more bool, err error)) error
-	// End returns the offset of the first record that is there and the offset after the last committed one.
-	End(p ids.PartitionID, stream ids.StreamID) (start, end ids.Offset, err error)
-	// Stable returns the first offset of the oldest transaction that hasn't ended yet, or the end of the log.
-	Stable(p ids.PartitionID, stream ids.StreamID) (ids.Offset, error)
-	// Start returns the offset of the first record and since when it is the first: objects whose id is `since` or higher were made
-	// later.
-	Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offset, since ids.StreamID, err error)
-}
-
 // Peers gives connections to other members. Calls may run at once; the connections are shared and not closed here.
 type Peers interface {
 	Conn(node ids.NodeID) (grpc.ClientConnInterface, error)
@@ -210,7 +174,7 @@ type Store interface {
 // Deps is what a Runtime works with.
 type Deps struct {
 	Store  Store
-	Logs   LogReader
+	Logs   source.LogReader
 	Peers  Peers
 	Logger *slog.Logger
 	// Committed tells how far this node's log of a partition, of which it needn't be the primary, is known to be

@@ -13,8 +13,10 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 )
 
 // Configure brings the runtime in line with a new state of the cluster: views come and go, and so do the partitions
@@ -33,9 +35,9 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	first := rt.state == nil
 	moved := movedPrimaries(rt.state, st)
 	rt.state = st
-	rt.decoded.learn(st)
+	rt.inputs.Configure(st)
 	rt.closed.Resize(int(st.PartitionCount))
-	rt.holder.configure(rt.router.configure(st))
+	rt.exchange.Configure(st)
 	rt.ship.Prepare(st)
 	here := rt.primaryEpochs(st)
 	rt.dropLacks(st, here)
@@ -49,7 +51,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	rt.dropSources(here)
 	if len(moved) > 0 {
 		for _, s := range rt.sources {
-			s.forgetDurable(moved)
+			s.ForgetDurable(moved)
 		}
 	}
 	rt.configureTargets(st, here, first)
@@ -220,13 +222,11 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 func (rt *Runtime) takeDown(v *view, store bool) {
 	for k, s := range rt.sources {
 		if k.view == v.ID {
-			s.stop("the view was dropped")
+			s.Stop("the view was dropped")
 			delete(rt.sources, k)
 		}
 	}
-	for _, plan := range v.Sources {
-		v.desks[plan.Index].clear()
-	}
+	v.inputs.Free()
 	for k, l := range rt.lacking { // it refers to the sources by their numbers, and is found again if it persists
 		if k.view == v.ID {
 			l.end()
@@ -242,7 +242,7 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 		if g.view.ID != v.ID {
 			return false
 		}
-		rt.closeFeeds(g.stop())
+		closeFeeds(g.stop())
 		return true
 	})
 	for k, t := range rt.targets {
@@ -273,7 +273,7 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamI
 		}
 		v, err := rt.compileView(def, streams, rt.views, st)
 		if err != nil {
-			v.fail(err)
+			v.markFailed(err)
 			rt.log.Error("could not start a view", "view", def.Name, "error", err)
 		}
 		rt.views[v.ID], v.addedAt = v, st.Index
@@ -331,38 +331,42 @@ func (rt *Runtime) replicaHere(p ids.PartitionID) bool {
 // dropSources ends the sources whose epoch is over: each belongs to one epoch of its partition.
 func (rt *Runtime) dropSources(here map[ids.PartitionID]ids.Epoch) {
 	for k, s := range rt.sources {
-		if epoch, ok := here[k.p]; !ok || epoch != s.epoch {
-			s.stop("the partition's primary or epoch has changed")
+		if epoch, ok := here[k.p]; !ok || epoch != s.Epoch() {
+			s.Stop("the partition's primary or epoch has changed")
 			delete(rt.sources, k)
 		}
 	}
 }
 
 // upstream returns the target whose output a source reads in a partition; nil when it reads a log, or there is none here.
-func (rt *Runtime) upstream(plan *graph.Source, p ids.PartitionID) *target {
+func (rt *Runtime) upstream(plan *graph.Source, p ids.PartitionID) source.Upstream {
 	if plan.Log != nil {
 		return nil
 	}
-	if plan.InputView == 0 {
-		return rt.targets[targetKey{plan.View.ID, plan.InputStage, p}]
+	k := targetKey{plan.View.ID, plan.InputStage, p}
+	if plan.InputView != 0 {
+		up := rt.views[plan.InputView]
+		if up == nil || up.failed.Load() != nil {
+			return nil
+		}
+		k = targetKey{up.ID, up.Last().Index, p}
 	}
-	up := rt.views[plan.InputView]
-	if up == nil || up.failed.Load() != nil {
-		return nil
+	if t := rt.targets[k]; t != nil {
+		return t
 	}
-	return rt.targets[targetKey{up.ID, up.Last().Index, p}]
+	return nil
 }
 
 // configureSources ends the sources that read something else by now, and makes the ones that are missing.
 func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
-	there := map[*view]int{} // as in configureTargets
+	there := map[*graph.View]int{} // as in configureTargets
 	for k, s := range rt.sources {
-		if s.up != rt.upstream(s.plan, s.p) {
-			s.stop("its input is being recomputed")
+		if s.Upstream() != rt.upstream(s.Plan(), s.Partition()) {
+			s.Stop("its input is being recomputed")
 			delete(rt.sources, k)
 			continue
 		}
-		there[s.view]++
+		there[s.Plan().View]++
 	}
 	ordered := slices.Sorted(maps.Keys(here))
 	for id, v := range rt.views {
@@ -370,7 +374,7 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 		for _, plan := range v.Sources {
 			wanted += len(below(ordered, plan.Span))
 		}
-		if !v.runs() || len(v.Uses) == 0 && there[v] == wanted {
+		if !v.runs() || len(v.Uses) == 0 && there[v.View] == wanted {
 			continue
 		}
 		for _, plan := range v.Sources {
@@ -381,7 +385,7 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 			for _, p := range below(ordered, plan.Span) {
 				k := sourceKey{id, plan.Index, p}
 				if up := rt.upstream(plan, p); rt.sources[k] == nil && (plan.Log != nil || up != nil) {
-					rt.sources[k] = newSource(rt, v, plan, p, here[p], up)
+					rt.sources[k] = v.inputs.NewSource(plan, p, here[p], up)
 				}
 			}
 		}
@@ -391,10 +395,10 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 
 // connectOutputs tells the targets who reads them.
 func (rt *Runtime) connectOutputs() {
-	outs := map[*target][]*source{}
+	outs := map[source.Upstream][]*source.Source{}
 	for _, s := range rt.sources {
-		if s.up != nil {
-			outs[s.up] = append(outs[s.up], s)
+		if s.Upstream() != nil {
+			outs[s.Upstream()] = append(outs[s.Upstream()], s)
 		}
 	}
 	for _, t := range rt.targets {
@@ -504,7 +508,7 @@ func (rt *Runtime) removeTarget(t *target) {
 	if g != nil {
 		left := g.remove(t)
 		if left == 0 {
-			rt.closeFeeds(g.stop())
+			closeFeeds(g.stop())
 			rt.groups = slices.DeleteFunc(rt.groups, func(o *group) bool { return o == g })
 		}
 	}
@@ -550,7 +554,7 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 	inv := &inventory{
 		clusterID: st.ClusterId, partitions: int(st.PartitionCount), next: ids.StreamID(st.NextObjectId), groups: slices.Clone(rt.groups), views: maps.Clone(rt.views), find: maps.Clone(rt.targets),
 		sources:  maps.Clone(rt.sources),
-		byStream: map[ids.StreamID][][]*source{},
+		byStream: map[ids.StreamID][][]*source.Source{},
 	}
 	for p := range here {
 		inv.primaries = append(inv.primaries, p)
@@ -576,17 +580,17 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 		}
 	}
 	for k, s := range rt.sources {
-		if s.up != nil {
+		if s.Upstream() != nil {
 			inv.outputs = append(inv.outputs, s)
 			continue
 		}
-		stream := s.plan.Log.StoredIn()
+		stream := s.Plan().Log.StoredIn()
 		parts := inv.byStream[stream]
 		if parts == nil {
-			parts = make([][]*source, st.PartitionCount)
+			parts = make([][]*source.Source, st.PartitionCount)
 			inv.byStream[stream] = parts
 		}
-		parts[k.p], inv.youngest = append(parts[k.p], s), max(inv.youngest, s.view.Created)
+		parts[k.p], inv.youngest = append(parts[k.p], s), max(inv.youngest, s.Plan().View.Created)
 	}
 	rt.feeds.Store(int64(feeds))
 	rt.locals.Store(int64(len(inv.targets)))
@@ -606,11 +610,11 @@ func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
 		for src, in := range g.sources {
 			c := st.Partitions[in.Partition]
 			old := g.feedOf(src)
-			if old != nil && !narrowed && string(old.node) == c.Primary && uint64(old.epoch) == c.Epoch {
+			if old != nil && !narrowed && old.From.At(ids.NodeID(c.Primary), ids.Epoch(c.Epoch)) {
 				continue
 			}
 			if old != nil {
-				rt.closeFeeds([]*feed{old})
+				old.Close()
 				g.lost(old)
 			}
 			if c.Primary != "" {
@@ -618,39 +622,22 @@ func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
 			}
 		}
 	}
-	needed := rt.listenToPrimaries(st)
-	for _, node := range rt.router.needs() {
-		if needed[node] = true; rt.inlets[node] == nil {
-			rt.inlets[node] = newInlet(rt, node)
-		}
-	}
-	for node, l := range rt.inlets {
-		if l.idle() && !needed[node] {
-			l.stop()
-			delete(rt.inlets, node)
-		}
-	}
-	inlets := slices.Collect(maps.Values(rt.inlets))
-	rt.pulling.Store(&inlets)
-	rt.router.route()
+	rt.exchange.Connect(rt.otherPrimaries(st))
 }
 
-// listenToPrimaries opens an inlet to every other primary, and returns these nodes, unless the feeds reach them anyway. Both ends of a feed of a
-// stage's output need the closed ticks of all partitions; see silence.go.
-func (rt *Runtime) listenToPrimaries(st *internalv1.ClusterState) map[ids.NodeID]bool {
+// otherPrimaries returns the other nodes with primaries, unless the feeds reach them anyway. Both ends of a feed of a
+// stage's output need the closed ticks of all partitions; see graph.Silence.
+func (rt *Runtime) otherPrimaries(st *internalv1.ClusterState) (nodes []ids.NodeID) {
 	inv, narrow := rt.all.Load(), false
 	for _, v := range rt.views {
 		narrow = narrow || !v.FillsCluster(len(st.Partitions))
 	}
-	nodes := map[ids.NodeID]bool{}
 	if !narrow || len(inv.derived)+len(inv.outputs) == 0 {
 		return nodes
 	}
 	for _, p := range st.Partitions {
 		if node := ids.NodeID(p.Primary); node != "" && node != rt.cfg.NodeID {
-			if nodes[node] = true; rt.inlets[node] == nil {
-				rt.inlets[node] = newInlet(rt, node)
-			}
+			nodes = append(nodes, node)
 		}
 	}
 	return nodes
@@ -658,14 +645,7 @@ func (rt *Runtime) listenToPrimaries(st *internalv1.ClusterState) map[ids.NodeID
 
 func (rt *Runtime) openFeed(g *group, src int, node ids.NodeID, epoch ids.Epoch) {
 	if node != rt.cfg.NodeID {
-		l := rt.inlets[node]
-		if l == nil {
-			l = newInlet(rt, node)
-			rt.inlets[node] = l
-		}
-		if f := g.open(src, node, epoch, nil, l, nil); f != nil {
-			l.add(f)
-		}
+		g.start(src, rt.exchange.Remote(node, epoch))
 		return
 	}
 	flow := g.sources[src]
@@ -677,22 +657,13 @@ func (rt *Runtime) openFeed(g *group, src int, node ids.NodeID, epoch ids.Epoch)
 		}
 		return
 	}
-	if f := g.open(src, node, epoch, nil, nil, s); f != nil {
-		if err := s.attach(f.reader); err != nil {
-			g.lost(f)
-		}
-	}
+	g.start(src, rt.exchange.Local(s))
 }
 
 // closeFeeds ends feeds at their sources.
-func (rt *Runtime) closeFeeds(feeds []*feed) {
+func closeFeeds(feeds []*exchange.Feed) {
 	for _, f := range feeds {
-		f.closed.Store(true)
-		if f.reader != nil {
-			f.reader.source.detach(f.reader)
-		} else if f.inlet != nil {
-			f.inlet.remove(f)
-		}
+		f.Close()
 	}
 }
 

@@ -19,7 +19,7 @@ func (rt *Runtime) dump() string {
 		fmt.Fprintf(&b, " group %s stage %d %s\n", g.view.Name, g.plan.Index, g.state)
 		for i, s := range g.feeds {
 			if f := s.feed; f != nil {
-				fmt.Fprintf(&b, "  source %d from %s\n", i, f.node)
+				fmt.Fprintf(&b, "  source %d local %v %+v\n", i, f.From.Local() != nil, f.Request)
 			}
 		}
 		for _, t := range g.targets {

@@ -9,6 +9,9 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 )
 
+// longestDeferral is how long the sources of an unwatched view may wait while ticks are closed.
+const longestDeferral = ids.Tick(100_000)
+
 // deferredRun has a view that nobody has looked at.
 type deferredRun struct {
 	*testCluster
@@ -18,12 +21,11 @@ type deferredRun struct {
 }
 
 func newDeferredRun(t *testing.T, patience time.Duration) *deferredRun {
-	c := newTestCluster(t, 1, 2, nil)
+	c := newTestCluster(t, 1, 2, func(cfg *Config) { cfg.deferPatience = patience })
 	r := &deferredRun{testCluster: c, rng: rand.New(rand.NewPCG(1, 1)), rt: c.nodes[0].rt}
-	r.rt.deferred.patience = patience
 	r.model = c.createView(100, perKey(), false)
-	r.readAtOnce("the history", deferFor, 3)
-	r.readAtOnce("a tick after a pause", deferFor, 3)
+	r.readAtOnce("the history", longestDeferral, 3)
+	r.readAtOnce("a tick after a pause", longestDeferral, 3)
 	return r
 }
 
@@ -72,7 +74,7 @@ func TestDeferredTurn(t *testing.T) {
 		r.deferred()
 	}
 	last := r.tick
-	for r.tick < last+deferFor {
+	for r.tick < last+longestDeferral {
 		r.next(2000, 0)
 	}
 	r.awaitDone()
@@ -92,7 +94,7 @@ func TestDeferredReader(t *testing.T) {
 
 func TestDeferredHeavy(t *testing.T) {
 	r := newDeferredRun(t, time.Hour)
-	r.readAtOnce("a tick after a pause", deferFor, 2000)
+	r.readAtOnce("a tick after a pause", longestDeferral, 2000)
 	r.readAtOnce("a tick after a large one", 1000, 3)
 	r.deferred()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
@@ -32,7 +33,7 @@ type group struct {
 	byPart  []*target
 	waiters []*waiter
 	missing []lostInput
-	room    []progress.Rows[delivery] // for receive, empty in between
+	room    []progress.Rows[delivery] // for Receive, empty in between
 	asked   bool                      // catchUp was called since the last refresh
 
 	// restsUntil: nothing can happen below this tick before a source sends something, so that the frontier needn't follow each closed one; 0: it
@@ -48,15 +49,15 @@ type group struct {
 
 // subscription is how a group reads one source.
 type subscription struct {
-	feed    *feed      // nil: none is open
-	durable ids.Offset // nothing below will be asked for again
+	feed    *exchange.Feed // nil: none is open
+	durable ids.Offset     // nothing below will be asked for again
 }
 
 // delivery is what a target needs of rows to work on them.
 type delivery struct {
 	part   shuffle.Part
 	counts dataflow.Counts
-	feed   *feed // gets its credit back
+	feed   *exchange.Feed // gets its credit back
 }
 
 type (
@@ -95,17 +96,17 @@ func newGroup(rt *Runtime, plan *graph.Target, sources []graph.Inflow, targets [
 // derived tells whether a source is a stage's output.
 func (g *group) derived(src int) bool { return g.plan.Inputs[g.sources[src].Input].Source.Log == nil }
 
-// receive takes a step of a source. It doesn't block and doesn't call back into the source but to release.
-func (g *group) receive(f *feed, st *shuffle.Step, cost int64) {
+// Receive implements exchange.Consumer. It doesn't block and doesn't call back into the source but to release.
+func (g *group) Receive(f *exchange.Feed, st *shuffle.Step, cost int64) {
 	g.mu.Lock()
-	if g.state.Stopped() || g.feeds[f.src].feed != f {
+	if g.state.Stopped() || g.feeds[f.Index].feed != f {
 		g.mu.Unlock()
 		return
 	}
 	g.catchUp()
 	rows := g.room[:0]
-	counted := st.Counts == dataflow.Counts{} || f.input().Consumer != 0 // else each consumer would count
-	counter := f.input().Source.LocalTarget(f.p)
+	counted := st.Counts == dataflow.Counts{} || f.Input.Consumer != 0 // else each consumer would count
+	counter := f.Input.Source.LocalTarget(f.Partition)
 	for _, p := range st.Parts {
 		d := delivery{part: p, feed: f}
 		if p.Target == counter && !counted {
@@ -117,7 +118,7 @@ func (g *group) receive(f *feed, st *shuffle.Step, cost int64) {
 		rows = append(rows, progress.Rows[delivery]{Target: counter, Data: delivery{counts: st.Counts, feed: f}})
 	}
 	g.state.Limit(g.rt.fence.limit())
-	kept, e := g.state.Receive(&progress.Step[delivery]{Source: f.src, Tick: st.Tick, Part: st.Partial, Through: st.Through, At: st.Position, Rows: rows})
+	kept, e := g.state.Receive(&progress.Step[delivery]{Source: f.Index, Tick: st.Tick, Part: st.Partial, Through: st.Through, At: st.Position, Rows: rows})
 	clear(rows)
 	g.room = rows
 	wake := g.follow(e)
@@ -128,7 +129,7 @@ func (g *group) receive(f *feed, st *shuffle.Step, cost int64) {
 	}
 	g.wake(wake)
 	if cost > kept {
-		f.release(cost - kept)
+		f.Release(cost - kept)
 	}
 }
 
@@ -137,7 +138,7 @@ func (g *group) receive(f *feed, st *shuffle.Step, cost int64) {
 func (g *group) follow(e progress.Effects[delivery]) (wake []*target) {
 	for _, c := range e.Credit {
 		if f := g.feeds[c.Source].feed; f != nil {
-			f.release(c.Bytes)
+			f.Release(c.Bytes)
 		}
 	}
 	if e.Advanced {
@@ -221,8 +222,8 @@ func (g *group) showOutputs(s *graph.Source, at, end int) {
 // showOutput tells the state how far the stage is whose output a source reads, if it is on this node. Called with mu held, which comes before that of the
 // stage's group.
 func (g *group) showOutput(src int) {
-	if f := g.feeds[src].feed; f != nil && f.reader != nil {
-		done, last := f.reader.source.up.output()
+	if f := g.feeds[src].feed; f != nil && f.From.Local() != nil {
+		done, last := f.From.Local().Upstream().Progress()
 		g.state.Close(src, done, last)
 	}
 }
@@ -241,12 +242,12 @@ func (g *group) doneOf(t *target) ids.Tick {
 	return g.state.DoneOf(t.at)
 }
 
-// passed notes that a feed's stage has put out nothing more up to a tick than what has come.
-func (g *group) passed(f *feed, tick ids.Tick) {
+// Passed implements exchange.Consumer.
+func (g *group) Passed(f *exchange.Feed, tick ids.Tick) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.feeds[f.src].feed == f {
-		g.state.Close(f.src, tick, 0)
+	if g.feeds[f.Index].feed == f {
+		g.state.Close(f.Index, tick, 0)
 	}
 }
 
@@ -257,9 +258,9 @@ func (t *target) done() ids.Tick {
 	return t.group.doneOf(t)
 }
 
-// output returns how far a stage is, and the last tick in which it had any output, up to that. In this order: the second then covers the
+// Progress returns how far a stage is, and the last tick in which it had any output, up to that. In this order: the second then covers the
 // first.
-func (t *target) output() (done, last ids.Tick) {
+func (t *target) Progress() (done, last ids.Tick) {
 	done = t.done()
 	return done, ids.Tick(t.lastOut.Load())
 }
@@ -294,14 +295,14 @@ func (g *group) unblock(t *target, room bool) bool {
 }
 
 // stop ends the group: no step is taken any more, and those who wait are told. It returns the feeds, which are to be closed.
-func (g *group) stop() []*feed {
+func (g *group) stop() []*exchange.Feed {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.state.Stopped() {
 		return nil
 	}
 	g.state.Stop()
-	var feeds []*feed
+	var feeds []*exchange.Feed
 	for i := range g.feeds {
 		if f := g.feeds[i].feed; f != nil {
 			feeds = append(feeds, f)

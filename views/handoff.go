@@ -36,7 +36,7 @@ func (t *target) flushReaders() error {
 func (t *target) needed() ids.Tick {
 	low := maxTick
 	for _, s := range *t.outs.Load() {
-		low = min(low, ids.Tick(s.low.Load()))
+		low = min(low, ids.Tick(s.LowWater()))
 	}
 	inv := t.rt.all.Load()
 	if !t.handsOver(inv) || t.rt.archiving.Load() > 0 {
@@ -66,12 +66,12 @@ func (t *target) handsOver(inv *inventory) bool {
 // eachReader calls fn for each target that reads t's output, with the place of it among the target's sources; with nil for one that isn't there.
 func (t *target) eachReader(inv *inventory, fn func(r *target, src int)) {
 	for _, s := range *t.outs.Load() {
-		for _, plan := range s.view.Targets {
+		for _, plan := range s.Plan().View.Targets {
 			for i, in := range plan.Inputs {
-				if in.Source != s.plan {
+				if in.Source != s.Plan() {
 					continue
 				}
-				first, end := 0, s.view.Partitions
+				first, end := 0, s.Plan().View.Partitions
 				if in.Local { // a stage of the same view, so it reads only this partition
 					first, end = int(t.p), int(t.p)+1
 				}
@@ -83,7 +83,7 @@ func (t *target) eachReader(inv *inventory, fn func(r *target, src int)) {
 					if !in.Local {
 						at += int(t.p)
 					}
-					fn(inv.find[targetKey{s.view.ID, plan.Index, p}], at)
+					fn(inv.find[targetKey{s.Plan().View.ID, plan.Index, p}], at)
 				}
 			}
 		}

@@ -2,10 +2,14 @@ package views
 
 import (
 	"math/rand/v2"
+	"runtime/pprof"
+	"strings"
 	"testing"
 	"time"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/shuffle"
+	"github.com/millrace/millrace/views/source"
 )
 
 // TestHeavyTick has a stage work on one tick until it is told to give it up, while a reader of its output looks for a place. The cluster
@@ -17,7 +21,7 @@ func TestHeavyTick(t *testing.T) {
 	eventually(t, "the view is live", func() bool { return c.live(1) })
 	n := c.nodes[0]
 	rt := n.runtime()
-	var s *source
+	var s *source.Source
 	for _, o := range rt.all.Load().outputs {
 		s = o
 	}
@@ -25,33 +29,28 @@ func TestHeavyTick(t *testing.T) {
 		t.Fatal("no stage reads another one's output")
 	}
 
+	up := s.Upstream().(*target)
 	began, given := make(chan struct{}), make(chan struct{})
 	go func() { // as operators do
 		defer close(given)
-		s.up.mu.Lock()
-		defer s.up.mu.Unlock()
+		up.mu.Lock()
+		defer up.mu.Unlock()
 		close(began)
 		poll := time.NewTicker(time.Millisecond)
 		defer poll.Stop()
-		for s.up.watch(0) == nil && t.Context().Err() == nil {
+		for up.watch(0) == nil && t.Context().Err() == nil {
 			<-poll.C
 		}
 	}()
 	<-began
-	s.mu.Lock()
-	for _, r := range s.readers { // they were full, and have room again
-		if r.scan != nil {
-			r.scan.readers, r.scan = without(r.scan.readers, r), nil
-		}
+	r := s.NewReader(source.Request{Window: 1 << 20}, func(*shuffle.Step, int64) {}, func(source.Refusal) {})
+	if err := r.Attach(); err != nil {
+		t.Fatal(err)
 	}
-	s.mu.Unlock()
-	rt.sched.Wake(s)
-	eventually(t, "the source waits for the stage, and nobody for the source", func() bool {
-		if !s.mu.TryLock() {
-			return false
-		}
-		defer s.mu.Unlock()
-		return len(s.seekers) > 0
+	eventually(t, "the source waits for the stage", func() bool {
+		var stacks strings.Builder
+		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a Builder does not fail
+		return strings.Contains(stacks.String(), "(*target).Retained")
 	})
 
 	within := func(what string, fn func()) {
@@ -64,6 +63,7 @@ func TestHeavyTick(t *testing.T) {
 			t.Fatalf("%s waits for the tick", what)
 		}
 	}
+	within("the source's lock", r.Detach)
 	within("a change of the cluster", func() { c.change(func(*internalv1.ClusterState) {}) })
 	within("what makes positions durable", rt.makeDurable)
 	within("a look at the figures", func() { rt.Stats() })

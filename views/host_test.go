@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/source"
 )
 
 // alone is the coordinator of a cluster of one node, whose configuration never changes.
@@ -42,9 +43,9 @@ func (alone) RequestTick() {}
 // hostLogs is a Host's logs as a LogReader.
 type hostLogs struct{ *partition.Host }
 
-func (h hostLogs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (bool, error)) error {
+func (h hostLogs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
 	return h.Host.ReadTicks(p, s, from, maxTick, func(b *logformat.Batch) (bool, error) {
-		return fn(&LogBatch{
+		return fn(&source.LogBatch{
 			BaseOffset: b.BaseOffset, Count: b.Count, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Raw: b.Raw,
 			Kafka: b.Kafka, ProducerID: b.ProducerID, Transactional: b.Transactional, Control: b.Control, Committed: b.Committed, First: b.First,
 		})

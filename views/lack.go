@@ -13,9 +13,11 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 )
 
 // ReasonLogTruncated is the reason of errors of a view that can't be computed any more from what retention has left.
@@ -25,15 +27,15 @@ const ReasonLogTruncated = "LOG_TRUNCATED"
 type lostInput struct {
 	src    int // of the target's sources
 	reason string
-	goneInput
+	source.Truncation
 }
 
 // hits tells whether a target that stands at a position needs what is gone.
 func (l *lostInput) hits(pos progress.Position, created ids.Tick, derived bool) bool {
 	if derived {
-		return pos.Through < created || pos.Through < ids.Tick(l.start)
+		return pos.Through < created || pos.Through < ids.Tick(l.Start)
 	}
-	return pos.Through < created && pos.Offset == 0 || pos.Low() < l.start
+	return pos.Through < created && pos.Offset == 0 || pos.Low() < l.Start
 }
 
 // lack is a target that isn't run, as what it needs to go on from its state is gone. What other replicas have may do: the newest
@@ -102,7 +104,7 @@ func (l *lack) err() error {
 // or nothing from before it was made.
 func (rt *Runtime) losesByRestart(v *graph.View) bool {
 	return v.StartNow || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
-		return s.InputView != 0 && s.From.View.Plan.Retention > 0 || s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.truncated(s.Log)
+		return s.InputView != 0 && s.From.View.Plan.Retention > 0 || s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.inputs.MayTruncate(s.Log)
 	})
 }
 
@@ -119,12 +121,12 @@ func (rt *Runtime) restartLoses(v *graph.View) bool {
 	return false
 }
 
-// lacks notes that a source doesn't have what the group needs. The runtime then takes the group down.
-func (g *group) lacks(f *feed, l lostInput) {
+// Truncated implements exchange.Consumer. The runtime then takes the group down.
+func (g *group) Truncated(f *exchange.Feed, reason string, t source.Truncation) {
 	g.mu.Lock()
-	if g.feeds[f.src].feed == f {
-		g.feeds[f.src].feed = nil
-		g.missing = append(g.missing, l)
+	if g.feeds[f.Index].feed == f {
+		g.feeds[f.Index].feed = nil
+		g.missing = append(g.missing, lostInput{f.Index, reason, t})
 	}
 	g.mu.Unlock()
 	g.rt.wakeReap()
@@ -284,7 +286,7 @@ func (rt *Runtime) recoverOne(l *lack, nodes []ids.NodeID, loses bool, silent ma
 	}
 	// Nobody who answered has it. To compute it again deletes nothing only where the view comes out the same; else a silent node may still
 	// have the one copy, and has to be waited for.
-	again := !l.lastResort && slices.ContainsFunc(l.lost, func(x lostInput) bool { return x.recomputed })
+	again := !l.lastResort && slices.ContainsFunc(l.lost, func(x lostInput) bool { return x.Recomputable })
 	if len(waits) > 0 && (loses || !again) {
 		l.say(false, "waiting for %s, which may have the state", strings.Join(waits, " and "))
 		return false

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,6 +19,7 @@ import (
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
+	"github.com/millrace/millrace/views/source"
 )
 
 // fill appends to all partitions and closes n ticks.
@@ -338,24 +338,22 @@ func TestSlowReader(t *testing.T) {
 	c.fill(rng, 3, 10)
 	c.check(100, v, m, c.tick)
 	rt := c.nodes[0].rt
-	s, err := rt.sourceFor(100, 0, 0, 1)
+	s, err := exchangeNode{rt}.Source(100, 0, 0, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var mu sync.Mutex
 	var ticks []ids.Tick
 	var owed int64
-	r := newReader(s, 0, []ids.PartitionID{0, 1}, true, progress.Position{Through: 0}, 3000)
-	r.refused = func(refusal) {}
-	r.deliver = func(st *shuffle.Step, cost int64) {
+	r := s.NewReader(source.Request{Targets: []ids.PartitionID{0, 1}, Window: 3000}, func(st *shuffle.Step, cost int64) {
 		mu.Lock()
 		defer mu.Unlock()
 		owed += cost
 		if st.Tick != 0 && !st.Partial {
 			ticks = append(ticks, st.Tick)
 		}
-	}
-	if err := s.attach(r); err != nil {
+	}, func(source.Refusal) {})
+	if err := r.Attach(); err != nil {
 		t.Fatal(err)
 	}
 	var want []ids.Tick
@@ -383,7 +381,7 @@ func TestSlowReader(t *testing.T) {
 		done := len(ticks) == len(want)
 		mu.Unlock()
 		if n > 0 {
-			r.release(n)
+			r.Release(n)
 		}
 		return done
 	})
@@ -392,24 +390,17 @@ func TestSlowReader(t *testing.T) {
 			t.Fatalf("step %d is of tick %d, want %d", i, ticks[i], want[i])
 		}
 	}
-	s.mu.Lock()
-	scans := len(s.scans)
-	s.mu.Unlock()
-	if scans != 1 {
-		eventually(t, "the scans become one", func() bool {
-			c.fill(rng, 1, 5)
-			mu.Lock()
-			n := owed
-			owed = 0
-			mu.Unlock()
-			if n > 0 {
-				r.release(n)
-			}
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			return len(s.scans) == 1
-		})
-	}
+	eventually(t, "the scans become one", func() bool {
+		c.fill(rng, 1, 5)
+		mu.Lock()
+		n := owed
+		owed = 0
+		mu.Unlock()
+		if n > 0 {
+			r.Release(n)
+		}
+		return strings.Count(s.String(), "scan readTo") == 1
+	})
 }
 
 // live tells whether all nodes say that n views are.
@@ -524,46 +515,6 @@ func TestHistoryReadAgain(t *testing.T) {
 	c.lose(n, func(b *storage.Batch) { b.DeleteRange(storage.StatePartitionRange(100, 1)) })
 	c.closeTick(c.tick+20_000, []int{0, 1, 2})
 	c.check(100, v, m, c.tick)
-}
-
-// TestHistoryJoined: readers that stand at different places of a history go on as one from where the higher one is.
-func TestHistoryJoined(t *testing.T) {
-	c := newTestCluster(t, 1, 1, func(cfg *Config) { cfg.ChunkBytes = 1000 })
-	c.fill(rand.New(rand.NewPCG(3, 4)), 100, 20)
-	c.ahead = 1_000_000
-	c.createView(100, sizes(), false)
-	n := c.nodes[0]
-	c.awaitReadHistory(t, n)
-	batches := c.logs.parts[0]
-	s := n.rt.all.Load().sources[sourceKey{100, 0, 0}]
-	s.mu.Lock()
-	s.until = time.Now().Add(time.Hour) // until all are here
-	s.mu.Unlock()
-	var ends [3]atomic.Uint64
-	for i, at := range []int{60, 0, 30} {
-		r := newReader(s, 0, []ids.PartitionID{0}, false, progress.Position{Offset: batches[at].base}, 1<<20)
-		r.deliver = func(st *shuffle.Step, cost int64) {
-			ends[i].Store(uint64(st.Position.Offset))
-			r.release(cost)
-		}
-		r.refused = func(refusal) {}
-		if err := s.attach(r); err != nil {
-			t.Fatal(err)
-		}
-		defer s.detach(r)
-	}
-	s.mu.Lock()
-	s.until = time.Time{}
-	s.mu.Unlock()
-	n.rt.sched.Wake(s)
-	eventually(t, "all have read the history", func() bool {
-		return !slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return ends[i].Load() < uint64(c.logs.ends[0]) })
-	})
-	for _, b := range batches {
-		if got := c.logs.raws[[2]uint64{0, uint64(b.base)}]; got != 2 {
-			t.Errorf("the batch at offset %d was looked into %d times for the view and the three", b.base, got)
-		}
-	}
 }
 
 // TestHistoryPositions: whoever stores a target's state right after a piece of the history was applied stores that it was.

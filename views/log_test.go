@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/source"
 )
 
 // memLogs is the committed logs of one stream in all partitions, shared by all nodes of a test.
@@ -30,7 +31,7 @@ type memBatch struct {
 	n    uint32
 	tick ids.Tick
 	raw  []byte
-	as   LogBatch // what it is besides
+	as   source.LogBatch // what it is besides
 }
 
 func newMemLogs(partitions int) *memLogs {
@@ -101,7 +102,7 @@ func (l *memLogs) truncate(p ids.PartitionID, offset ids.Offset) {
 	}
 }
 
-func (l *memLogs) ReadTicks(p ids.PartitionID, _ ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (bool, error)) error {
+func (l *memLogs) ReadTicks(p ids.PartitionID, _ ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
 	l.mu.Lock()
 	l.reads++
 	if l.fail[p] > 0 {

@@ -96,7 +96,7 @@ func TestWideRandom(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Logf("again: go test ./views -run TestWideRandom -views.seed=%d", seed)
 			rng := rand.New(rand.NewPCG(seed, seed))
-			c := newTestCluster(t, relayNodes+1, fewSources+2, func(cfg *Config) { cfg.FlushInterval = time.Hour })
+			c := newTestCluster(t, 6, fewSources+2, func(cfg *Config) { cfg.FlushInterval = time.Hour })
 			r := &randomRun{t: t, c: c, rng: rng}
 			for i, v := range []testView{perKey(), windows(true), sizes()} {
 				id := ids.StreamID(100 + i)

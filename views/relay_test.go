@@ -3,10 +3,9 @@ package views
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -18,16 +17,18 @@ import (
 type mutedConn struct {
 	grpc.ClientConnInterface
 	muted *atomic.Bool
+	asked *askedReports
 }
 
 type mutedStream struct {
 	grpc.ClientStream
 	muted *atomic.Bool
+	asked *askedReports
 }
 
 func (c mutedConn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := c.ClientConnInterface.NewStream(ctx, d, method, opts...)
-	return mutedStream{s, c.muted}, err
+	return mutedStream{s, c.muted, c.asked}, err
 }
 
 func (s mutedStream) RecvMsg(m any) error {
@@ -39,15 +40,28 @@ func (s mutedStream) RecvMsg(m any) error {
 	}
 }
 
-// outletsAsked counts the cluster's outlets by the reports that their readers ask for.
-func (c *testCluster) outletsAsked() map[internalv1.ClosedReports]int {
-	asked := map[internalv1.ClosedReports]int{}
-	for _, n := range c.nodes {
-		for _, o := range *n.rt.outlets.Load() {
-			asked[max(o.wantedReports(), reportsDirect)]++
+// askedReports records which reports each stream of the exchange has requested last.
+type askedReports struct{ streams sync.Map }
+
+func (s mutedStream) SendMsg(m any) error {
+	if req, ok := m.(*internalv1.PullRequest); ok && (req.Hello != nil || req.Reports != 0) {
+		s.asked.streams.Store(s.ClientStream, max(req.Reports, internalv1.ClosedReports_CLOSED_REPORTS_DIRECT))
+	}
+	return s.ClientStream.SendMsg(m)
+}
+
+// count returns the number of open streams that ask for direct and for relayed reports.
+func (a *askedReports) count() (direct, relayed int) {
+	for stream, reports := range a.streams.Range {
+		switch {
+		case stream.(grpc.ClientStream).Context().Err() != nil:
+		case reports == internalv1.ClosedReports_CLOSED_REPORTS_DIRECT:
+			direct++
+		case reports == internalv1.ClosedReports_CLOSED_REPORTS_RELAYED:
+			relayed++
 		}
 	}
-	return asked
+	return direct, relayed
 }
 
 // TestRelay: only the streams to and from the relay carry ticks without rows, and no other node depends on the relay.
@@ -55,13 +69,14 @@ func TestRelay(t *testing.T) {
 	const nodes, relay = 6, 5
 	c := newTestCluster(t, nodes, nodes, nil)
 	var muted atomic.Bool
+	var asked askedReports
 	c.peers = func(p Peers) Peers {
 		return peersFunc(func(to ids.NodeID) (grpc.ClientConnInterface, error) {
 			conn, err := p.Conn(to)
 			if to == c.nodes[relay].id {
-				conn = mutedConn{conn, &muted}
+				return mutedConn{conn, &muted, &asked}, err
 			}
-			return conn, err
+			return mutedConn{conn, new(atomic.Bool), &asked}, err
 		})
 	}
 	for _, n := range c.nodes {
@@ -72,15 +87,15 @@ func TestRelay(t *testing.T) {
 	m := c.createView(100, v, false)
 	c.fill(rng, 3, 5)
 	c.check(100, v, m, c.tick)
-	if asked := c.outletsAsked(); asked[reportsDirect] != nodes*(nodes-1) {
-		t.Fatalf("before the upgrade, the streams are %v", asked)
+	if direct, _ := asked.count(); direct != nodes*(nodes-1) {
+		t.Fatalf("before the upgrade, %d streams ask for direct reports", direct)
 	}
 	c.raiseVersion()
 	eventually(t, "all nodes use the relay", func() bool {
 		c.closeTick(c.tick+1000, rng.Perm(nodes))
 		c.check(100, v, m, c.tick)
-		asked := c.outletsAsked()
-		return asked[reportsDirect] == nodes-1 && asked[reportsRelayed] == nodes-1
+		direct, relayed := asked.count()
+		return direct == nodes-1 && relayed == nodes-1
 	})
 	c.append(2, c.tick+1000, randomEvents(rng, c.tick, 5))
 	c.closeTick(c.tick+1000, rng.Perm(nodes))
@@ -101,30 +116,4 @@ func TestRelay(t *testing.T) {
 	othersLearn("ticks are relayed while a node closes none", 1, 2, 3, 4, 5)
 	muted.Store(true)
 	othersLearn("ticks are reported while the relay hangs", 0, 1, 2, 3, 4)
-}
-
-func TestReportRoutes(t *testing.T) {
-	var partitions []*internalv1.PartitionConfig
-	for p := range 10 {
-		partitions = append(partitions, &internalv1.PartitionConfig{Primary: nodeName(p % 5)})
-	}
-	r, now := reportRoutes{self: "n0"}, time.Unix(1000, 0)
-	expect := func(when string, want ...internalv1.ClosedReports) {
-		t.Helper()
-		if got := []internalv1.ClosedReports{r.reports("n1"), r.reports("n2"), r.reports("n4")}; !slices.Equal(got, want) {
-			t.Fatalf("%s: %v, want %v", when, got, want)
-		}
-	}
-	r.configure(partitions[:4], true)
-	expect("with four nodes", reportsDirect, reportsDirect, reportsDirect)
-	r.configure(partitions, true)
-	r.heard("n4", 100, []uint32{0, 1, 2, 3, 4, 5, 7, 8, 9})
-	r.heard("n1", 100, []uint32{6})
-	r.check(100, now)
-	expect("while the relay lags for n1", reportsDirect, reportsWithData, reportsRelayed)
-	r.heard("n4", 100, []uint32{6})
-	r.check(100, now.Add(directFor/2))
-	expect("just after that", reportsDirect, reportsWithData, reportsRelayed)
-	r.check(100, now.Add(directFor))
-	expect("later", reportsWithData, reportsWithData, reportsRelayed)
 }

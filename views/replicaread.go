@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -53,7 +54,7 @@ func (rt *Runtime) ReplicaTick(object ids.StreamID, isView bool, parts []ids.Par
 		if tick == 0 {
 			return 0, fault.New(fault.Unavailable, "this node cannot answer from local data: %s of partition %d", why, p).WithReason(ReasonNotHeld)
 		}
-		if isView && tick%TickStep != 0 && rt.hasSubTicks(v) {
+		if isView && tick%progress.TickStep != 0 && rt.hasSubTicks(v) {
 			return 0, fault.New(fault.Unavailable, "this node cannot answer from local data: partition %d is between two ticks", p).WithReason(ReasonNotHeld)
 		}
 		least = min(least, tick)

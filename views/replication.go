@@ -105,7 +105,7 @@ func (rt *Runtime) followed(p ids.PartitionID) bool { return len(rt.state.Partit
 // or the output of a stage.
 func (rt *Runtime) retains(v *view) bool {
 	for _, s := range v.Sources {
-		if s.Log == nil || rt.truncated(s.Log) {
+		if s.Log == nil || rt.inputs.MayTruncate(s.Log) {
 			return true
 		}
 	}

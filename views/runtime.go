@@ -10,17 +10,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/closedticks"
+	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -36,8 +40,7 @@ type Runtime struct {
 	// immutable
 	cfg      Config
 	store    Store
-	logs     LogReader
-	peers    Peers
+	logs     source.LogReader
 	log      *slog.Logger
 	tracer   Tracer // nil: nobody wants to know
 	begin    func(ctx context.Context, view ids.StreamID, created ids.Tick) error
@@ -51,14 +54,11 @@ type Runtime struct {
 	sched    *scheduler.Scheduler
 	closed   *closedticks.Tracker
 	ship     *shipping.Shipper
-	decoded  *decodedBatches
-	deferred deferredSources
-	router   router
-	holder   holder
+	inputs   *source.Host
+	exchange *exchange.Exchange
 	fence    fence
 	memory   *memory.Budget
 	ranges   sync.Pool // of *record.Delta: see part.rows
-	pieces   sync.Pool // of *pieces, of all views: one of thousands has few rows under way at a time
 
 	switching atomic.Bool // some view reads one that is being widened
 	upgraded  atomic.Bool // see catalog.ReachedVersion17
@@ -71,7 +71,6 @@ type Runtime struct {
 	toRelease chan struct{} // another replica has made state durable
 	toDurable chan struct{} // see ReleaseLogs
 	ailing    atomic.Bool   // reap has something to do
-	waiting   atomic.Bool   // a source may wait for a stage to reach a tick, which that does without a word
 	reopen    atomic.Bool   // feeds are to be opened anew
 
 	// sums over sources and targets, each of which keeps what it has told
@@ -84,24 +83,20 @@ type Runtime struct {
 	locals  atomic.Int64 // targets
 	redone  atomic.Int64 // targets that were computed again from their inputs
 
-	watchings atomic.Uint64                             // how often a view has become watched
 	releases  atomic.Uint64                             // calls of ReleaseLogs
 	archiving atomic.Int64                              // backups that take what there is; see HoldBack
 	taken     atomic.Pointer[map[ids.StreamID]ids.Tick] // see KeepChanges
 
 	// What the loops and readers look at. None of it is changed in place: Configure makes it anew.
-	all     atomic.Pointer[inventory]
-	outlets atomic.Pointer[[]*outlet]
-	pulling atomic.Pointer[[]*inlet]
-	lacks   atomic.Pointer[[]*lack]
+	all   atomic.Pointer[inventory]
+	lacks atomic.Pointer[[]*lack]
 
 	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
 	state   *internalv1.ClusterState
 	views   map[ids.StreamID]*view
-	sources map[sourceKey]*source
+	sources map[sourceKey]*source.Source
 	targets map[targetKey]*target // each is in one of groups, unless its view has failed
 	groups  []*group
-	inlets  map[ids.NodeID]*inlet
 	held    map[ids.PartitionID]bool // partitions that have, or may have, state here
 	lacking map[targetKey]*lack      // targets that aren't run; none of them is in targets
 	redoing map[targetKey]bool       // targets that were deleted to be computed again
@@ -140,12 +135,12 @@ type inventory struct {
 	groups     []*group
 	targets    []*target
 	views      map[ids.StreamID]*view
-	derived    []*group  // of groups, those that read outputs of stages; in an order in which these come first
-	outputs    []*source // that read outputs here
+	derived    []*group         // of groups, those that read outputs of stages; in an order in which these come first
+	outputs    []*source.Source // that read outputs here
 	find       map[targetKey]*target
-	sources    map[sourceKey]*source
-	byStream   map[ids.StreamID][][]*source // that read a stream's log, by partition
-	youngest   ids.Tick                     // the highest created_tick of their views
+	sources    map[sourceKey]*source.Source
+	byStream   map[ids.StreamID][][]*source.Source // that read a stream's log, by partition
+	youngest   ids.Tick                            // the highest created_tick of their views
 }
 
 // New returns a runtime without views. It does nothing before Run.
@@ -157,26 +152,32 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		return nil, fault.New(fault.Invalid, "views: Store, Logs, Peers and Logger must be given")
 	}
 	rt := &Runtime{
-		memory: memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes), cfg: cfg, store: d.Store, logs: d.Logs, peers: d.Peers, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
+		memory: memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes), cfg: cfg, store: d.Store, logs: d.Logs, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
 		closed: closedticks.NewTracker(), look: make(chan struct{}, 1), out: make(chan struct{}, 1), toIndex: make(chan struct{}, 1), begin: d.Restart, readable: d.Readable, chores: d.Chores,
 		toRecover: make(chan struct{}, 1), toRelease: make(chan struct{}, 1), toDurable: make(chan struct{}, 1), lacking: map[targetKey]*lack{}, redoing: map[targetKey]bool{},
-		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source{}, targets: map[targetKey]*target{},
-		inlets: map[ids.NodeID]*inlet{}, held: map[ids.PartitionID]bool{},
+		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{},
+		held: map[ids.PartitionID]bool{},
 	}
-	rt.deferred.patience = deferPatience
-	rt.router.rt, rt.router.routes.self, rt.holder.rt = rt, cfg.NodeID, rt
-	rt.sched = scheduler.New(rt.holder.idle)
+	rt.sched = scheduler.New(func() { rt.exchange.BecameIdle() })
 	rt.KeepChanges(nil)
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
+	rt.exchange = exchange.New(rt.ctx, exchange.Deps{
+		Self: cfg.NodeID, Node: exchangeNode{rt}, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go, Backoff: rt.backoff(), Logger: rt.log,
+		Idle: rt.sched.Idle, OnClosed: rt.lookAtBoard, OnPassed: rt.lookAtOutputs,
+	})
 	rt.ship = shipping.New(rt.ctx, cfg.Ship, shipping.Deps{
 		Self: cfg.NodeID, Node: shippingNode{rt}, Store: d.Store, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go,
 		Backoff: rt.backoff(), Chores: d.Chores, Logger: rt.log, Committed: d.Committed,
 	})
-	rt.decoded = newDecodedBatches(cfg.DecodedBytes)
-	rt.decoded.avro, rt.decoded.valid = d.AvroSource, d.Valid
+	inputs := source.Deps{Logs: d.Logs, Scheduler: rt.sched, Closed: rt.closed, Memory: rt.memory, Logger: rt.log, Avro: d.AvroSource, Valid: d.Valid}
+	if d.Tracer != nil {
+		inputs.Trace = rt.traceSteps
+	}
+	rt.inputs = source.NewHost(source.Config{
+		ChunkBytes: cfg.ChunkBytes, DecodedBytes: cfg.DecodedBytes, RetainTicks: cfg.RetainTicks, ShareWait: cfg.ShareWait,
+		DeferPatience: cfg.deferPatience, Backoff: rt.backoff(),
+	}, inputs)
 	rt.all.Store(&inventory{})
-	rt.outlets.Store(&[]*outlet{})
-	rt.pulling.Store(&[]*inlet{})
 	rt.lacks.Store(&[]*lack{})
 	return rt, nil
 }
@@ -221,10 +222,10 @@ func (rt *Runtime) shut() {
 	inv.views, inv.find, inv.byStream = nil, nil, nil
 	rt.all.Store(&inv)
 	for _, s := range rt.sources {
-		s.stop("the node is stopping")
+		s.Stop("the node is stopping")
 	}
 	for _, g := range rt.groups {
-		rt.closeFeeds(g.stop())
+		closeFeeds(g.stop())
 	}
 	rt.mu.Unlock()
 	rt.tasks.Wait()
@@ -335,16 +336,12 @@ func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
 			g.refresh()
 		}
 	}
-	if rt.waiting.Swap(false) || rouse { // else it is enough that targets tell their readers
+	if rt.inputs.TakeWaiting() || rouse { // else it is enough that targets tell their readers
 		for _, s := range inv.outputs {
-			s.lookAtOutput()
+			s.PollUpstream()
 		}
 	}
-	for _, o := range *rt.outlets.Load() {
-		if o.reads.Load() > 0 {
-			rt.holder.steps(o)
-		}
-	}
+	rt.exchange.ReportOutputs()
 }
 
 // lookAtOutputs makes the loop do so.
@@ -380,28 +377,18 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 	if first || before < inv.youngest { // there may be histories, and records that nobody told of
 		for stream, parts := range inv.byStream {
 			news := first || slices.ContainsFunc(c.Data, func(d ticks.Data) bool { return d.Stream == stream })
-			rt.wakeSources(parts[c.Partition], before, c.Tick, news)
+			rt.inputs.Wake(parts[c.Partition], before, c.Tick, news)
 		}
 	} else {
 		for _, d := range c.Data {
 			if parts := inv.byStream[d.Stream]; parts != nil {
-				rt.wakeSources(parts[c.Partition], before, c.Tick, true)
+				rt.inputs.Wake(parts[c.Partition], before, c.Tick, true)
 			}
 		}
 	}
-	rt.deferred.advance(c.Tick)
+	rt.inputs.WakeDeferred(c.Tick)
 	rt.lookAtBoard()
-	rt.holder.closedHere(c.Tick) // after the sources are woken, or the node would seem to have finished the tick
-	rt.router.closedHere(c.Tick)
-}
-
-// wakeSources wakes those of a log that have something to read now that it has closed a tick after before, with news if it has got records.
-func (rt *Runtime) wakeSources(sources []*source, before, closed ids.Tick, news bool) {
-	for _, s := range sources {
-		if before < s.view.Created || news && !rt.deferred.add(s, before, closed) {
-			rt.sched.Wake(s)
-		}
-	}
+	rt.exchange.ReportClosed(c.Tick)
 }
 
 // Delay is how long views' live work waits for a worker now. Ticks that follow each other faster than they are worked on only make more work:
@@ -413,7 +400,7 @@ func (rt *Runtime) failView(v *view, err error) {
 	if rt.ctx.Err() != nil || errors.Is(err, fault.Of(fault.Canceled)) {
 		return
 	}
-	if v.fail(err) {
+	if v.markFailed(err) {
 		rt.log.Error("a view has failed on this node", "view", v.Name, "error", err)
 		rt.wakeReap()
 	}
@@ -425,21 +412,17 @@ func (rt *Runtime) reap() {
 	defer rt.mu.Unlock()
 	for k, s := range rt.sources {
 		if rt.views[k.view].failed.Load() != nil {
-			s.stop("the view has failed")
+			s.Stop("the view has failed")
 		}
 	}
 	for _, g := range rt.groups {
 		if g.view.failed.Load() != nil {
-			rt.closeFeeds(g.stop())
+			closeFeeds(g.stop())
 		}
 	}
 	rt.redo()
 	rt.restartViews()
 }
-
-func (rt *Runtime) clusterID() string { return rt.all.Load().clusterID }
-
-func (rt *Runtime) primariesHere() []ids.PartitionID { return rt.all.Load().primaries }
 
 // window is what a new feed may have under way, in bytes.
 func (rt *Runtime) window() int64 {
@@ -449,37 +432,6 @@ func (rt *Runtime) window() int64 {
 // share is a target's part of something that is limited for all of them.
 func (rt *Runtime) share(total int64) int {
 	return int(min(total/max(1, rt.locals.Load()), math.MaxInt32))
-}
-
-func (rt *Runtime) addOutlet(o *outlet) bool {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if !rt.stopped {
-		list := append(slices.Clone(*rt.outlets.Load()), o)
-		rt.outlets.Store(&list)
-	}
-	return !rt.stopped
-}
-
-func (rt *Runtime) removeOutlet(o *outlet) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	list := slices.DeleteFunc(slices.Clone(*rt.outlets.Load()), func(x *outlet) bool { return x == o })
-	rt.outlets.Store(&list)
-}
-
-// sourceFor finds the source that another node asks for.
-func (rt *Runtime) sourceFor(v ids.StreamID, index int, p ids.PartitionID, epoch ids.Epoch) (*source, error) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	s := rt.sources[sourceKey{v, index, p}]
-	switch {
-	case s == nil:
-		return nil, fault.New(fault.NotPrimary, "exchange: this node does not read input for view %d in partition %d", v, p)
-	case s.epoch != epoch:
-		return nil, fault.New(fault.Stale, "exchange: partition %d is in epoch %d on this node, not %d", p, s.epoch, epoch)
-	}
-	return s, nil
 }
 
 // ReleaseLogs makes the views' state durable now instead of at the next interval, for a caller that waits to remove records. It does not block.
@@ -541,7 +493,7 @@ func (g *group) heldBack() bool {
 	}
 	for i, f := range g.sources {
 		l := g.plan.Inputs[f.Input].Source.Log
-		if l != nil && !g.rt.truncated(l) {
+		if l != nil && !g.rt.inputs.MayTruncate(l) {
 			continue
 		}
 		g.mu.Lock()
@@ -567,12 +519,8 @@ func (g *group) setDurable(c progress.Cut) {
 			in.durable = offset
 		}
 		g.mu.Unlock()
-		switch {
-		case f == nil:
-		case f.reader != nil:
-			f.reader.source.setDurable(f.reader, offset)
-		default:
-			f.inlet.durable(f, offset)
+		if f != nil {
+			f.SetDurable(offset)
 		}
 	}
 }
@@ -606,11 +554,7 @@ func (rt *Runtime) Taken(stream ids.StreamID) (ids.Tick, bool) {
 func (inv *inventory) sent(stream ids.StreamID) ids.Tick {
 	low := maxTick
 	for _, s := range slices.Concat(inv.byStream[stream]...) {
-		s.mu.Lock()
-		for _, r := range s.readers {
-			low = min(low, r.pos.Through)
-		}
-		s.mu.Unlock()
+		s.EachPosition(func(pos progress.Position) { low = min(low, pos.Through) })
 	}
 	if low == maxTick {
 		return 0
@@ -639,8 +583,14 @@ func (rt *Runtime) LowWater(stream ids.StreamID, p ids.PartitionID) (low ids.Off
 			if s == nil {
 				return 0, inv.next
 			}
-			low = min(low, ids.Offset(s.low.Load()))
+			low = min(low, s.LowWater())
 		}
 	}
 	return low, inv.next
+}
+
+// Register adds the services of the exchange and of state shipping to a gRPC server.
+func (rt *Runtime) Register(s grpc.ServiceRegistrar) {
+	rt.exchange.Register(s)
+	rt.ship.Register(s)
 }

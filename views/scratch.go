@@ -7,56 +7,20 @@ import (
 	"github.com/millrace/millrace/views/memory"
 )
 
-// What sources and targets work in is kept from one piece of work to the next: a source's decoder and rows, its desk (desk.go), and a
+// What sources and targets work in is kept from one piece of work to the next: a source's decoder and rows, its workspace, and a
 // target's fragment. Thousands of views would need more for that than for their state. So it is counted, and kept only while all together
 // stay within ScratchBytes; a source beyond that makes it anew for each chunk, and a target after each large tick. Those that have had
 // nothing to do for a while give theirs back, for others to keep.
-
-// decoderBytes is about what a decoder takes.
-const decoderBytes = 4 << 10
-
-// keepScratch keeps a source's scratch memory after a chunk, or frees it. Called by run with mu held.
-func (s *source) keepScratch(now time.Time) {
-	s.worked.Store(now.UnixNano())
-	size := int64(0)
-	for _, sc := range s.scans {
-		if sc.in != nil {
-			size += decoderBytes + capacity(sc.in)
-		}
-	}
-	if s.rt.memory.AddScratch(size - s.scratch.Swap(size)) {
-		s.dropScratch()
-	}
-}
-
-// dropScratch frees the source's scratch memory. Called with mu held, between two chunks.
-func (s *source) dropScratch() {
-	s.shared, s.sharedAt = nil, nil
-	for _, sc := range s.scans {
-		if sc.in != nil && sc.in.N == 0 {
-			sc.dec, sc.in = nil, nil
-		}
-	}
-	s.rt.memory.AddScratch(-s.scratch.Swap(0))
-}
 
 // restScratch makes the sources that haven't read for a while give back what they work in.
 func (rt *Runtime) restScratch(now time.Time) {
 	rt.memory.Buffers().Rest()
 	inv := rt.all.Load()
 	for _, v := range inv.views {
-		for _, plan := range v.Sources {
-			v.desks[plan.Index].rest(now)
-		}
+		v.inputs.FreeIdle(now)
 	}
 	for _, s := range inv.sources {
-		if s.scratch.Load() == 0 || now.UnixNano()-s.worked.Load() <= int64(memory.ScratchIdle) || !s.mu.TryLock() {
-			continue
-		}
-		if s.reading == nil { // not woken for it: then it would read up to the last closed tick, and need all of it again
-			s.dropScratch()
-		}
-		s.mu.Unlock()
+		s.FreeIdle(now)
 	}
 }
 
@@ -138,13 +102,3 @@ func (t *target) rested(now time.Time) {
 
 // tight tells whether the targets' state takes more memory than it may.
 func (rt *Runtime) tight() bool { return rt.tables.Load() > rt.cfg.CacheBytes+rt.cfg.DirtyBytes }
-
-// capacity is what a delta has room for, in bytes.
-func capacity(d *record.Delta) int64 {
-	n := 8 * cap(d.Weights)
-	for i := range d.Cols {
-		c := &d.Cols[i]
-		n += cap(c.Validity) + cap(c.Bools) + 8*cap(c.Ints) + 8*cap(c.Floats) + 16*cap(c.Intervals) + 4*cap(c.Offsets) + cap(c.Bytes)
-	}
-	return int64(n)
-}

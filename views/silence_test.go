@@ -83,7 +83,7 @@ func TestSilentStages(t *testing.T) {
 		c.emptyTicks(100, 1000, 100, v, m)
 		tap.deaf.Store(false)
 		const pairs = 6
-		if told, most := tap.passed.Load()-before, pairs*int64(5+time.Since(began)/tellAllEvery); told > most {
+		if told, most := tap.passed.Load()-before, pairs*int64(5+time.Since(began)/time.Second); told > most {
 			t.Errorf("%d messages told how far silent stages are, want %d at most", told, most)
 		}
 	}
@@ -92,7 +92,7 @@ func TestSilentStages(t *testing.T) {
 // TestWatchedElsewhere: who reads one partition needs no further tick, though the other nodes have no reader of their own.
 func TestWatchedElsewhere(t *testing.T) {
 	c, v := newTestCluster(t, 3, 5, nil), reachedCounts()
-	c.tick = 100 * unwatchedGap
+	c.tick = 10_000_000 // a multiple of the gap between the reports for unwatched views
 	m := c.createView(100, v, false)
 	c.emptyTicks(1, 10, 100, v, m)
 	for range 3 {

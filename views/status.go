@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -42,7 +43,7 @@ func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewSt
 			targets[k.view] = append(targets[k.view], t)
 		}
 	}
-	sources := map[ids.StreamID][]*source{}
+	sources := map[ids.StreamID][]*source.Source{}
 	for k, s := range rt.sources {
 		if only == 0 || k.view == only {
 			sources[k.view] = append(sources[k.view], s)
@@ -78,7 +79,7 @@ func addLacks(st *internalv1.ViewStats, lacks []*lack) {
 // partsMost bounds the partitions' figures of a view's stages in one answer; those of later stages are left out.
 const partsMost = 1 << 14
 
-func (v *view) stats(targets []*target, sources []*source, detailed bool) *internalv1.ViewStats {
+func (v *view) stats(targets []*target, sources []*source.Source, detailed bool) *internalv1.ViewStats {
 	st := &internalv1.ViewStats{View: uint64(v.ID), State: StateLive, Progress: 1}
 	stages := map[int]*internalv1.StageStats{}
 	parts := map[[2]int]*internalv1.StagePartition{} // by stage and partition; empty unless detailed
@@ -111,10 +112,10 @@ func (v *view) stats(targets []*target, sources []*source, detailed bool) *inter
 		}
 	}
 	for _, s := range sources {
-		part := partOf(s.plan.Owner, s.p)
-		s.AddUsage(stages[s.plan.Owner], s.p, part)
-		if g := stages[s.plan.Stage]; g != nil {
-			s.addTo(g, part)
+		part := partOf(s.Plan().Owner, s.Partition())
+		s.AddUsage(stages[s.Plan().Owner], s.Partition(), part)
+		if g := stages[s.Plan().Stage]; g != nil {
+			s.AddStats(g, part)
 		}
 	}
 	for _, g := range st.Stages {
@@ -126,55 +127,12 @@ func (v *view) stats(targets []*target, sources []*source, detailed bool) *inter
 		st.Tick = st.Stages[n-1].Tick
 	}
 	if st.State == StateBackfilling {
-		st.Progress = progressOf(sources)
+		st.Progress = source.BackfillProgress(sources)
 	}
 	if reason := v.failed.Load(); reason != nil {
 		st.State, st.LastError = StateFailed, *reason
 	}
 	return st
-}
-
-// addTo adds one partition's figures to those of its stage.
-func (s *source) addTo(stage *internalv1.StageStats, part *internalv1.StagePartition) {
-	done := s.closed()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	stage.RowsIn += s.rowsIn
-	for i, n := range s.opRows {
-		stage.OpRows[i] += n
-		if i == len(s.opRows)-1 {
-			stage.RowsOut += n
-		}
-	}
-	if s.plan.Ops == nil {
-		stage.RowsOut += s.rowsIn
-		stage.OpRows[0] += s.rowsIn
-	}
-	low := maxTick
-	for _, r := range s.readers {
-		low = min(low, r.pos.Through)
-	}
-	if low == maxTick {
-		low = done // nobody reads it here now
-	}
-	if uint64(low) < stage.Tick {
-		stage.Tick, stage.Slowest = uint64(low), uint32(s.p)
-	}
-	if part != nil {
-		part.Tick, part.RowsIn = uint64(low), s.rowsIn
-	}
-	if s.up == nil && s.plan.Log.ID != 0 {
-		_, end, err := s.rt.logs.End(s.p, s.plan.Log.StoredIn())
-		at := end
-		for _, r := range s.readers {
-			if r.pos.Through < done {
-				at = min(at, r.pos.Offset)
-			}
-		}
-		if err == nil && at < end {
-			stage.Backlog += uint64(end - at)
-		}
-	}
 }
 
 // figures are what a target counts, at one moment.
@@ -353,50 +311,6 @@ func (t *target) keptBy(op byte) (uint64, error) {
 	return bytes, nil
 }
 
-// progressOf is the share of the history that the sources have read for all their readers, of the records of logs and the rows of tables and views.
-// What is read of earlier stages' outputs counts as nothing: it can't begin before those are there.
-func progressOf(sources []*source) float64 {
-	var done, total float64
-	for _, s := range sources {
-		if s.plan.InputView != 0 {
-			read, rows := s.baseProgress()
-			done, total = done+float64(read), total+float64(rows)
-		}
-		if s.up != nil || s.plan.Log.ID == 0 {
-			continue
-		}
-		start, end, err := s.rt.logs.End(s.p, s.plan.Log.StoredIn())
-		if err != nil || end <= start {
-			continue
-		}
-		at := end
-		s.mu.Lock()
-		for _, r := range s.readers {
-			if r.pos.Through < s.view.Created {
-				at = min(at, max(r.pos.Offset, start))
-			}
-		}
-		s.mu.Unlock()
-		done += float64(at - start)
-		total += float64(end - start)
-	}
-	if total == 0 {
-		return 1
-	}
-	return done / total
-}
-
-// baseProgress returns how many a source has read of the rows of another view with which its own begins, and how many there are, about: one until it is known.
-func (s *source) baseProgress() (read, rows int64) {
-	rows = max(1, s.baseRows.Load())
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.readers) > 0 && !slices.ContainsFunc(s.readers, func(r *reader) bool { return r.pos.Through < s.view.Created }) {
-		return rows, rows
-	}
-	return min(s.baseRead.Load(), rows), rows
-}
-
 // Metrics are the runtime's numbers at one moment.
 type Metrics struct {
 	Views      int
@@ -416,14 +330,14 @@ func (rt *Runtime) Metrics() Metrics {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	return Metrics{Views: len(rt.views), Targets: len(rt.targets), Feeds: int(rt.feeds.Load()), DirtyBytes: rt.dirty.Load(), Redone: rt.redone.Load(),
-		StateBytes: rt.tables.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.decoded.size()}
+		StateBytes: rt.tables.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.inputs.DecodedBytes()}
 }
 
 // TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.
 func (rt *Runtime) TakeKeyLoads() (out []*internalv1.KeyLoad) {
 	for _, v := range rt.all.Load().views {
 		for _, s := range v.Sources {
-			load := v.desks[s.Index].keys.Take()
+			load := v.inputs.TakeKeyLoad(s)
 			if load == nil {
 				continue
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -70,7 +71,7 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 	sources := len(plan.Inflows(p))
 	t := &target{rt: rt, view: v, plan: plan, p: p, since: time.Now()}
 	t.Join(&v.tasks, true)
-	t.outs.Store(&[]*source{})
+	t.outs.Store(&[]*source.Source{})
 	t.begin(sources)
 	m, err := storedProgress(rt.store, shipping.KeyOf(plan, p))
 	switch {

@@ -86,7 +86,7 @@ func changes(targets []*target, after, upto ids.Tick) ([]store.TickDelta, ids.Ti
 		if ids.Tick(t.lastOut.Load()) <= after {
 			continue // without its lock, which the tick that it works on holds
 		}
-		some, all, err := t.between(after, upto)
+		some, all, err := t.Changes(after, upto, subscribeBytes)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -101,14 +101,4 @@ func changes(targets []*target, after, upto ids.Tick) ([]store.TickDelta, ids.Ti
 		out = out[:len(out)-1] // it is read again
 	}
 	return out, upto, nil
-}
-
-// between returns some of the deltas in (after, upto], and whether that is all.
-func (t *target) between(after, upto ids.Tick) ([]store.TickDelta, bool, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if err := t.gone(); err != nil {
-		return nil, false, err
-	}
-	return t.data.Between(after, upto, subscribeBytes)
 }

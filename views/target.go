@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -75,12 +76,12 @@ type target struct {
 	worked    time.Time      // last
 
 	// for who can't wait for mu
-	bulk     atomic.Bool               // still in the history
-	wantsCut atomic.Bool               // it will be flushed soon
-	outs     atomic.Pointer[[]*source] // that read its output here
-	lastOut  atomic.Uint64             // the last tick in which it had any output; stored after the output, and before the tick counts as done
-	redo     atomic.Bool               // it must be computed again from its inputs
-	hurry    atomic.Bool               // a tick that is being worked on is given up
+	bulk     atomic.Bool                      // still in the history
+	wantsCut atomic.Bool                      // it will be flushed soon
+	outs     atomic.Pointer[[]*source.Source] // that read its output here
+	lastOut  atomic.Uint64                    // the last tick in which it had any output; stored after the output, and before the tick counts as done
+	redo     atomic.Bool                      // it must be computed again from its inputs
+	hurry    atomic.Bool                      // a tick that is being worked on is given up
 	shown    lastFigures
 	saved    atomic.Pointer[shipping.Positions] // as stored last
 	late     atomic.Int64                       // bytes of output deltas that are kept for sinks alone
@@ -130,7 +131,7 @@ func (t *target) Run() bool {
 func (t *target) tellReaders() {
 	outs := *t.outs.Load()
 	for _, s := range outs {
-		s.lookAtOutput()
+		s.PollUpstream()
 	}
 	if len(outs) > 0 {
 		t.rt.lookAtOutputs()
@@ -301,7 +302,7 @@ func itemRows(items []item) (n int) {
 func release(items []item) {
 	for i := range items {
 		if n := items[i].Bytes; n > 0 {
-			items[i].Data.feed.release(n)
+			items[i].Data.feed.Release(n)
 		}
 	}
 }
@@ -348,7 +349,7 @@ func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (ope
 	t.frag.Release()
 	t.count(t.frag.TakeCounts())
 	t.applied, t.partial = tick, 0
-	if tick%TickStep != 0 && len(items) > 0 {
+	if tick%progress.TickStep != 0 && len(items) > 0 {
 		t.subTick = tick
 	}
 	t.touched()

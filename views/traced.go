@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/shuffle"
+	"github.com/millrace/millrace/views/source"
 )
 
 // Tracer hears of the work on ticks that are traced. Calls may run at once, and must not block.
@@ -29,18 +30,15 @@ type Work struct {
 func (rt *Runtime) traces(tick ids.Tick) bool { return rt.tracer != nil && rt.tracer.Traced(tick) }
 
 // traceSteps tells of what a source has read since start, for each tick that has rows.
-func (s *source) traceSteps(steps []*shuffle.Step, start time.Time) {
-	if s.rt.tracer == nil {
-		return
-	}
+func (rt *Runtime) traceSteps(s *source.Source, steps []*shuffle.Step, start time.Time) {
 	for i, st := range steps {
-		if len(st.Parts) == 0 || i > 0 && steps[i-1].Tick == st.Tick || !s.rt.tracer.Traced(st.Tick) {
+		if len(st.Parts) == 0 || i > 0 && steps[i-1].Tick == st.Tick || !rt.tracer.Traced(st.Tick) {
 			continue
 		}
 		rows := 0
 		for _, p := range st.Parts {
 			rows += p.Len()
 		}
-		s.rt.tracer.Worked(Work{Tick: st.Tick, View: s.view.Name, Partition: s.p, Stage: s.plan.Stage, Read: true, Rows: rows, Start: start})
+		rt.tracer.Worked(Work{Tick: st.Tick, View: s.Plan().View.Name, Partition: s.Partition(), Stage: s.Plan().Stage, Read: true, Rows: rows, Start: start})
 	}
 }

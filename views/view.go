@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
+	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -18,7 +19,7 @@ type view struct {
 	*graph.View
 	rt      *Runtime
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
-	desks   []desks
+	inputs  *source.Set
 
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet
 	switching atomic.Bool // a view that it reads is being widened
@@ -28,13 +29,9 @@ type view struct {
 	indexes    atomic.Pointer[[]store.Index]
 	restarting atomic.Bool // somebody was asked to let it begin anew
 
-	lastBulk atomic.Uint64 // for a table, the commit tick of the bulk transaction that a source on this node has read last
-
 	tasks scheduler.Group // that wait
 
 	watchers watchers
-
-	deferredTo ids.Tick // see Runtime.Deferred; guarded by the mu of the runtime's deferredSources
 
 	errors, late atomic.Int64 // counted here since the view runs in this process
 }
@@ -48,7 +45,7 @@ func (rt *Runtime) compileView(def *internalv1.ViewDef, streams map[ids.StreamID
 		return nil, nil
 	}, st)
 	v := &view{View: g, rt: rt}
-	v.desks = make([]desks, len(g.Sources))
+	v.inputs = rt.inputs.NewSet(g, v, &v.tasks)
 	v.setIndexes(def)
 	return v, err
 }
@@ -56,8 +53,8 @@ func (rt *Runtime) compileView(def *internalv1.ViewDef, streams map[ids.StreamID
 // compareViews orders views so that each follows those that it reads.
 func compareViews(a, b *view) int { return graph.Compare(a.View, b.View) }
 
-// fail stops the view on this node; the first reason stays.
-func (v *view) fail(err error) bool {
+// markFailed stops the view on this node; the first reason stays.
+func (v *view) markFailed(err error) bool {
 	reason := err.Error()
 	if e := (*fault.Error)(nil); errors.As(err, &e) && e.Kind == fault.TooLarge && e.SQLState != "" {
 		v.exceeded.CompareAndSwap(nil, e)
@@ -69,3 +66,15 @@ func (v *view) fail(err error) bool {
 func (v *view) runs() bool { return v.failed.Load() == nil && !v.restarting.Load() }
 
 const maxTick = progress.MaxTick
+
+// Failed implements source.Owner.
+func (v *view) Failed() bool { return v.failed.Load() != nil }
+
+// Fail implements source.Owner.
+func (v *view) Fail(err error) { v.rt.failView(v, err) }
+
+// Restart implements source.Owner.
+func (v *view) Restart() { v.rt.wantRestart(v) }
+
+// Watched implements source.Owner.
+func (v *view) Watched() bool { return v.watchers.any() }

@@ -3,6 +3,8 @@ package views
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/ids"
 )
 
 // watchedFor is how long a view counts as watched after somebody has begun to read it: whoever finds it behind has to ask twice.
@@ -24,11 +26,9 @@ func within(at *atomic.Pointer[time.Time], d time.Duration) bool {
 
 // watch is prefer for who wants each tick as it comes. The other nodes hear of it: one partition's rows come from all of them.
 func (rt *Runtime) watch(v *view) (done func()) {
-	if inlets := *rt.pulling.Load(); len(inlets) > 0 && !within(&v.watchers.told, watchedFor/2) {
+	if rt.exchange.Connected() && !within(&v.watchers.told, watchedFor/2) {
 		v.watchers.told.Store(new(time.Now()))
-		for _, l := range inlets {
-			l.watched(v.ID)
-		}
+		rt.exchange.AnnounceWatch(v.ID)
 	}
 	return rt.watchHere(v)
 }
@@ -39,10 +39,10 @@ func (rt *Runtime) watchHere(v *view) (done func()) {
 		was := v.watchers.any()
 		v.watchers.now.Add(1)
 		v.watchers.came.Store(&now)
-		rt.deferred.wakeView(v)
+		v.inputs.WakeDeferred()
 		if !was {
-			rt.watchings.Add(1)
-			rt.lookAtOutputs() // which has the outlets tell what they owe from here on
+			rt.exchange.BecameWatched()
+			rt.lookAtOutputs() // the exchange then reports the progress that it has withheld
 		}
 	}
 	return func() {
@@ -51,4 +51,17 @@ func (rt *Runtime) watchHere(v *view) (done func()) {
 			v.watchers.now.Add(-1)
 		}
 	}
+}
+
+// Deferred returns the last tick that this node didn't hurry to read for a view, or for one that it reads, since nobody looked; 0: there was none.
+// Whoever finds the view below it gets a newer answer after a moment.
+func (rt *Runtime) Deferred(id ids.StreamID) (last ids.Tick) {
+	v := rt.all.Load().views[id]
+	if v == nil {
+		return 0
+	}
+	for _, v := range rt.withInputs(v) {
+		last = max(last, v.inputs.LastDeferred())
+	}
+	return last
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -107,16 +108,14 @@ func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.
 // have been removed from the log since.
 func (rt *Runtime) HighestEventTime(stream ids.StreamID, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool) {
 	for k, s := range rt.all.Load().sources {
-		if k.p != p || s.plan.Log == nil || s.plan.Log.ID != stream {
+		if k.p != p || s.Plan().Log == nil || s.Plan().Log.ID != stream {
 			continue
 		}
-		s.mu.Lock()
-		for _, r := range s.readers {
-			if r.pos.HasEvent && r.pos.LastTick <= tick && (!ok || r.pos.MaxEvent > highest) {
-				highest, ok = r.pos.MaxEvent, true
+		s.EachPosition(func(pos progress.Position) {
+			if pos.HasEvent && pos.LastTick <= tick && (!ok || pos.MaxEvent > highest) {
+				highest, ok = pos.MaxEvent, true
 			}
-		}
-		s.mu.Unlock()
+		})
 	}
 	return highest, ok
 }

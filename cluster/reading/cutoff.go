@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // readableHere finds the newest tick at which this node alone can read all inputs: from the logs of its replicas, and
@@ -29,7 +29,7 @@ func (gw Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness ti
 		}
 	}
 	if catalog.ReachedVersion17(gw.n.catalog().State) {
-		l.Tick -= l.Tick % views.TickStep
+		l.Tick -= l.Tick % progress.TickStep
 	}
 	if age := gw.n.TickAge(l.Tick); age > maxStaleness {
 		return nil, fault.New(fault.Unavailable, "the newest tick that this node can read locally, %d, is %v old",

@@ -25,6 +25,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // Input is a stream or view that a plan scans.
@@ -186,7 +187,7 @@ func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.T
 	// The tick may also be used for other inputs, later in a transaction, so it must never be a sub-tick; see views.TickStep.
 	whole := catalog.ReachedVersion17(c.State)
 	if whole {
-		minTick = views.WholeTick(minTick)
+		minTick = progress.WholeTick(minTick)
 	}
 	l := &Layout{nodes: map[ids.NodeID][]ids.PartitionID{}}
 	for _, p := range c.State.Partitions {
@@ -219,7 +220,7 @@ func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.T
 		return nil, err
 	}
 	if whole {
-		l.Tick -= l.Tick % views.TickStep
+		l.Tick -= l.Tick % progress.TickStep
 	}
 	return l, nil
 }

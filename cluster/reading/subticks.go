@@ -3,7 +3,7 @@ package reading
 import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // maxMergedBytes bounds the net change that a subscription merges from sub-ticks.
@@ -23,7 +23,7 @@ type subTickMerger struct {
 
 // take accepts changes and progress in tick order.
 func (m *subTickMerger) take(c change) error {
-	whole := views.WholeTick(m.tick)
+	whole := progress.WholeTick(m.tick)
 	if c.rows == nil && m.rows != nil && c.tick < whole {
 		return nil // the subscriber must not resume after changes that are still held
 	}
@@ -32,7 +32,7 @@ func (m *subTickMerger) take(c change) error {
 			return err
 		}
 	}
-	if c.rows == nil || m.rows == nil && c.tick%views.TickStep == 0 {
+	if c.rows == nil || m.rows == nil && c.tick%progress.TickStep == 0 {
 		return m.next(c)
 	}
 	m.add(c)

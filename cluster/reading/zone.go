@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // zonePatience is how long the replicas in the zone have to report their ticks, before the primaries are read instead.
@@ -52,7 +52,7 @@ func (gw Gateway) ReadableInZone(ctx context.Context, p *plan.Plan, minTick, wan
 		return gw.placed(&Layout{Tick: tick, nodes: near.nodes, followers: true, maxStaleness: maxStaleness}, near), nil
 	}
 	if tick > 0 {
-		minTick, wanted = views.WholeTick(max(minTick, tick)), 0
+		minTick, wanted = progress.WholeTick(max(minTick, tick)), 0
 	}
 	l, err := gw.Readable(ctx, inputs, minTick, wanted, maxStaleness)
 	if err != nil {
@@ -145,7 +145,7 @@ func (gw Gateway) zoneTick(ctx context.Context, c *catalogcache.Snapshot, inputs
 		return 0, err
 	}
 	tick := ids.Tick(least(ticks))
-	return tick - tick%views.TickStep, nil
+	return tick - tick%progress.TickStep, nil
 }
 
 // usesIndex reports whether a plan reads an index. A follower would have to scan all rows instead.

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // repair completes a changelog that cannot simply continue, with the difference between the relation's rows and the sum of the changelog. first is the
@@ -30,7 +30,7 @@ func (w *changelogWriter) repair(stream, relation string, first ids.Tick) error 
 			return connect.ErrRestart
 		}
 	}
-	now := max(w.source.committed, first, was.tick+views.TickStep)
+	now := max(w.source.committed, first, was.tick+progress.TickStep)
 	if err := w.sendDifference(stream, relation, now); err != nil {
 		return err
 	}

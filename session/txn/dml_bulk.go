@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/dml"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // An UPDATE or DELETE whose rows do not fit in memory runs as a bulk transaction. It locks the table, scans it, and appends the changes while
@@ -137,7 +137,7 @@ func (c *changer) commitBulk(ctx context.Context, bulk *commits.Bulk) (ids.Tick,
 	if err != nil || table.ID != c.ch.Table.ID || table.Stream.Schema != c.ch.Table.Stream.Schema || !c.rules.same(rulesOf(now, table)) {
 		return 0, errOtherRules
 	}
-	return bulk.Commit(ctx, views.TickStep)
+	return bulk.Commit(ctx, progress.TickStep)
 }
 
 // bulkWriter turns the rows of a statement's query into batches of a bulk transaction.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record/formats"
-	"github.com/millrace/millrace/views"
+	viewsource "github.com/millrace/millrace/views/source"
 )
 
 // logs are the committed logs of all streams, in memory. They implement views.LogReader.
@@ -46,7 +46,7 @@ func (l *logs) append(k logKey, tick ids.Tick, b *formats.BatchBuilder) {
 }
 
 // ReadTicks implements views.LogReader.
-func (l *logs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*views.LogBatch) (bool, error)) error {
+func (l *logs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*viewsource.LogBatch) (bool, error)) error {
 	l.mu.Lock()
 	var batches []logBatch
 	if g := l.parts[logKey{p, s}]; g != nil {
@@ -58,7 +58,7 @@ func (l *logs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, max
 		if b.tick > maxTick {
 			return nil
 		}
-		more, err := fn(&views.LogBatch{BaseOffset: b.base, Count: b.n, Tick: b.tick, TimeMicros: int64(b.tick),
+		more, err := fn(&viewsource.LogBatch{BaseOffset: b.base, Count: b.n, Tick: b.tick, TimeMicros: int64(b.tick),
 			Raw: func([]byte) ([]byte, error) { return b.raw, nil }})
 		if err != nil || !more {
 			return err

@@ -1,4 +1,4 @@
-package views
+package exchange
 
 import (
 	"sync"
@@ -78,11 +78,11 @@ func (h *holding) expire() (send sendKinds) {
 	return send
 }
 
-// holder applies holding to a runtime's outlets.
+// holder applies holding to a node's senders.
 type holder struct {
-	rt     *Runtime
+	x      *Exchange
 	on     atomic.Bool  // the cluster has a relay
-	relays atomic.Int32 // outlets that are asked for relayed reports
+	relays atomic.Int32 // senders that are asked for relayed reports
 
 	mu    sync.Mutex // after all other locks
 	state holding
@@ -106,7 +106,7 @@ func (h *holder) closedHere(tick ids.Tick) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.state.closedHere(tick, len(h.rt.primariesHere()))
+	h.state.closedHere(tick, len(h.x.deps.Node.Primaries()))
 	if h.relays.Load() > 0 {
 		h.state.held |= sendRelayed
 	}
@@ -120,8 +120,8 @@ func (h *holder) closedThere() {
 	}
 }
 
-// steps lets an outlet send its steps and the progress of outputs, now or with the rest of the tick.
-func (h *holder) steps(o *outlet) {
+// steps lets a sender send its steps and the progress of outputs, now or with the rest of the tick.
+func (h *holder) steps(o *sender) {
 	if !h.on.Load() {
 		o.signal()
 	} else if !o.held.Swap(true) {
@@ -145,7 +145,7 @@ func (h *holder) hold(kinds sendKinds) {
 
 // sendDue sends what is due, and keeps the timer running for the rest. Called with mu held.
 func (h *holder) sendDue() {
-	h.send(h.state.due(h.rt.sched.Idle(), h.rt.closed.Lowest()))
+	h.send(h.state.due(h.x.deps.Idle(), h.x.deps.Closed.Lowest()))
 	switch holds := h.state.held != 0; {
 	case holds == h.runs:
 		return
@@ -166,12 +166,12 @@ func (h *holder) expire() {
 	h.send(h.state.expire())
 }
 
-// send wakes the outlets that have something of these kinds to send.
+// send wakes the senders that have something of these kinds to send.
 func (h *holder) send(kinds sendKinds) {
 	if kinds == 0 {
 		return
 	}
-	for _, o := range *h.rt.outlets.Load() {
+	for _, o := range *h.x.senders.Load() {
 		steps := kinds&sendSteps != 0 && o.held.Swap(false)
 		report := kinds&reportKind(o.wantedReports()) != 0
 		if report {

@@ -1,7 +1,8 @@
-package views
+package source
 
 import (
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // A transaction of Kafka's clients is batches of one producer and a marker behind them, in each log that it writes to. A source passes the batches
@@ -14,7 +15,7 @@ import (
 func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 	s := c.source
 	var own error
-	err = s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), marker.First, marker.Tick, func(b *LogBatch) (bool, error) {
+	err = s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), marker.First, marker.Tick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
@@ -32,7 +33,7 @@ func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 			}
 		}
 		cost += n
-		if err == nil && s.desk.frag != nil && c.scan.in.N >= pushRows && !c.scan.skipping {
+		if err == nil && s.workspace.frag != nil && c.scan.in.N >= pushRows && !c.scan.skipping {
 			err = c.push()
 		}
 		own = err
@@ -68,7 +69,7 @@ func (c *chunk) findOpen() error {
 		return nil
 	}
 	at := sc.pos
-	err := s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), at.Low(), maxTick, func(b *LogBatch) (bool, error) {
+	err := s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), at.Low(), progress.MaxTick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= at.Offset {
 			return false, nil
 		}
@@ -83,11 +84,11 @@ func (c *chunk) findOpen() error {
 func (c *chunk) skipOpen() error {
 	s, sc := c.source, c.scan
 	// Those that are still open, first: one that ends meanwhile is found behind.
-	first, err := s.rt.logs.Stable(s.p, s.plan.Log.StoredIn())
+	first, err := s.host.deps.Logs.Stable(s.p, s.plan.Log.StoredIn())
 	if err != nil {
 		return err
 	}
-	err = s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, maxTick, func(b *LogBatch) (bool, error) {
+	err = s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, progress.MaxTick, func(b *LogBatch) (bool, error) {
 		if b.Committed {
 			first = min(first, b.First)
 		}

@@ -1,4 +1,4 @@
-package views
+package source
 
 import (
 	"errors"
@@ -12,6 +12,23 @@ import (
 	"github.com/millrace/millrace/views/shuffle"
 	"github.com/millrace/millrace/views/store"
 )
+
+// Upstream is a stage in the source's partition whose output the source reads. Retained, Rows and Changes may wait for the stage's
+// current tick, so a source calls them without its own lock.
+type Upstream interface {
+	// Progress returns the tick that the stage has completed, and then LastOutput.
+	Progress() (done, last ids.Tick)
+	// LastOutput returns the last tick with output. It takes no lock.
+	LastOutput() ids.Tick
+	// Retained describes the output that is still available.
+	Retained() Retained
+	// Rows opens a scan of the rows as of a tick, and estimates their number.
+	Rows(tick ids.Tick) (*store.Scan, int64, error)
+	// Changes returns about maxBytes of the deltas in (after, upto], and whether those are all.
+	Changes(after, upto ids.Tick, maxBytes int) (deltas []store.TickDelta, all bool, err error)
+	// Recompute requests that the stage be computed again from its inputs.
+	Recompute()
+}
 
 // outputScan is a scan's place within one tick of a stage's output: its rows at the beginning of the view that reads
 // them, or what is left of a large delta.
@@ -34,7 +51,7 @@ func (o *outputScan) close() {
 }
 
 // alike tells whether a scan can serve a reader at a position with the same offset.
-func (s *source) alike(sc *scan, pos progress.Position) bool {
+func (s *Source) alike(sc *scan, pos progress.Position) bool {
 	if s.up == nil {
 		return sc.pos.Through == pos.Through || s.plan.Log.ID == 0 || !s.plan.Log.Compacted() || !withinBulk(sc.pos) && !withinBulk(pos)
 	}
@@ -44,7 +61,7 @@ func (s *source) alike(sc *scan, pos progress.Position) bool {
 // serves tells whether what a reader needs is retained; if it isn't, the reader is sent away and, as a last resort, what can help is begun:
 // an earlier stage is computed again from its inputs; a view that reads another one begins anew. Before that the reader looks
 // whether another replica has its state. Called with mu held.
-func (s *source) serves(r *reader) bool {
+func (s *Source) serves(r *Reader) bool {
 	if s.up == nil {
 		return true
 	}
@@ -52,41 +69,40 @@ func (s *source) serves(r *reader) bool {
 		return false // it came since, which woke the source again
 	}
 	ok, floor := s.retained.has(r.pos, s.view.Created)
-	if born := s.up.view.Created; s.plan.SwitchedInput() != 0 && max(r.pos.Through, s.view.Created) < born { // the copy is younger than its reader
+	if born := s.plan.From.View.Created; s.plan.SwitchedInput() != 0 && max(r.pos.Through, s.view.Created) < born { // the copy is younger than its reader
 		ok, floor = false, max(floor, born)
 	}
 	if ok && (!s.outrun || r.pos.Through >= s.view.Created) {
 		return true
 	}
-	why := refusal{reason: "its input from another stage is no longer retained"}
+	why := Refusal{Reason: "its input from another stage is no longer retained"}
 	if !r.lastResort {
-		why.gone = &goneInput{ids.Offset(floor), true}
+		why.Truncation = &Truncation{ids.Offset(floor), true}
 	}
 	s.sendAway(r, why)
-	if why.gone == nil {
+	if why.Truncation == nil {
 		s.help()
 	}
 	return false
 }
 
 // help asks for what makes a position below the retained ones readable.
-func (s *source) help() {
+func (s *Source) help() {
 	if s.plan.InputView != 0 && s.plan.From.View.Plan.Retention > 0 {
-		s.rt.failView(s.view, fault.New(fault.Conflict, "view %q needs rows that the retention of view %q has removed; replace it to compute it from the rows that remain",
+		s.set.owner.Fail(fault.New(fault.Conflict, "view %q needs rows that the retention of view %q has removed; replace it to compute it from the rows that remain",
 			s.view.Name, s.plan.From.View.Name))
 		return
 	}
 	if s.plan.InputView != 0 {
-		s.rt.wantRestart(s.view)
+		s.set.owner.Restart()
 		return
 	}
-	s.up.redo.Store(true)
-	s.rt.wakeReap()
+	s.up.Recompute()
 }
 
 // learnRetained learns what is retained of the output that the source reads, if readers look for a place. Called with mu held, which is
 // free meanwhile: the stage may work on one tick for minutes, and Configure waits for mu, and all else for Configure.
-func (s *source) learnRetained() {
+func (s *Source) learnRetained() {
 	s.seekers = s.seekers[:0]
 	if s.up == nil || s.stopped {
 		return
@@ -100,38 +116,31 @@ func (s *source) learnRetained() {
 		return
 	}
 	s.mu.Unlock()
-	left := s.up.retains()
+	left := s.up.Retained()
 	s.mu.Lock()
 	s.retained = left
 }
 
-// retained is what a target still has of its output.
-type retained struct {
-	coming bool     // all of it: the target is still in its history
-	floor  ids.Tick // the changes of all ticks above
-	oldest ids.Tick // of the last stage: the view's rows are there as of any tick from here on
-	last   bool
-	base   bool // of an earlier stage: the output in the history
-}
-
-// retains waits for the tick that is being worked on. What a reader needs that was attached before it asks stays.
-func (t *target) retains() retained {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return retained{coming: t.applied < t.view.Created, floor: t.data.ChangesFloor(), oldest: t.data.Floor(), last: t.plan.Last, base: t.base}
+// Retained describes how much of its output a stage still has.
+type Retained struct {
+	Backfilling bool     // all output is still to come
+	Floor       ids.Tick // the changes of all later ticks are available
+	Oldest      ids.Tick // for the last stage, the earliest tick at which its rows can be read
+	Last        bool     // it is the last stage of its view
+	HasBackfill bool     // an earlier stage still has the output of its backfill
 }
 
 // has tells whether that is all of the output after a position, for a reader that begins at created, and above which tick all is there.
-func (r retained) has(pos progress.Position, created ids.Tick) (bool, ids.Tick) {
+func (r Retained) has(pos progress.Position, created ids.Tick) (bool, ids.Tick) {
 	switch {
-	case r.coming:
+	case r.Backfilling:
 		return true, 0
 	case pos.Through >= created:
-		return pos.Through >= r.floor, r.floor
-	case r.last:
-		return r.oldest <= created, r.oldest
+		return pos.Through >= r.Floor, r.Floor
+	case r.Last:
+		return r.Oldest <= created, r.Oldest
 	}
-	return r.base, r.floor
+	return r.HasBackfill, r.Floor
 }
 
 // readOutput makes steps of a stage's output.
@@ -159,7 +168,7 @@ func (c *chunk) output() error {
 		if c.closed < s.view.Created {
 			return nil
 		}
-		if err := c.outputRows(); err != nil || sc.pos.Through < s.view.Created {
+		if err := c.backfillOutput(); err != nil || sc.pos.Through < s.view.Created {
 			return err
 		}
 	}
@@ -168,20 +177,12 @@ func (c *chunk) output() error {
 			return err
 		}
 	}
-	up := s.up
-	up.mu.Lock()
-	err := up.gone()
-	var deltas []store.TickDelta
-	all := true
-	if err == nil {
-		deltas, all, err = up.data.Between(sc.pos.Through, c.closed, s.rt.cfg.ChunkBytes)
-	}
-	up.mu.Unlock()
+	deltas, all, err := s.up.Changes(sc.pos.Through, c.closed, s.host.cfg.ChunkBytes)
 	if err != nil {
 		return err
 	}
 	for i := range deltas {
-		d, err := deltas[i].Decoded(up.plan.Schema)
+		d, err := deltas[i].Decoded(s.plan.From.Schema)
 		if err != nil {
 			return err
 		}
@@ -197,50 +198,15 @@ func (c *chunk) output() error {
 	return nil
 }
 
-// outputRows makes steps of the rows with which the view begins.
-func (c *chunk) outputRows() error {
-	s, sc := c.source, c.scan
-	created := s.view.Created
-	var err error
-	if sc.out.rows == nil {
-		if sc.out.rows, err = s.up.open(created, store.Keys{}, nil); err != nil {
-			return err
-		}
-		sc.out.rows.Stamped = s.plan.InputView != 0 && slices.Contains(s.plan.Columns, plan.ColArrival)
-		s.baseRows.Add(int64(s.up.figures(0).Rows))
-	}
-	for c.bytes < s.rt.cfg.ChunkBytes {
-		d, err := sc.out.rows.Next(readRows)
-		if err != nil {
-			return err
-		}
-		if d == nil {
-			sc.out.close()
-			sc.pos = progress.DeltaPosition(created, created)
-			c.steps = append(c.steps, &shuffle.Step{Tick: created, Through: created, Position: sc.pos})
-			return nil
-		}
-		if d, err = s.pick(d, sc.out.rows.Ticks, created); err != nil {
-			return err
-		}
-		s.baseRead.Add(int64(d.N))
-		if err := c.sendOutput(d, created, true); err != nil {
-			return err
-		}
-	}
-	c.cut = true
-	return nil
-}
-
 // cutDelta makes steps of what is left of a delta: one, unless it is large.
 func (c *chunk) cutDelta() error {
 	s, sc := c.source, c.scan
 	o := &sc.out
-	for c.bytes < s.rt.cfg.ChunkBytes {
+	for c.bytes < s.host.cfg.ChunkBytes {
 		d := o.rest
 		perStep := d.N
-		if size := d.Bytes(); size > int64(s.rt.cfg.ChunkBytes) {
-			perStep = max(1, int(int64(d.N)*int64(s.rt.cfg.ChunkBytes)/size))
+		if size := d.Bytes(); size > int64(s.host.cfg.ChunkBytes) {
+			perStep = max(1, int(int64(d.N)*int64(s.host.cfg.ChunkBytes)/size))
 		}
 		to := min(o.from+perStep, d.N)
 		if o.from > 0 || to < d.N {
@@ -279,18 +245,18 @@ func (c *chunk) sendOutput(d *record.Delta, tick ids.Tick, part bool) error {
 		if err := s.repartition(st, d); err != nil {
 			return err
 		}
-	case s.desk.frag != nil:
-		if err := s.desk.push(d); err != nil {
+	case s.workspace.frag != nil:
+		if err := s.workspace.push(d); err != nil {
 			return err
 		}
 		out, err := s.endTick(tick)
 		if err != nil {
 			return err
 		}
-		st.Parts = s.desk.split.Split(s.unhashed(), out, s.want)
-		st.Counts = s.desk.frag.TakeCounts()
+		st.Parts = s.workspace.split.Split(s.unhashed(), out, s.want)
+		st.Counts = s.workspace.frag.TakeCounts()
 	case s.plan.Exchange != nil:
-		st.Parts = s.desk.split.Split(s.unhashed(), d, s.want)
+		st.Parts = s.workspace.split.Split(s.unhashed(), d, s.want)
 	case s.want[s.to]:
 		if sc.out.rows != nil {
 			d = d.Clone() // it is the scan's
@@ -303,13 +269,13 @@ func (c *chunk) sendOutput(d *record.Delta, tick ids.Tick, part bool) error {
 }
 
 // pick returns the columns that the source reads, followed by those that its route needs. The rows appeared at ticks, or all at tick if that is empty.
-func (s *source) pick(d *record.Delta, ticks []int64, tick ids.Tick) (*record.Delta, error) {
+func (s *Source) pick(d *record.Delta, ticks []int64, tick ids.Tick) (*record.Delta, error) {
 	if s.plan.InputView == 0 {
 		return d, nil
 	}
 	if s.cols == nil {
 		var err error
-		if s.cols, err = s.plan.ColumnsOf(s.up.plan.Schema); err != nil {
+		if s.cols, err = s.plan.ColumnsOf(s.plan.From.Schema); err != nil {
 			return nil, err
 		}
 		s.cols = append(s.cols, s.plan.PlacementColumns()...)
@@ -331,29 +297,29 @@ func (s *source) pick(d *record.Delta, ticks []int64, tick ids.Tick) (*record.De
 	return out, nil
 }
 
-// lookAtOutput lets the source run if there is something new for it in the output that it reads.
-func (s *source) lookAtOutput() {
+// PollUpstream schedules the source if its upstream stage has new output.
+func (s *Source) PollUpstream() {
 	waiting := s.waiting.Load()
 	if waiting {
-		s.rt.waiting.Store(true)
+		s.host.waiting.Store(true)
 	}
-	if waiting || s.up.lastOut.Load() > s.behind.Load() {
-		s.rt.sched.Wake(s)
+	if waiting || uint64(s.up.LastOutput()) > s.behind.Load() {
+		s.host.deps.Scheduler.Wake(s)
 	}
 }
 
 // noteBehind notes how far the slowest scan is. Called with mu held.
-func (s *source) noteBehind() {
+func (s *Source) noteBehind() {
 	if s.up == nil {
 		return
 	}
-	low, waiting := maxTick, false
+	low, waiting := progress.MaxTick, false
 	for _, sc := range s.scans {
 		low = min(low, sc.readTo)
 		waiting = waiting || sc.pos.Through < s.view.Created
 	}
 	s.behind.Store(uint64(low))
 	if s.waiting.Store(waiting); waiting {
-		s.rt.waiting.Store(true)
+		s.host.waiting.Store(true)
 	}
 }

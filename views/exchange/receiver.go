@@ -1,4 +1,4 @@
-package views
+package exchange
 
 import (
 	"context"
@@ -14,34 +14,35 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
+	"github.com/millrace/millrace/views/source"
 )
 
 const (
-	exchangeVersion = 2
+	protocolVersion = 2
 	// messageBytes is about the most that a message of the exchange has, whatever a step has: far below what nodes take.
 	messageBytes = 1 << 20
 	// attachBytes is the same of the feeds that are asked for.
 	attachBytes = 1 << 20
 )
 
-// inlet reads from another node: one stream carries the feeds of all groups and the ticks that the node has closed.
+// receiver reads from another node: one stream carries the feeds of all groups and the ticks that the node has closed.
 // When the stream breaks it is made again, after a pause, with new feeds at the positions reached.
-type inlet struct {
-	rt   *Runtime
+type receiver struct {
+	x    *Exchange
 	node ids.NodeID
 	stop context.CancelFunc
 	wake chan struct{} // buffered: something is to be sent
 
 	mu     sync.Mutex
-	feeds  map[uint64]*feed // wanted; by id
+	feeds  map[uint64]*Feed // wanted; by id
 	lastID uint64
 	up     bool // a stream is open
-	attach []*feed
+	attach []*Feed
 	detach []uint64
-	owing  []*feed // with credit to send
+	owing  []*Feed // with credit to send
 	dur    []*internalv1.Durable
 	watch  []uint64 // views
-	again  []*feed  // refused for now; attached anew after a pause
+	again  []*Feed  // refused for now; attached anew after a pause
 	moving int      // feeds being opened anew, which are in no list meanwhile
 	pause  time.Duration
 
@@ -50,14 +51,14 @@ type inlet struct {
 	alarm *time.Timer
 }
 
-func newInlet(rt *Runtime, node ids.NodeID) *inlet {
-	ctx, stop := context.WithCancel(rt.ctx)
-	l := &inlet{rt: rt, node: node, stop: stop, wake: make(chan struct{}, 1), feeds: map[uint64]*feed{}, reports: reportsDirect}
-	rt.tasks.Go(func() { l.run(ctx) })
+func newReceiver(x *Exchange, node ids.NodeID) *receiver {
+	ctx, stop := context.WithCancel(x.ctx)
+	l := &receiver{x: x, node: node, stop: stop, wake: make(chan struct{}, 1), feeds: map[uint64]*Feed{}, reports: reportsDirect}
+	x.deps.Go(func() { l.run(ctx) })
 	return l
 }
 
-func (l *inlet) signal() {
+func (l *receiver) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -65,7 +66,7 @@ func (l *inlet) signal() {
 }
 
 // add asks for a feed.
-func (l *inlet) add(f *feed) {
+func (l *receiver) add(f *Feed) {
 	l.mu.Lock()
 	if f.closed.Load() {
 		l.mu.Unlock()
@@ -82,7 +83,7 @@ func (l *inlet) add(f *feed) {
 }
 
 // remove gives a feed up.
-func (l *inlet) remove(f *feed) {
+func (l *receiver) remove(f *Feed) {
 	f.closed.Store(true)
 	l.mu.Lock()
 	delete(l.feeds, f.id)
@@ -94,7 +95,7 @@ func (l *inlet) remove(f *feed) {
 }
 
 // poke says that a feed owes credit.
-func (l *inlet) poke(f *feed) {
+func (l *receiver) poke(f *Feed) {
 	l.mu.Lock()
 	if !l.up || l.feeds[f.id] != f {
 		l.mu.Unlock()
@@ -106,7 +107,7 @@ func (l *inlet) poke(f *feed) {
 }
 
 // durable says that a feed's targets need nothing below offset again.
-func (l *inlet) durable(f *feed, offset ids.Offset) {
+func (l *receiver) durable(f *Feed, offset ids.Offset) {
 	l.mu.Lock()
 	if l.up && l.feeds[f.id] == f {
 		l.dur = append(l.dur, &internalv1.Durable{Feed: f.id, Offset: uint64(offset)})
@@ -116,7 +117,7 @@ func (l *inlet) durable(f *feed, offset ids.Offset) {
 }
 
 // watched says that somebody watches a view here.
-func (l *inlet) watched(view ids.StreamID) {
+func (l *receiver) watched(view ids.StreamID) {
 	l.mu.Lock()
 	if l.up && !slices.Contains(l.watch, uint64(view)) {
 		l.watch = append(l.watch, uint64(view))
@@ -126,7 +127,7 @@ func (l *inlet) watched(view ids.StreamID) {
 }
 
 // askFor selects the reports of closed ticks.
-func (l *inlet) askFor(reports internalv1.ClosedReports) {
+func (l *receiver) askFor(reports internalv1.ClosedReports) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if reports != l.reports {
@@ -136,15 +137,15 @@ func (l *inlet) askFor(reports internalv1.ClosedReports) {
 }
 
 // idle tells whether nobody wants anything of the node. A feed that is on its way to being opened anew is still wanted:
-// a inlet that was stopped under it would leave its group without a source for ever.
-func (l *inlet) idle() bool {
+// a receiver that was stopped under it would leave its group without a source for ever.
+func (l *receiver) idle() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.feeds)+len(l.again)+l.moving == 0
 }
 
-func (l *inlet) run(ctx context.Context) {
-	backoff := l.rt.backoff()
+func (l *receiver) run(ctx context.Context) {
+	backoff := l.x.deps.Backoff
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := l.session(ctx)
@@ -152,18 +153,18 @@ func (l *inlet) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if time.Since(began) > l.rt.cfg.RetryMax {
+		if time.Since(began) > l.x.deps.Backoff.Max {
 			backoff.Reset()
 		}
 		pause := backoff.Next()
-		l.rt.log.Debug("data exchange with a node failed; retrying", "node", l.node, "error", err, "pause", pause)
+		l.x.deps.Logger.Debug("data exchange with a node failed; retrying", "node", l.node, "error", err, "pause", pause)
 		_ = retry.Pause(ctx, pause) // the loop checks ctx
 	}
 }
 
 // session opens a stream and works it until it breaks.
-func (l *inlet) session(ctx context.Context) error {
-	conn, err := l.rt.peers.Conn(l.node)
+func (l *receiver) session(ctx context.Context) error {
+	conn, err := l.x.deps.Conn(l.node)
 	if err != nil {
 		return err
 	}
@@ -173,7 +174,7 @@ func (l *inlet) session(ctx context.Context) error {
 	if err != nil {
 		return fault.FromGRPC(err)
 	}
-	hello := &internalv1.Hello{Version: exchangeVersion, Node: string(l.rt.cfg.NodeID), ClusterId: l.rt.clusterID(), InfersSilence: true}
+	hello := &internalv1.Hello{Version: protocolVersion, Node: string(l.x.deps.Self), ClusterId: l.x.deps.Node.ClusterID(), InfersSilence: true}
 	if err := stream.Send(&internalv1.PullRequest{Hello: hello}); err != nil {
 		return fault.FromGRPC(err)
 	}
@@ -193,10 +194,10 @@ func (l *inlet) session(ctx context.Context) error {
 }
 
 // renew replaces every wanted feed by one at the position that its group has reached, to be attached.
-func (l *inlet) renew() {
+func (l *receiver) renew() {
 	l.mu.Lock()
 	old := slices.Collect(maps.Values(l.feeds))
-	l.feeds = map[uint64]*feed{}
+	l.feeds = map[uint64]*Feed{}
 	l.moving += len(old)
 	l.up, l.asked = true, reportsDirect
 	l.mu.Unlock()
@@ -204,10 +205,10 @@ func (l *inlet) renew() {
 }
 
 // reopen replaces feeds that are counted as moving, but for those that were given up meanwhile.
-func (l *inlet) reopen(feeds []*feed) {
+func (l *receiver) reopen(feeds []*Feed) {
 	for _, f := range feeds {
 		if !f.closed.Swap(true) {
-			if n := f.group.open(f.src, f.node, f.epoch, f, l, nil); n != nil {
+			if n := f.consumer.Reopen(f); n != nil {
 				l.add(n)
 			}
 		}
@@ -217,7 +218,7 @@ func (l *inlet) reopen(feeds []*feed) {
 	}
 }
 
-func (l *inlet) down() {
+func (l *receiver) down() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.up = false
@@ -233,7 +234,7 @@ func (l *inlet) down() {
 }
 
 // send sends what is wanted until the stream breaks.
-func (l *inlet) send(ctx context.Context, stream internalv1.Exchange_PullClient) error {
+func (l *receiver) send(ctx context.Context, stream internalv1.Exchange_PullClient) error {
 	for {
 		if req := l.request(); req != nil {
 			if err := stream.Send(req); err != nil {
@@ -249,7 +250,7 @@ func (l *inlet) send(ctx context.Context, stream internalv1.Exchange_PullClient)
 	}
 }
 
-func (l *inlet) request() *internalv1.PullRequest {
+func (l *receiver) request() *internalv1.PullRequest {
 	req := &internalv1.PullRequest{}
 	l.mu.Lock()
 	if l.reports != l.asked {
@@ -261,7 +262,7 @@ func (l *inlet) request() *internalv1.PullRequest {
 		l.attach = l.attach[1:]
 		if !f.closed.Load() {
 			req.Attach = append(req.Attach, attachOf(f))
-			size += attachLeast + 5*len(f.targets) + 10*len(f.stops)
+			size += attachLeast + 5*len(f.Request.Targets) + 10*len(f.Request.Stops)
 		}
 	}
 	if len(l.attach) > 0 { // all else may be about feeds that are yet to be attached
@@ -286,24 +287,24 @@ func (l *inlet) request() *internalv1.PullRequest {
 // attachLeast is about what an Attach takes besides its lists, in bytes.
 const attachLeast = 128
 
-func attachOf(f *feed) *internalv1.Attach {
+func attachOf(f *Feed) *internalv1.Attach {
 	a := &internalv1.Attach{
-		Feed: f.id, View: uint64(f.group.view.ID), Source: uint32(f.p), Epoch: uint64(f.epoch), Position: f.pos.Proto(),
-		Window: uint64(f.window), Durable: uint64(f.durable),
-		SourceIndex: uint32(f.input().Source.Index), Consumer: uint32(f.input().Consumer), MarksOnly: f.input().Leaf < 0,
-		LastResort: f.lastResort, InputView: f.input().Source.SwitchedInput(),
+		Feed: f.id, View: uint64(f.Input.Source.View.ID), Source: uint32(f.Partition), Epoch: uint64(f.From.epoch), Position: f.Request.Position.Proto(),
+		Window: uint64(f.Request.Window), Durable: uint64(f.Request.Durable),
+		SourceIndex: uint32(f.Input.Source.Index), Consumer: uint32(f.Request.Consumer), MarksOnly: f.Request.TimesOnly,
+		LastResort: f.Request.LastResort, InputView: f.Input.Source.SwitchedInput(),
 	}
-	for _, t := range f.targets {
+	for _, t := range f.Request.Targets {
 		a.Targets = append(a.Targets, uint32(t))
 	}
-	for _, o := range f.stops {
+	for _, o := range f.Request.Stops {
 		a.Stops = append(a.Stops, uint64(o))
 	}
 	return a
 }
 
 // receive takes what the other node sends. The steps of a feed that come in several messages are put together first.
-func (l *inlet) receive(stream internalv1.Exchange_PullClient) error {
+func (l *receiver) receive(stream internalv1.Exchange_PullClient) error {
 	pieces := map[uint64]*internalv1.Step{}
 	for {
 		resp, err := stream.Recv()
@@ -329,11 +330,11 @@ func (l *inlet) receive(stream internalv1.Exchange_PullClient) error {
 			if f == nil {
 				continue
 			}
-			st, err := stepOf(s, f.group.view.Partitions)
+			st, err := stepOf(s, f.Input.Source.View.Partitions)
 			if err != nil {
 				return err
 			}
-			f.group.receive(f, st, s.Bytes)
+			f.consumer.Receive(f, st, s.Bytes)
 		}
 		for _, p := range resp.Passed {
 			l.passed(p)
@@ -345,19 +346,19 @@ func (l *inlet) receive(stream internalv1.Exchange_PullClient) error {
 }
 
 // closed applies the other node's reports of closed ticks.
-func (l *inlet) closed(reports []*internalv1.Closed) error {
+func (l *receiver) closed(reports []*internalv1.Closed) error {
 	if len(reports) == 0 {
 		return nil
 	}
 	for _, c := range reports {
-		partitions, err := l.rt.closed.ApplyReport(c)
+		partitions, err := l.x.deps.Closed.ApplyReport(c)
 		if err != nil {
 			return err
 		}
-		l.rt.router.heard(l.node, ids.Tick(c.Tick), partitions)
+		l.x.router.heard(l.node, ids.Tick(c.Tick), partitions)
 	}
-	l.rt.holder.closedThere()
-	l.rt.lookAtBoard()
+	l.x.holder.closedThere()
+	l.x.deps.OnClosed()
 	return nil
 }
 
@@ -373,8 +374,8 @@ func joinParts(old, more []*internalv1.Part) []*internalv1.Part {
 }
 
 // passed takes the news of how far the outputs of the other node's stages are.
-func (l *inlet) passed(p *internalv1.Passed) {
-	feeds := make([]*feed, 0, len(p.Feeds))
+func (l *receiver) passed(p *internalv1.Passed) {
+	feeds := make([]*Feed, 0, len(p.Feeds))
 	l.mu.Lock()
 	for _, id := range p.Feeds {
 		if f := l.feeds[id]; f != nil {
@@ -383,19 +384,19 @@ func (l *inlet) passed(p *internalv1.Passed) {
 	}
 	l.mu.Unlock()
 	for _, f := range feeds {
-		f.group.passed(f, ids.Tick(p.Tick))
+		f.consumer.Passed(f, ids.Tick(p.Tick))
 	}
-	l.rt.lookAtOutputs()
+	l.x.deps.OnPassed()
 }
 
 // refused attaches a feed anew after a while: the other node may not have applied the state that made it the source.
-func (l *inlet) refused(r *internalv1.Refused) {
+func (l *receiver) refused(r *internalv1.Refused) {
 	l.mu.Lock()
 	f := l.feeds[r.Feed]
 	if f != nil && r.Gone != nil {
 		delete(l.feeds, r.Feed)
 		l.mu.Unlock()
-		f.group.lacks(f, lostInput{src: f.src, reason: r.Reason, goneInput: goneInput{ids.Offset(r.Gone.Start), r.Gone.Recomputed}})
+		f.consumer.Truncated(f, r.Reason, source.Truncation{Start: ids.Offset(r.Gone.Start), Recomputable: r.Gone.Recomputed})
 		return
 	}
 	defer l.mu.Unlock()
@@ -405,12 +406,12 @@ func (l *inlet) refused(r *internalv1.Refused) {
 	delete(l.feeds, r.Feed)
 	l.again = append(l.again, f)
 	if l.alarm == nil {
-		l.pause = l.rt.backoff().After(l.pause)
+		l.pause = l.x.deps.Backoff.After(l.pause)
 		l.alarm = time.AfterFunc(l.pause, l.retry)
 	}
 }
 
-func (l *inlet) retry() {
+func (l *receiver) retry() {
 	l.mu.Lock()
 	again := l.again
 	l.again, l.alarm = nil, nil

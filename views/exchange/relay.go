@@ -1,10 +1,11 @@
-package views
+package exchange
 
 import (
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -103,11 +104,11 @@ func (r *reportRoutes) check(tick ids.Tick, now time.Time) (changed bool) {
 	return changed
 }
 
-// router applies reportRoutes to a runtime's inlets.
+// router applies reportRoutes to a node's receivers.
 type router struct {
-	rt *Runtime
+	x *Exchange
 
-	mu       sync.Mutex // before inlet.mu
+	mu       sync.Mutex // before receiver.mu
 	routes   reportRoutes
 	closed   ids.Tick // the newest tick that a partition has closed here
 	checking bool     // a timer runs
@@ -117,7 +118,7 @@ type router struct {
 func (r *router) configure(st *internalv1.ClusterState) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.routes.configure(st.Partitions, r.rt.upgraded.Load()); r.routes.relay == "" {
+	if r.routes.configure(st.Partitions, catalog.ReachedVersion17(st)); r.routes.relay == "" {
 		return 0
 	}
 	return r.routes.leading
@@ -136,11 +137,11 @@ func (r *router) needs() []ids.NodeID {
 	return nil
 }
 
-// route tells the inlets what to ask for.
+// route tells the receivers what to ask for.
 func (r *router) route() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, l := range *r.rt.pulling.Load() {
+	for _, l := range *r.x.pulling.Load() {
 		l.askFor(r.routes.reports(l.node))
 	}
 }

@@ -1,4 +1,4 @@
-package views
+package exchange
 
 import (
 	"slices"
@@ -16,15 +16,15 @@ const (
 	unwatchedGap = ids.Tick(100_000)
 )
 
-// passing tells another node up to which ticks the outputs of stages that it reads are complete, unless it can tell by itself (silence.go). The
-// outlet's mu guards it.
+// passing tells another node up to which ticks the outputs of stages that it reads are complete, unless it can tell by itself (graph.Silence). The
+// sender's mu guards it.
 type passing struct {
-	rt *Runtime
+	x *Exchange
 
 	feeds   map[*graph.Source][]*outFeed
 	logs    []causeLog // of the feeds; nil: some have come or gone
 	due     []*outFeed // those that weren't told as far as they are owed
-	rises   uint64     // of the board, when logs were looked at
+	rises   uint64     // of the closed ticks, when logs were looked at
 	asOf    owing
 	toldAll time.Time
 }
@@ -38,7 +38,7 @@ type causeLog struct {
 
 // owing is on what else it depends how far feeds have to be told.
 type owing struct {
-	watchings uint64   // of the runtime
+	watchings uint64   // of the exchange
 	unwatched ids.Tick // a multiple of unwatchedGap
 }
 
@@ -46,12 +46,12 @@ func (p *passing) add(f *outFeed) {
 	if p.feeds == nil {
 		p.feeds = map[*graph.Source][]*outFeed{}
 	}
-	s := f.reader.source.plan
+	s := f.reader.Source().Plan()
 	p.feeds[s], p.logs = append(p.feeds[s], f), nil
 }
 
 func (p *passing) remove(f *outFeed) {
-	s := f.reader.source.plan
+	s := f.reader.Source().Plan()
 	if p.feeds[s] = slices.DeleteFunc(p.feeds[s], func(o *outFeed) bool { return o == f }); len(p.feeds[s]) == 0 {
 		delete(p.feeds, s)
 	}
@@ -65,8 +65,8 @@ func (p *passing) news() (out []*internalv1.Passed) {
 		if !f.due { // it was removed
 			return true
 		}
-		done, last := f.reader.source.up.output()
-		if done > f.passed && len(f.queue) == 0 && ids.Tick(f.reader.through.Load()) >= last {
+		done, last := f.reader.Source().Upstream().Progress()
+		if done > f.passed && len(f.queue) == 0 && f.reader.Delivered() >= last {
 			f.passed = done
 			i := slices.IndexFunc(out, func(m *internalv1.Passed) bool { return m.Tick == uint64(done) })
 			if i < 0 {
@@ -82,8 +82,8 @@ func (p *passing) news() (out []*internalv1.Passed) {
 
 // findDue looks at the feeds that may be owed more than before: with most ticks only at those whose logs have got records.
 func (p *passing) findDue() {
-	b := p.rt.closed
-	rises, now := b.DataVersion(), owing{p.rt.watchings.Load(), b.Highest() / unwatchedGap * unwatchedGap}
+	b := p.x.deps.Closed
+	rises, now := b.DataVersion(), owing{p.x.watchings.Load(), b.Highest() / unwatchedGap * unwatchedGap}
 	all := time.Since(p.toldAll) >= tellAllEvery
 	if all {
 		p.toldAll = time.Now()
@@ -114,9 +114,9 @@ func (p *passing) findDue() {
 
 // owe notes how far the feeds of a source have to be told; with once, they are told once more in any case.
 func (p *passing) owe(s *graph.Source, once bool) {
-	silent := s.Silence(p.rt.closed)
+	silent := s.Silence(p.x.deps.Closed)
 	owed := silent.After
-	if owed > silent.Last && !p.feeds[s][0].reader.source.view.watchers.any() {
+	if owed > silent.Last && !p.feeds[s][0].reader.Source().Watched() {
 		owed = min(owed, max(silent.Last, p.asOf.unwatched))
 	}
 	for _, f := range p.feeds[s] {

@@ -1,4 +1,4 @@
-package views
+package source
 
 import (
 	"container/list"
@@ -276,7 +276,7 @@ func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *graph.Log,
 
 // findColumns finds the columns of a shared batch that a source wants; false: the batch lacks one of them, since it was decoded before
 // the source came.
-func (s *source) findColumns(batch *decodedBatch) bool {
+func (s *Source) findColumns(batch *decodedBatch) bool {
 	if s.shared != batch.columns {
 		at := make([]int, 0, len(s.plan.Log.Columns))
 		for _, name := range s.plan.Log.Columns {
@@ -289,13 +289,4 @@ func (s *source) findColumns(batch *decodedBatch) bool {
 		s.shared, s.sharedAt = batch.columns, at
 	}
 	return true
-}
-
-// truncated reports whether a log's first records may be removed. ALTER and TRUNCATE can make that true after the view was compiled.
-func (rt *Runtime) truncated(l *graph.Log) bool {
-	trimmed := func(s *millracev1.Stream) bool {
-		return s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 || s.GetTruncated()
-	}
-	streams := rt.decoded.streams.Load()
-	return l.Compacted() || l.Stream.Log != 0 || trimmed(l.Stream) || streams != nil && trimmed((*streams)[l.ID])
 }

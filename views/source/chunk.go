@@ -1,4 +1,4 @@
-package views
+package source
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
 )
 
@@ -17,7 +18,7 @@ const pushRows = 4096
 type chunk struct {
 	beforeStart bool // the current batch counts only for its event times; see view.start
 
-	source *source
+	source *Source
 	scan   *scan
 	closed ids.Tick // what is read is closed; of the history, up to its end
 	stops  map[ids.Offset]bool
@@ -61,41 +62,14 @@ func (c *chunk) read() error {
 			return c.finish(false, c.closed)
 		})
 	}
-	limit := min(c.closed, s.view.Created)
-	c.closed = limit
-	atEnd := func() error {
-		if limit < s.view.Created {
-			if c.bytes == 0 {
-				return nil
-			}
-			return c.finish(true, 0)
-		}
-		return c.finish(false, limit)
-	}
-	c.tick = s.view.Created
-	switch {
-	case !s.view.StartNow || s.plan.Log.NeedsPastTimes: // what is skipped tells the highest event time
-		if err := c.readLog(limit, c.historyBatch, atEnd); err != nil {
-			return err
-		}
-	case limit < s.view.Created:
-	default:
-		if err := c.skip(); err != nil {
-			c.logErr = true
-			return err
-		}
-		if err := c.finish(false, limit); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.backfillLog()
 }
 
 // prepare makes what the first chunk of a scan needs.
 func (c *chunk) prepare() error {
 	s, sc := c.source, c.scan
 	var err error
-	if s.desk, err = s.view.desks[s.plan.Index].take(s); err != nil {
+	if s.workspace, err = s.set.workspaces[s.plan.Index].take(s); err != nil {
 		return err
 	}
 	if l := s.plan.Log; l != nil && l.ID != 0 && sc.dec == nil {
@@ -103,7 +77,7 @@ func (c *chunk) prepare() error {
 		if sc.skipping = l.TimesOnly || s.view.StartNow && sc.pos.Through < s.view.Created; sc.skipping {
 			columns = nil // only event times matter
 		}
-		if sc.dec, err = s.rt.decoded.decoder(l, columns); err != nil {
+		if sc.dec, err = s.host.decoded.decoder(l, columns); err != nil {
 			return err
 		}
 		sc.dec.HasEventTime, sc.dec.MaxEventTime = sc.pos.HasEvent, sc.pos.MaxEvent
@@ -120,7 +94,7 @@ func (c *chunk) prepare() error {
 func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd func() error) error {
 	s, sc := c.source, c.scan
 	var own error
-	err := s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
+	err := s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset != sc.pos.Offset {
 			// Trimmed in spite of the reader, which is checked again.
 			return false, fault.New(fault.Unavailable, "expected offset %d, but the log continues at offset %d", sc.pos.Offset, b.BaseOffset)
@@ -139,7 +113,7 @@ func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd 
 
 // full tells whether the chunk has read enough.
 func (c *chunk) full() bool {
-	return c.bytes >= c.source.rt.cfg.ChunkBytes || c.until != 0 && c.scan.pos.Offset >= c.until
+	return c.bytes >= c.source.host.cfg.ChunkBytes || c.until != 0 && c.scan.pos.Offset >= c.until
 }
 
 func (c *chunk) liveBatch(b *LogBatch) (bool, error) {
@@ -148,7 +122,7 @@ func (c *chunk) liveBatch(b *LogBatch) (bool, error) {
 		// A bulk transaction may still fill the sub-ticks before b.Tick. It locks the table, so an ordinary batch proves that they are empty.
 		// That must be reported: a target cannot take the first part of a large tick, and return credit, until all earlier ticks are complete.
 		if b.Bulk {
-			if through = max(c.scan.pos.Through, b.Tick-min(b.Tick, TickStep)); !part {
+			if through = max(c.scan.pos.Through, b.Tick-min(b.Tick, progress.TickStep)); !part {
 				through = max(through, c.tick)
 			}
 		}
@@ -164,18 +138,6 @@ func (c *chunk) liveBatch(b *LogBatch) (bool, error) {
 		return c.bulkCommitted(b)
 	}
 	c.tick = b.Tick
-	return true, c.decode(b)
-}
-
-func (c *chunk) historyBatch(b *LogBatch) (bool, error) {
-	if c.bytes > 0 && (c.full() || c.stops[c.scan.pos.Offset]) {
-		c.cut = true
-		return false, c.finish(true, 0)
-	}
-	c.beforeStart = b.Tick <= c.source.view.Start
-	if b.Bulk {
-		return true, c.bulkHistory(b)
-	}
 	return true, c.decode(b)
 }
 
@@ -211,7 +173,7 @@ func (c *chunk) took(cost int) error {
 	if sc.skipping || c.beforeStart {
 		sc.in.Reset()
 	}
-	if s.desk.frag != nil && sc.in.N >= pushRows {
+	if s.workspace.frag != nil && sc.in.N >= pushRows {
 		return c.push()
 	}
 	return nil
@@ -223,23 +185,23 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 	c.rows += uint64(b.Count)
 	if c.live && !sc.skipping {
 		before := eventTime{sc.dec.HasEventTime, sc.dec.MaxEventTime}
-		if batch := s.rt.decoded.get(s.p, s.plan.Log, before, b); batch != nil && s.findColumns(batch) {
+		if batch := s.host.decoded.get(s.p, s.plan.Log, before, b); batch != nil && s.findColumns(batch) {
 			sc.dec.HasEventTime, sc.dec.MaxEventTime = batch.after.has, batch.after.micros
 			return batch.cost, c.share(batch)
 		}
 	}
-	raw, err := b.Raw(s.desk.buf[:0])
+	raw, err := b.Raw(s.workspace.buf[:0])
 	if err != nil {
 		return 0, err
 	}
-	if !b.Kafka && cap(raw) > cap(s.desk.buf) && len(raw) <= 4<<20 {
-		s.desk.buf = make([]byte, 0, cap(raw)) // raw may be the log's own memory
+	if !b.Kafka && cap(raw) > cap(s.workspace.buf) && len(raw) <= 4<<20 {
+		s.workspace.buf = make([]byte, 0, cap(raw)) // raw may be the log's own memory
 	}
 	before, rows := madeBytes(sc.in), sc.in.N
 	if err := sc.dec.Decode(raw, b.meta(s.p), sc.in, nil); err != nil {
 		return 0, err
 	}
-	s.rt.decoded.noteDecoded(s.p, s.plan.Log, b, sc.in.N-rows)
+	s.host.decoded.noteDecoded(s.p, s.plan.Log, b, sc.in.N-rows)
 	return batchCost(b, raw, madeBytes(sc.in)-before), nil
 }
 
@@ -262,7 +224,7 @@ const leastShared = 128
 // share takes the rows of a shared batch, whose columns findColumns has found.
 func (c *chunk) share(batch *decodedBatch) error {
 	s, in := c.source, c.scan.in
-	if s.desk.frag == nil || batch.rows.N < leastShared {
+	if s.workspace.frag == nil || batch.rows.N < leastShared {
 		for i, from := range s.sharedAt {
 			in.Cols[i].AppendAll(&batch.rows.Cols[from])
 		}
@@ -274,18 +236,18 @@ func (c *chunk) share(batch *decodedBatch) error {
 			return err
 		}
 	}
-	rows := &s.desk.input
+	rows := &s.workspace.input
 	rows.N, rows.Cols = batch.rows.N, rows.Cols[:0]
 	for _, from := range s.sharedAt {
 		rows.Cols = append(rows.Cols, batch.rows.Cols[from])
 	}
 	c.pushed = true
-	return s.desk.push(rows)
+	return s.workspace.push(rows)
 }
 
 func (c *chunk) push() error {
 	c.pushed = true
-	err := c.source.desk.push(c.scan.in)
+	err := c.source.workspace.push(c.scan.in)
 	c.scan.in.Reset()
 	return err
 }
@@ -300,11 +262,11 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 	c.dropMovedRows()
 	st := &shuffle.Step{Tick: c.tick, Partial: part, Through: sc.pos.Through, Position: sc.pos}
 	switch {
-	case s.desk.frag == nil:
+	case s.workspace.frag == nil:
 		switch {
 		case sc.in.N == 0:
 		case s.plan.Exchange != nil:
-			st.Parts = s.desk.split.Split(s.unhashed(), sc.in, s.want)
+			st.Parts = s.workspace.split.Split(s.unhashed(), sc.in, s.want)
 			sc.in.Reset()
 		default:
 			in := sc.in
@@ -323,9 +285,9 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 		if err != nil {
 			return err
 		}
-		st.Parts = s.desk.split.Split(s.unhashed(), out, s.want)
-		s.desk.frag.Release()
-		st.Counts = s.desk.frag.TakeCounts()
+		st.Parts = s.workspace.split.Split(s.unhashed(), out, s.want)
+		s.workspace.frag.Release()
+		st.Counts = s.workspace.frag.TakeCounts()
 	}
 	if sc.skipping && !s.plan.Log.TimesOnly && through >= s.view.Created {
 		sc.dec = nil // from here on the columns are wanted
@@ -333,42 +295,4 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 	c.steps = append(c.steps, st)
 	c.tick, c.pushed = 0, false
 	return nil
-}
-
-// skip goes to the first batch after the view's created_tick, which is closed, without reading what lies before.
-func (c *chunk) skip() error {
-	s, sc := c.source, c.scan
-	lo, hi, err := s.rt.logs.End(s.p, s.plan.Log.StoredIn())
-	if err != nil {
-		return err
-	}
-	// A binary search, since ticks never fall along a log. The batch that holds mid may begin before it.
-	for local := s.localStart(); lo < hi; {
-		mid := lo + (hi-lo)/2
-		if local < hi { // the result is almost always on the disk
-			mid = max(mid, local)
-		}
-		next := hi
-		after := true
-		err := s.rt.logs.ReadTicks(s.p, s.plan.Log.StoredIn(), mid, maxTick, func(b *LogBatch) (bool, error) {
-			after = b.Tick > s.view.Created
-			if !after {
-				next = b.BaseOffset + ids.Offset(b.Count)
-				sc.pos.LastTick = max(sc.pos.LastTick, b.Tick)
-			} else {
-				next = b.BaseOffset
-			}
-			return false, nil
-		})
-		if err != nil {
-			return err
-		}
-		if after {
-			hi = min(next, mid)
-		} else {
-			lo = next
-		}
-	}
-	sc.pos.Offset = lo
-	return c.skipOpen()
 }

@@ -1,4 +1,4 @@
-package views
+package source
 
 import (
 	"errors"
@@ -19,25 +19,26 @@ import (
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/shuffle"
+	"github.com/millrace/millrace/views/store"
 )
 
-// source reads one partition's log, or a stage's output there, for one view, on the partition's primary, and makes steps
-// of it for its readers. Readers at the same place share a scan, so that each record is decoded once for all of them.
-type source struct {
+// Source reads one input of a view on a partition's primary. It is a scheduler.Task, and its other methods are safe for concurrent use.
+type Source struct {
 	scheduler.TaskState
 
 	// immutable
-	rt    *Runtime
-	view  *view
+	host  *Host
+	set   *Set
+	view  *graph.View
 	plan  *graph.Source
-	up    *target // whose output it reads; nil: it reads a log
+	up    Upstream // whose output it reads; nil: it reads a log
 	p     ids.PartitionID
 	to    ids.PartitionID // the localTarget of p
 	epoch ids.Epoch
 
 	// mu guards who reads and where. It is free while a chunk is read: reading may take long, and Configure waits for mu.
 	mu      sync.Mutex
-	readers []*reader
+	readers []*Reader
 	scans   []*scan // each reader is in one at most
 	reading *scan   // a worker makes steps from it: nobody else closes what it has open
 	turn    int
@@ -50,14 +51,14 @@ type source struct {
 	durable  [][]ids.Offset
 	opRows   []uint64  // by operator, as of the last chunk
 	rowsIn   uint64    // read
-	seekers  []*reader // without a scan, for which retained was asked
-	retained retained  // by up
+	seekers  []*Reader // without a scan, for which retained was asked
+	retained Retained  // by up
 	outrun   bool      // up has changed more since the view's created_tick than can be taken back
 
 	// for who can't wait for mu
 	ended            atomic.Bool   // as stopped: a worker gives its chunk up
 	low              atomic.Uint64 // the least of durable
-	keptUp, lowMoved atomic.Int64  // when it last read a recent tick, and when low last changed, in nanoseconds; see LiveLowWater
+	keptUp, lowMoved atomic.Int64  // when it last read a recent tick, and when low last changed, in nanoseconds; see KeepsUp
 	behind           atomic.Uint64 // everything of up's output to this tick has been read by all that read here
 	waiting          atomic.Bool   // some reader waits until up has reached the view's created_tick
 	bulk             atomic.Bool   // the last chunk was history, or far behind
@@ -65,19 +66,19 @@ type source struct {
 	scratch          atomic.Int64  // this and the next: see keepScratch
 	worked           atomic.Int64  // when the last chunk was read, in nanoseconds
 
-	baseRows, baseRead atomic.Int64 // of up's rows as of the view's created_tick, over all scans that were begun: see progressOf
+	baseRows, baseRead atomic.Int64 // of up's rows as of the view's created_tick, over all scans that were begun: see BackfillProgress
 
-	deferred bool // it is among the runtime's deferredSources, whose mu guards this
+	deferred bool // it is among the host's deferredSources, whose mu guards this
 
 	spares shuffle.Recycler
 
 	// used by run alone, of which there is one at a time
-	desk     *desk          // nil between two chunks
-	account  memory.Account // what it holds of the tick
-	cols     []int          // of up's, that are read
-	want     []bool         // by target partition: the scan's readers want its rows
-	shared   *columnSet     // the columns that it reads are at sharedAt in batches decoded to shared
-	sharedAt []int
+	workspace *workspace     // nil between two chunks
+	account   memory.Account // what it holds of the tick
+	cols      []int          // of up's, that are read
+	want      []bool         // by target partition: the scan's readers want its rows
+	shared    *columnSet     // the columns that it reads are at sharedAt in batches decoded to shared
+	sharedAt  []int
 }
 
 // scan is a place in the log from which steps are being made, and the readers that get them.
@@ -85,7 +86,7 @@ type scan struct {
 	pos      progress.Position
 	dec      *formats.Decoder
 	in       *record.Delta // decoded, not yet pushed
-	readers  []*reader
+	readers  []*Reader
 	notTill  time.Time // when the scan begins
 	atTail   bool      // the last chunk reached the closed tick
 	started  bool
@@ -98,23 +99,51 @@ type scan struct {
 	consumer int                   // of the first reader
 }
 
-func newSource(rt *Runtime, v *view, plan *graph.Source, p ids.PartitionID, epoch ids.Epoch, up *target) *source {
-	s := &source{rt: rt, view: v, plan: plan, p: p, to: plan.LocalTarget(p), epoch: epoch, up: up, account: rt.memory.NewAccount()}
-	s.Join(&s.view.tasks, false)
+// NewSource returns a source for one epoch of a partition. up is nil if the plan reads a log. The caller must eventually call Stop.
+func (set *Set) NewSource(plan *graph.Source, p ids.PartitionID, epoch ids.Epoch, up Upstream) *Source {
+	s := &Source{host: set.host, set: set, view: set.view, plan: plan, p: p, to: plan.LocalTarget(p), epoch: epoch, up: up, account: set.host.deps.Memory.NewAccount()}
+	s.Join(set.tasks, false)
 	for range plan.Consumers {
 		s.durable = append(s.durable, make([]ids.Offset, plan.View.Partitions))
 	}
 	s.keptUp.Store(time.Now().UnixNano())
 	s.lowMoved.Store(time.Now().UnixNano())
-	rt.decoded.add(p, plan.Log)
+	set.host.decoded.add(p, plan.Log)
 	return s
 }
 
-// Background implements task: reading what others have read long ago may wait.
-func (s *source) Background() bool { return s.bulk.Load() }
+// Plan returns what the source runs.
+func (s *Source) Plan() *graph.Source { return s.plan }
 
-// stop ends the source: no reader gets a step after it returns.
-func (s *source) stop(reason string) {
+// Partition returns the partition that the source reads.
+func (s *Source) Partition() ids.PartitionID { return s.p }
+
+// Epoch returns the partition's epoch for which the source was created.
+func (s *Source) Epoch() ids.Epoch { return s.epoch }
+
+// Upstream returns the stage whose output the source reads, or nil if it reads a log.
+func (s *Source) Upstream() Upstream { return s.up }
+
+// Watched reports whether a client waits for the ticks of the source's view.
+func (s *Source) Watched() bool { return s.set.owner.Watched() }
+
+// LowWater returns the lowest offset, or tick of an output, that any target may still request.
+func (s *Source) LowWater() ids.Offset { return ids.Offset(s.low.Load()) }
+
+// EachPosition calls fn with each reader's position. The source's lock is held meanwhile.
+func (s *Source) EachPosition(fn func(progress.Position)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.readers {
+		fn(r.pos)
+	}
+}
+
+// Background implements scheduler.Task. It is true during a backfill, and while the source lags.
+func (s *Source) Background() bool { return s.bulk.Load() }
+
+// Stop ends the source and refuses its readers. None of them receives a step afterwards.
+func (s *Source) Stop(reason string) {
 	s.ended.Store(true)
 	s.mu.Lock()
 	readers := s.readers
@@ -124,10 +153,10 @@ func (s *source) stop(reason string) {
 		}
 	}
 	if !s.stopped {
-		s.rt.decoded.remove(s.p, s.plan.Log)
+		s.host.decoded.remove(s.p, s.plan.Log)
 	}
 	s.stopped, s.readers, s.scans = true, nil, nil
-	s.rt.memory.AddScratch(-s.scratch.Swap(0))
+	s.host.deps.Memory.AddScratch(-s.scratch.Swap(0))
 	if s.alarm != nil {
 		s.alarm.Stop()
 	}
@@ -136,12 +165,12 @@ func (s *source) stop(reason string) {
 	}
 	s.mu.Unlock()
 	for _, r := range readers {
-		r.refused(refusal{reason: reason, failed: s.view.failed.Load() != nil})
+		r.refused(Refusal{Reason: reason, Failed: s.set.owner.Failed()})
 	}
 }
 
 // wakeAt makes the source run at a time. Called with mu held.
-func (s *source) wakeAt(at time.Time) {
+func (s *Source) wakeAt(at time.Time) {
 	if now := time.Now(); s.alarm != nil && s.rings.After(now) && !s.rings.After(at) {
 		return // it rings before
 	}
@@ -149,12 +178,12 @@ func (s *source) wakeAt(at time.Time) {
 		s.alarm.Stop()
 	}
 	s.rings = at
-	s.alarm = time.AfterFunc(time.Until(at), func() { s.rt.sched.Wake(s) })
+	s.alarm = time.AfterFunc(time.Until(at), func() { s.host.deps.Scheduler.Wake(s) })
 }
 
-// Run implements task: one chunk of one scan.
-func (s *source) Run() bool {
-	if s.view.failed.Load() != nil {
+// Run implements scheduler.Task. It reads one chunk of one scan.
+func (s *Source) Run() bool {
+	if s.set.owner.Failed() {
 		return false
 	}
 	closed := s.closed()
@@ -187,17 +216,17 @@ func (s *source) Run() bool {
 	if sc == nil {
 		return false
 	}
-	err := scheduler.Guard(s.rt.log, c.read)
+	err := scheduler.Guard(s.host.deps.Logger, c.read)
 	if err != nil {
 		s.account.Free()
-	} else {
-		s.traceSteps(c.steps, now)
+	} else if trace := s.host.deps.Trace; trace != nil {
+		trace(s, c.steps, now)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.measure(c)
-	s.view.desks[s.plan.Index].giveBack(s.desk, err == nil && !s.stopped, now)
-	s.reading, s.desk = nil, nil
+	s.set.workspaces[s.plan.Index].giveBack(s.workspace, err == nil && !s.stopped, now)
+	s.reading, s.workspace = nil, nil
 	if s.stopped {
 		sc.out.close()
 		return false
@@ -225,19 +254,19 @@ func (s *source) Run() bool {
 }
 
 // unplaced tells whether a reader has no scan, or a scan no reader. Called with mu held.
-func (s *source) unplaced() bool {
-	return slices.ContainsFunc(s.readers, func(r *reader) bool { return r.scan == nil }) ||
+func (s *Source) unplaced() bool {
+	return slices.ContainsFunc(s.readers, func(r *Reader) bool { return r.scan == nil }) ||
 		slices.ContainsFunc(s.scans, func(sc *scan) bool { return len(sc.readers) == 0 })
 }
 
 // finished tells whether nothing is left to read up to a tick for anybody, as it mostly is in live ticks: whatever comes later wakes the source.
 // Called with mu held.
-func (s *source) finished(sc *scan, closed ids.Tick) bool {
+func (s *Source) finished(sc *scan, closed ids.Tick) bool {
 	return s.up == nil && len(s.scans) == 1 && s.scans[0] == sc && sc.readTo >= closed && !s.unplaced()
 }
 
 // watch ends the work on a tick that takes too much memory, or that nobody waits for.
-func (s *source) watch(more int64) error {
+func (s *Source) watch(more int64) error {
 	if s.ended.Load() {
 		return fault.New(fault.Canceled, "partition %d of view %q is no longer read on this node", s.p, s.view.Name)
 	}
@@ -245,31 +274,31 @@ func (s *source) watch(more int64) error {
 }
 
 // endTick ends a tick of the fragment.
-func (s *source) endTick(tick ids.Tick) (*record.Delta, error) {
-	out, err := s.desk.frag.EndTick(tick, operator.NoMarks)
+func (s *Source) endTick(tick ids.Tick) (*record.Delta, error) {
+	out, err := s.workspace.frag.EndTick(tick, operator.NoMarks)
 	s.account.Free()
 	return out, err
 }
 
 // measure notes what a chunk has done. Called with mu held.
-func (s *source) measure(c *chunk) {
+func (s *Source) measure(c *chunk) {
 	s.rowsIn += c.rows
-	if s.desk != nil && s.desk.frag != nil {
-		s.opRows = s.desk.addRows(s.opRows)
+	if s.workspace != nil && s.workspace.frag != nil {
+		s.opRows = s.workspace.addRows(s.opRows)
 	}
 }
 
 // closed is the tick up to which what the source reads is final and here.
-func (s *source) closed() ids.Tick {
+func (s *Source) closed() ids.Tick {
 	if s.up == nil {
-		return s.rt.closed.Local(s.p, s.epoch)
+		return s.host.deps.Closed.Local(s.p, s.epoch)
 	}
-	done, _ := s.up.output()
+	done, _ := s.up.Progress()
 	return done
 }
 
 // trouble handles a failed chunk: what the log can't give now is tried again, all else ends the view on this node.
-func (s *source) trouble(sc *scan, err error, ofLog bool) bool {
+func (s *Source) trouble(sc *scan, err error, ofLog bool) bool {
 	if errors.Is(err, fault.Of(fault.Canceled)) {
 		// The source is about to stop, and may run once more before it has: what the chunk had read must not count as sent.
 		s.drop(sc)
@@ -277,10 +306,10 @@ func (s *source) trouble(sc *scan, err error, ofLog bool) bool {
 		return false
 	}
 	if !ofLog {
-		s.rt.failView(s.view, err)
+		s.set.owner.Fail(err)
 		return false
 	}
-	if f := (*fault.Error)(nil); s.plan.InputView != 0 && sc.pos.Through < s.view.Created && errors.As(err, &f) && f.GetReason() == ReasonTickNotRetained {
+	if f := (*fault.Error)(nil); s.plan.InputView != 0 && sc.pos.Through < s.view.Created && errors.As(err, &f) && f.GetReason() == store.ReasonNotRetained {
 		s.outrun = true // trying again can't help: the changes only get more
 	}
 	// The scan may have read ahead of the steps that it made: it begins again where its readers are.
@@ -291,10 +320,10 @@ func (s *source) trouble(sc *scan, err error, ofLog bool) bool {
 }
 
 // retry lets the source run again after a pause.
-func (s *source) retry(err error) {
-	s.pause = s.rt.backoff().After(s.pause)
-	if s.pause == s.rt.cfg.RetryMax {
-		s.rt.log.Warn("a view could not read its stream's log; retrying", "view", s.view.Name, "partition", s.p, "error", err)
+func (s *Source) retry(err error) {
+	s.pause = s.host.cfg.Backoff.After(s.pause)
+	if s.pause == s.host.cfg.Backoff.Max {
+		s.host.deps.Logger.Warn("a view could not read its stream's log; retrying", "view", s.view.Name, "partition", s.p, "error", err)
 	}
 	s.until = time.Now().Add(s.pause)
 	s.wakeAt(s.until)
@@ -303,7 +332,7 @@ func (s *source) retry(err error) {
 // checkReaders looks whether the log still has all that new readers need, and moves those that have nothing yet to its start, which
 // retention may have moved before the view was made. A reader that needs more is sent away: its targets would count from less than
 // they should. Called with mu held.
-func (s *source) checkReaders() error {
+func (s *Source) checkReaders() error {
 	if s.up != nil || s.plan.Log.ID == 0 {
 		return nil
 	}
@@ -311,7 +340,7 @@ func (s *source) checkReaders() error {
 		if r.checked || r.scan != nil {
 			continue
 		}
-		start, since, err := s.rt.logs.Start(s.p, s.plan.Log.StoredIn())
+		start, since, err := s.host.deps.Logs.Start(s.p, s.plan.Log.StoredIn())
 		if err != nil {
 			return err
 		}
@@ -322,16 +351,16 @@ func (s *source) checkReaders() error {
 			r.pos.Offset = start
 		case s.plan.Log.Compacted() && r.lastResort:
 			// What was removed is told by later records: the view's rows would be right now, but not its changes since it was made.
-			s.rt.wantRestart(s.view)
+			s.set.owner.Restart()
 			return fault.New(fault.Unavailable, "view %q is restarting", s.view.Name)
 		default:
 			need := fmt.Sprintf("from offset %d", r.pos.Low())
 			if fresh {
 				need = "as of the view's creation"
 			}
-			s.sendAway(r, refusal{
-				reason: fmt.Sprintf("the records of %q %s are needed, but the log now starts at offset %d", s.plan.Log.Stream.Name, need, start),
-				gone:   &goneInput{start, s.plan.Log.Compacted()},
+			s.sendAway(r, Refusal{
+				Reason:     fmt.Sprintf("the records of %q %s are needed, but the log now starts at offset %d", s.plan.Log.Stream.Name, need, start),
+				Truncation: &Truncation{start, s.plan.Log.Compacted()},
 			})
 			continue
 		}
@@ -342,28 +371,28 @@ func (s *source) checkReaders() error {
 
 // startDoes tells whether a reader from the beginning can do with a log whose front was removed since the view was made: only event
 // times are wanted, or the view is so young that all that was removed is told by records from before it.
-func (s *source) startDoes(r *reader) bool {
+func (s *Source) startDoes(r *Reader) bool {
 	if !slices.Contains(r.want, true) {
 		return true
 	}
-	return s.plan.Log.Compacted() && s.closed() <= s.view.Created+s.rt.cfg.RetainTicks
+	return s.plan.Log.Compacted() && s.closed() <= s.view.Created+s.host.cfg.RetainTicks
 }
 
 // sendAway refuses and drops a reader that can't be served. Called with mu held.
-func (s *source) sendAway(r *reader, why refusal) {
+func (s *Source) sendAway(r *Reader, why Refusal) {
 	s.readers = without(s.readers, r)
 	r.closed = true
 	r.refused(why)
 }
 
 // drop takes a scan away from its readers. Called with mu held.
-func (s *source) drop(sc *scan) {
+func (s *Source) drop(sc *scan) {
 	for _, r := range sc.readers {
 		r.scan, r.checked = nil, false
 		if sc.out.begun() { // it has a piece of a tick that can't be sent again
 			s.readers = without(s.readers, r)
 			r.closed = true
-			r.refused(refusal{reason: "a stage's output could not be read to its end"})
+			r.refused(Refusal{Reason: "a stage's output could not be read to its end"})
 		}
 	}
 	sc.readers = nil
@@ -377,7 +406,7 @@ func (s *source) drop(sc *scan) {
 }
 
 // choose returns the next scan, in turn, that has something to read and readers with room.
-func (s *source) choose(closed ids.Tick, now time.Time) *scan {
+func (s *Source) choose(closed ids.Tick, now time.Time) *scan {
 	for range s.scans {
 		s.turn++
 		sc := s.scans[s.turn%len(s.scans)]
@@ -400,88 +429,12 @@ func (s *source) choose(closed ids.Tick, now time.Time) *scan {
 	return nil
 }
 
-// past tells whether a scan is in the history of a log.
-func (s *source) past(sc *scan) bool { return s.up == nil && sc.pos.Through < s.view.Created }
-
-// joinsSoon tells whether a scan of the history waits for one that stands below, to go on as one from where it is: after partitions
-// have moved each of them would else read the whole log for itself. It doesn't wait for readers that take nothing for long.
-func (s *source) joinsSoon(sc *scan, closed ids.Tick, now time.Time) bool {
-	if !s.past(sc) {
-		return false
-	}
-	for _, o := range s.scans {
-		if !s.past(o) || o.pos.Offset >= sc.pos.Offset || o.readTo >= closed || len(o.readers) == 0 {
-			continue
-		}
-		since := o.stalled()
-		if since.IsZero() {
-			return true
-		}
-		if until := since.Add(stallGrace); now.Before(until) {
-			s.wakeAt(until)
-			return true
-		}
-	}
-	return false
-}
-
-// stalled is the time since when none of the readers has had room; zero: some has.
-func (sc *scan) stalled() (since time.Time) {
-	for _, r := range sc.readers {
-		if r.stalled.IsZero() {
-			return time.Time{}
-		}
-		if r.stalled.After(since) {
-			since = r.stalled
-		}
-	}
-	return since
-}
-
-// stops returns the offsets at which a piece of the history that a scan reads must end: where its readers' targets stand, and where other
-// scans wait for it.
-func (s *source) stops(sc *scan) map[ids.Offset]bool {
-	if !s.past(sc) {
-		return nil
-	}
-	out := map[ids.Offset]bool{}
-	for _, r := range sc.readers {
-		for _, o := range r.stops {
-			out[o] = true
-		}
-	}
-	for _, o := range s.scans {
-		if o != sc && s.past(o) {
-			out[o.pos.Offset] = true
-		}
-	}
-	return out
-}
-
-// allHere tells whether there are readers for all target partitions: then nobody else has to be waited for.
-func (s *source) allHere() bool {
-	n, want := 0, 0
-	for _, in := range s.plan.Consumers {
-		switch {
-		case int(s.p) >= in.Span:
-		case in.Local:
-			want++
-		default:
-			want += s.view.Partitions
-		}
-	}
-	for _, r := range s.readers {
-		n += len(r.targets)
-	}
-	return n >= want
-}
-
 // stallGrace is how long a reader may hold back the others of a scan of history without taking anything.
 const stallGrace = time.Second
 
 // room tells whether a scan may make more steps. A reader that is full while others are not is detached: at once from a
 // live scan, after a while from a scan of history, where waiting is cheaper than reading everything twice.
-func (s *source) room(sc *scan, now time.Time) bool {
+func (s *Source) room(sc *scan, now time.Time) bool {
 	full := 0
 	for _, r := range sc.readers {
 		if r.full() {
@@ -521,7 +474,7 @@ func (s *source) room(sc *scan, now time.Time) bool {
 }
 
 // publish hands steps to the scan's readers. Called with mu held, so that no reader gets one after it was closed.
-func (s *source) publish(sc *scan, steps []*shuffle.Step) {
+func (s *Source) publish(sc *scan, steps []*shuffle.Step) {
 	for _, st := range steps {
 		if len(sc.readers) > 1 {
 			for i := range st.Parts {
@@ -535,7 +488,7 @@ func (s *source) publish(sc *scan, steps []*shuffle.Step) {
 }
 
 // merge joins sc with another scan that stands at the same place.
-func (s *source) merge(sc *scan) {
+func (s *Source) merge(sc *scan) {
 	for _, o := range s.scans {
 		if o == sc || o.pos.Offset != sc.pos.Offset || !s.alike(o, sc.pos) || !s.alike(sc, o.pos) {
 			continue
@@ -554,7 +507,7 @@ func (s *source) merge(sc *scan) {
 }
 
 // join gives a reader that stands at the scan's place to it.
-func (s *source) join(sc *scan, r *reader) {
+func (s *Source) join(sc *scan, r *Reader) {
 	r.scan = sc
 	sc.readers = append(sc.readers, r)
 	if r.pos.Through < sc.pos.Through {
@@ -563,7 +516,7 @@ func (s *source) join(sc *scan, r *reader) {
 }
 
 // place finds a scan for every reader that has none and room again.
-func (s *source) place(now time.Time) {
+func (s *Source) place(now time.Time) {
 	for i := 0; i < len(s.scans); i++ {
 		if len(s.scans[i].readers) == 0 {
 			s.drop(s.scans[i])
@@ -583,7 +536,7 @@ func (s *source) place(now time.Time) {
 		if found == nil {
 			found = &scan{pos: r.pos, readTo: r.pos.Through, consumer: r.consumer}
 			if r.pos.Through < s.view.Created {
-				found.notTill = now.Add(s.rt.cfg.ShareWait)
+				found.notTill = now.Add(s.host.cfg.ShareWait)
 			}
 			s.scans = append(s.scans, found)
 		}
@@ -592,7 +545,7 @@ func (s *source) place(now time.Time) {
 	}
 }
 
-func wanted(want []bool, readers []*reader, partitions int) []bool {
+func wanted(want []bool, readers []*Reader, partitions int) []bool {
 	if want == nil {
 		want = make([]bool, partitions)
 	}
@@ -605,8 +558,9 @@ func wanted(want []bool, readers []*reader, partitions int) []bool {
 	return want
 }
 
-// attach adds a reader made for this source. It may get its first step before attach returns.
-func (s *source) attach(r *reader) error {
+// Attach starts the delivery, possibly before it returns. The error is NotPrimary if the source has stopped.
+func (r *Reader) Attach() error {
+	s := r.source
 	s.mu.Lock()
 	if s.stopped || r.closed {
 		s.mu.Unlock()
@@ -618,12 +572,13 @@ func (s *source) attach(r *reader) error {
 	}
 	s.setLow()
 	s.mu.Unlock()
-	s.rt.sched.Wake(s)
+	s.host.deps.Scheduler.Wake(s)
 	return nil
 }
 
-// detach takes a reader away: it gets no step after detach returns.
-func (s *source) detach(r *reader) {
+// Detach ends the delivery. The reader receives no step afterwards.
+func (r *Reader) Detach() {
+	s := r.source
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.closed = true
@@ -633,7 +588,7 @@ func (s *source) detach(r *reader) {
 	}
 }
 
-func without(list []*reader, r *reader) []*reader {
+func without(list []*Reader, r *Reader) []*Reader {
 	for i, o := range list {
 		if o == r {
 			return append(list[:i:i], list[i+1:]...)
@@ -642,8 +597,9 @@ func without(list []*reader, r *reader) []*reader {
 	return list
 }
 
-// setDurable notes that a reader's targets will never ask for anything below offset again.
-func (s *source) setDurable(r *reader, offset ids.Offset) {
+// SetDurable records that the reader's targets will never again request input below offset.
+func (r *Reader) SetDurable(offset ids.Offset) {
+	s := r.source
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range r.targets {
@@ -653,20 +609,22 @@ func (s *source) setDurable(r *reader, offset ids.Offset) {
 	s.setLow()
 }
 
-// forgetDurable is for targets that have moved: the node that has them now may have to begin anew.
-func (s *source) forgetDurable(targets []ids.PartitionID) {
+// ForgetDurable resets the durable offsets of targets that have moved, because their new node may resume from earlier positions.
+func (s *Source) ForgetDurable(targets []ids.PartitionID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, d := range s.durable {
-		for _, t := range below(targets, len(d)) {
-			d[t] = 0
+		for _, t := range targets {
+			if int(t) < len(d) {
+				d[t] = 0
+			}
 		}
 	}
 	s.setLow()
 }
 
 // setLow computes low: the lowest offset, or tick of an output, that any target may still ask for.
-func (s *source) setLow() {
+func (s *Source) setLow() {
 	low := ids.Offset(math.MaxUint64)
 	for i, in := range s.plan.Consumers {
 		switch {
@@ -682,22 +640,8 @@ func (s *source) setLow() {
 	}
 }
 
-// String describes the source's scans and readers, for debugging.
-func (s *source) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	out := fmt.Sprintf("epoch %d idle %v pause %v stopped %v\n", s.epoch, s.Idle(), s.pause, s.stopped)
-	for _, sc := range s.scans {
-		out += fmt.Sprintf("  scan readTo %d readers %d tail %v started %v\n", sc.readTo, len(sc.readers), sc.atTail, sc.started)
-	}
-	for _, r := range s.readers {
-		out += fmt.Sprintf("  reader %v pos %+v outstanding %d window %d scan %v\n", r.targets, r.pos, r.outstanding.Load(), r.window, r.scan != nil)
-	}
-	return out
-}
-
 // unhashed returns the target of the source's rows if they are not distributed by a key.
-func (s *source) unhashed() ids.PartitionID {
+func (s *Source) unhashed() ids.PartitionID {
 	if s.plan.Exchange != nil {
 		return s.view.Keyless
 	}

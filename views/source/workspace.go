@@ -1,4 +1,4 @@
-package views
+package source
 
 import (
 	"sync"
@@ -11,11 +11,11 @@ import (
 	"github.com/millrace/millrace/views/shuffle"
 )
 
-// desk is what a source needs to work on a chunk, and of which nothing stays in it: the fragment, with the columns that its operators fill,
+// workspace is what a source needs to work on a chunk, and of which nothing stays in it: the fragment, with the columns that its operators fill,
 // the splitter, buffers. The sources of a plan share a few in all partitions, as many as work at once.
-type desk struct {
-	rt    *Runtime
-	user  *source            // nil: nobody
+type workspace struct {
+	host  *Host
+	user  *Source            // nil: nobody
 	frag  *dataflow.Fragment // nil: rows are handed over as they are read
 	split *shuffle.Splitter
 	buf   []byte       // for encoded records
@@ -27,17 +27,17 @@ type desk struct {
 	size   int64    // bytes, as the runtime was told
 }
 
-// desks are the desks of a source's plan that nobody uses.
-type desks struct {
+// workspacePool are the workspaces of a source's plan that nobody uses.
+type workspacePool struct {
 	mu     sync.Mutex
-	free   []*desk
+	free   []*workspace
 	worked time.Time // when one was given back last
 	pieces shuffle.Pools
 	keys   shuffle.KeySampler
 }
 
-// take returns a desk for a source.
-func (d *desks) take(s *source) (*desk, error) {
+// take returns a workspace for a source.
+func (d *workspacePool) take(s *Source) (*workspace, error) {
 	d.mu.Lock()
 	if n := len(d.free); n > 0 {
 		w := d.free[n-1]
@@ -47,24 +47,24 @@ func (d *desks) take(s *source) (*desk, error) {
 		return w, nil
 	}
 	d.mu.Unlock()
-	w := &desk{rt: s.rt, user: s, split: shuffle.NewSplitter(s.plan.Exchange, s.view.Partitions, &s.rt.pieces, &d.pieces, &d.keys)}
+	w := &workspace{host: s.host, user: s, split: shuffle.NewSplitter(s.plan.Exchange, s.view.Partitions, &s.host.pieces, &d.pieces, &d.keys)}
 	if s.plan.Ops == nil {
 		return w, nil
 	}
 	var err error
-	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.AppendOnly, Room: s.rt.memory.Buffers(), Watch: func(more int64) error { return w.user.watch(more) }}
+	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.AppendOnly, Room: s.host.deps.Memory.Buffers(), Watch: func(more int64) error { return w.user.watch(more) }}
 	w.frag, err = dataflow.New(s.plan.Ops, env)
 	return w, err
 }
 
-// giveBack takes a desk, to be used again if it is whole and there is room.
-func (d *desks) giveBack(w *desk, whole bool, now time.Time) {
+// giveBack takes a workspace, to be used again if it is whole and there is room.
+func (d *workspacePool) giveBack(w *workspace, whole bool, now time.Time) {
 	if w == nil {
 		return
 	}
 	size := w.bytes()
-	if over := w.rt.memory.AddScratch(size - w.size); !whole || over {
-		w.rt.memory.AddScratch(-size)
+	if over := w.host.deps.Memory.AddScratch(size - w.size); !whole || over {
+		w.host.deps.Memory.AddScratch(-size)
 		return
 	}
 	w.size, w.user = size, nil
@@ -73,8 +73,8 @@ func (d *desks) giveBack(w *desk, whole bool, now time.Time) {
 	d.free, d.worked = append(d.free, w), now
 }
 
-// rest frees the desks that weren't used for a while.
-func (d *desks) rest(now time.Time) {
+// rest frees the workspaces that weren't used for a while.
+func (d *workspacePool) rest(now time.Time) {
 	d.mu.Lock()
 	idle := len(d.free) > 0 && now.Sub(d.worked) > memory.ScratchIdle
 	d.mu.Unlock()
@@ -83,24 +83,24 @@ func (d *desks) rest(now time.Time) {
 	}
 }
 
-// clear frees all desks.
-func (d *desks) clear() {
+// clear frees all workspaces.
+func (d *workspacePool) clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, w := range d.free {
-		w.rt.memory.AddScratch(-w.size)
+		w.host.deps.Memory.AddScratch(-w.size)
 	}
 	d.free = nil
 }
 
 // push gives rows to the fragment.
-func (w *desk) push(rows *record.Delta) error {
+func (w *workspace) push(rows *record.Delta) error {
 	w.most = max(w.most, min(rows.N, pushRows))
 	return w.frag.Push(w.user.plan.Leaf, rows)
 }
 
 // addRows adds to each operator's rows those that have come since the last call.
-func (w *desk) addRows(rows []uint64) []uint64 {
+func (w *workspace) addRows(rows []uint64) []uint64 {
 	w.now = w.frag.OpRows(w.now[:0])
 	if rows == nil {
 		rows = make([]uint64, len(w.now))
@@ -118,8 +118,8 @@ func (w *desk) addRows(rows []uint64) []uint64 {
 // fragmentBytes is about what a fragment takes that has seen no rows.
 const fragmentBytes = 16 << 10
 
-// bytes is about what the desk takes: each operator fills its columns, and groups have keys and values.
-func (w *desk) bytes() int64 {
+// bytes is about what the workspace takes: each operator fills its columns, and groups have keys and values.
+func (w *workspace) bytes() int64 {
 	n := cap(w.buf)
 	if w.frag != nil {
 		width := 4

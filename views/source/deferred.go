@@ -1,4 +1,4 @@
-package views
+package source
 
 import (
 	"slices"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // Ticks hurry for all views when somebody waits for one. A tick with few rows costs a view mostly what it takes to get its operators and state into the
@@ -24,7 +25,7 @@ const (
 // that a view has its turn on all nodes at once. Each is in it once at most.
 type deferredSources struct {
 	mu    sync.Mutex // before the scheduler's
-	slots [deferSlots][]*source
+	slots [deferSlots][]*Source
 	turn  ids.Tick // the last one, in slots since the first tick
 
 	patience time.Duration
@@ -32,17 +33,17 @@ type deferredSources struct {
 }
 
 // add takes a source whose log has closed a tick after before, unless it is to be woken now.
-func (d *deferredSources) add(s *source, before, closed ids.Tick) bool {
+func (d *deferredSources) add(s *Source, before, closed ids.Tick) bool {
 	if closed-before >= deferGap || !s.light.Load() {
 		return false
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	v := s.view
-	if v.watchers.any() { // with mu: who begins to wait finds the source here
+	if s.Watched() { // with mu: who begins to wait finds the source here
 		return false
 	}
-	v.deferredTo = max(v.deferredTo, closed)
+	s.set.deferredTo = max(s.set.deferredTo, closed)
 	if !s.deferred {
 		s.deferred = true
 		d.slots[v.ID%deferSlots] = append(d.slots[v.ID%deferSlots], s)
@@ -64,10 +65,10 @@ func (d *deferredSources) advance(closed ids.Tick) {
 }
 
 // wakeView wakes the sources of a view, with those that have the same turn.
-func (d *deferredSources) wakeView(v *view) {
+func (d *deferredSources) wakeView(v *graph.View) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if slot := int(v.ID % deferSlots); slices.ContainsFunc(d.slots[slot], func(s *source) bool { return s.view == v }) {
+	if slot := int(v.ID % deferSlots); slices.ContainsFunc(d.slots[slot], func(s *Source) bool { return s.view == v }) {
 		d.wake(slot)
 	}
 }
@@ -96,24 +97,8 @@ func (d *deferredSources) watch() {
 func (d *deferredSources) wake(slot int) {
 	for _, s := range d.slots[slot] {
 		s.deferred = false
-		s.rt.sched.Wake(s)
+		s.host.deps.Scheduler.Wake(s)
 	}
 	clear(d.slots[slot])
 	d.slots[slot] = d.slots[slot][:0]
-}
-
-// Deferred returns the last tick that this node didn't hurry to read for a view, or for one that it reads, since nobody looked; 0: there was none.
-// Whoever finds the view below it gets a newer answer after a moment.
-func (rt *Runtime) Deferred(id ids.StreamID) (last ids.Tick) {
-	v := rt.all.Load().views[id]
-	if v == nil {
-		return 0
-	}
-	all := rt.withInputs(v)
-	rt.deferred.mu.Lock()
-	defer rt.deferred.mu.Unlock()
-	for _, v := range all {
-		last = max(last, v.deferredTo)
-	}
-	return last
 }

@@ -1,4 +1,4 @@
-package views
+package exchange
 
 import (
 	"flag"
@@ -77,7 +77,7 @@ func newScaleSim(t *testing.T, nodes, partitions, objects int) *scaleSim {
 		}
 		for stream := ids.StreamID(1); int(stream) <= objects/2 && int(n.parts[0]) < s.width(stream); stream++ {
 			cut := progress.Cut{Tick: s.tick, Positions: make([]progress.Position, s.width(stream))}
-			at := progress.Standing{Done: s.tick, NextDue: progress.DueNever, NextTick: maxTick}
+			at := progress.Standing{Done: s.tick, NextDue: progress.DueNever, NextTick: progress.MaxTick}
 			shape := progress.Shape{Created: s.tick, Sources: make([]progress.Source, s.width(stream))}
 			n.groups[stream] = progress.NewGroup(shape, []*progress.Target[struct{}]{progress.NewTarget[struct{}](n.parts[0], at, cut)})
 		}
@@ -130,7 +130,7 @@ func (s *scaleSim) closePartition(n *scaleNode, p ids.PartitionID, streams []ids
 	}
 }
 
-// send delivers the messages that a node's outlets make.
+// send delivers the messages that a node's senders make.
 func (s *scaleSim) send(n *scaleNode, kinds sendKinds, live []*scaleNode) {
 	for _, to := range live {
 		reports := to.routes.reports(n.id)

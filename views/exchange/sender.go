@@ -1,11 +1,9 @@
-package views
+package exchange
 
 import (
 	"context"
 	"sync"
 	"sync/atomic"
-
-	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -14,23 +12,18 @@ import (
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
+	"github.com/millrace/millrace/views/source"
 )
 
-// Register adds the exchange's service to a gRPC server.
-func (rt *Runtime) Register(s grpc.ServiceRegistrar) {
-	internalv1.RegisterExchangeServer(s, exchangeServer{rt: rt})
-	rt.ship.Register(s)
-}
-
-type exchangeServer struct {
+type server struct {
 	internalv1.UnimplementedExchangeServer
-	rt *Runtime
+	x *Exchange
 }
 
-// outlet is the sending side of one node's stream: its feeds' queues, which hold no more than the feeds' windows, and
+// sender is the sending side of one node's stream: its feeds' queues, which hold no more than the feeds' windows, and
 // what it was told of closed ticks.
-type outlet struct {
-	rt     *Runtime
+type sender struct {
+	x      *Exchange
 	stream internalv1.Exchange_PullServer
 	wake   chan struct{} // buffered
 	reads  atomic.Int64  // feeds of stages' outputs
@@ -39,7 +32,7 @@ type outlet struct {
 	reportDue atomic.Bool  // closed ticks are to be sent even if there is nothing else
 	held      atomic.Bool  // the holder knows that there is something to send
 
-	// used by the sender alone
+	// used only by run
 	closed closedticks.Reporter
 	few    record.Delta // see part.rows
 
@@ -53,7 +46,7 @@ type outlet struct {
 
 type outFeed struct {
 	id     uint64
-	reader *reader
+	reader *source.Reader
 	queue  []outStep
 	passed ids.Tick // of a stage's output: that the other node was told of
 	owed   ids.Tick // and up to which it has to be; see passing
@@ -67,27 +60,27 @@ type outStep struct {
 }
 
 // Pull implements internalv1.ExchangeServer.
-func (s exchangeServer) Pull(stream internalv1.Exchange_PullServer) error {
+func (s server) Pull(stream internalv1.Exchange_PullServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
 	h := first.Hello
 	switch {
-	case h == nil || h.Version != exchangeVersion:
-		return fault.New(fault.Unsupported, "exchange: protocol version %d is not supported; this node uses version %d", h.GetVersion(), exchangeVersion)
-	case s.rt.clusterID() == "":
+	case h == nil || h.Version != protocolVersion:
+		return fault.New(fault.Unsupported, "exchange: protocol version %d is not supported; this node uses version %d", h.GetVersion(), protocolVersion)
+	case s.x.deps.Node.ClusterID() == "":
 		return fault.New(fault.Unavailable, "exchange: this node has not received the cluster state yet")
-	case h.ClusterId != s.rt.clusterID():
-		return fault.New(fault.Conflict, "exchange: node %s belongs to cluster %q, but this node belongs to %q", h.Node, h.ClusterId, s.rt.clusterID())
+	case h.ClusterId != s.x.deps.Node.ClusterID():
+		return fault.New(fault.Conflict, "exchange: node %s belongs to cluster %q, but this node belongs to %q", h.Node, h.ClusterId, s.x.deps.Node.ClusterID())
 	}
-	o := &outlet{
-		rt: s.rt, stream: stream, wake: make(chan struct{}, 1), feeds: map[uint64]*outFeed{},
-		outputs: passing{rt: s.rt},
+	o := &sender{
+		x: s.x, stream: stream, wake: make(chan struct{}, 1), feeds: map[uint64]*outFeed{},
+		outputs: passing{x: s.x},
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
-	if !s.rt.addOutlet(o) {
+	if !s.x.addSender(o) {
 		return fault.New(fault.Unavailable, "exchange: this node is stopping")
 	}
 	defer o.close()
@@ -106,8 +99,8 @@ func (s exchangeServer) Pull(stream internalv1.Exchange_PullServer) error {
 	return o.run(ctx)
 }
 
-// run sends until the stream or the runtime ends.
-func (o *outlet) run(ctx context.Context) error {
+// run sends until the stream or the exchange ends.
+func (o *sender) run(ctx context.Context) error {
 	for {
 		for {
 			resp := o.next()
@@ -121,14 +114,14 @@ func (o *outlet) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-o.rt.ctx.Done():
+		case <-o.x.ctx.Done():
 			return fault.New(fault.Unavailable, "exchange: this node is stopping")
 		case <-o.wake:
 		}
 	}
 }
 
-func (o *outlet) signal() {
+func (o *sender) signal() {
 	select {
 	case o.wake <- struct{}{}:
 	default:
@@ -136,33 +129,33 @@ func (o *outlet) signal() {
 }
 
 // close takes the stream's readers away from their sources.
-func (o *outlet) close() {
-	o.rt.removeOutlet(o)
+func (o *sender) close() {
+	o.x.removeSender(o)
 	o.mu.Lock()
 	feeds := o.feeds
 	o.feeds = nil
 	o.setReports(reportsDirect)
 	o.mu.Unlock()
 	for _, f := range feeds {
-		f.reader.source.detach(f.reader)
+		f.reader.Detach()
 	}
 }
 
-func (o *outlet) wantedReports() internalv1.ClosedReports {
+func (o *sender) wantedReports() internalv1.ClosedReports {
 	return internalv1.ClosedReports(o.reports.Load())
 }
 
 // setReports records which reports the reader asks for. Called with mu held.
-func (o *outlet) setReports(reports internalv1.ClosedReports) {
+func (o *sender) setReports(reports internalv1.ClosedReports) {
 	if o.wantedReports() == reportsRelayed {
-		o.rt.holder.relays.Add(-1)
+		o.x.holder.relays.Add(-1)
 	}
 	if o.reports.Store(int32(reports)); reports == reportsRelayed {
-		o.rt.holder.relays.Add(1)
+		o.x.holder.relays.Add(1)
 	}
 }
 
-func (o *outlet) apply(req *internalv1.PullRequest) {
+func (o *sender) apply(req *internalv1.PullRequest) {
 	if req.Reports != 0 {
 		o.mu.Lock()
 		if o.feeds != nil { // else the stream has ended
@@ -177,12 +170,12 @@ func (o *outlet) apply(req *internalv1.PullRequest) {
 		f := o.forget(id)
 		o.mu.Unlock()
 		if f != nil {
-			f.reader.source.detach(f.reader)
+			f.reader.Detach()
 		}
 	}
 	for _, a := range req.Attach {
 		if err := o.attach(a); err != nil {
-			o.refuse(a.Feed, refusal{reason: err.Error()})
+			o.refuse(a.Feed, source.Refusal{Reason: err.Error()})
 		}
 	}
 	if len(req.Attach) > 0 && o.reads.Load() > 0 {
@@ -190,31 +183,29 @@ func (o *outlet) apply(req *internalv1.PullRequest) {
 	}
 	for _, c := range req.Credit {
 		if f := o.feed(c.Feed); f != nil {
-			f.reader.release(int64(min(c.Bytes, uint64(max(f.reader.outstanding.Load(), 0)))))
+			f.reader.Release(int64(min(c.Bytes, uint64(max(f.reader.Outstanding(), 0)))))
 		}
 	}
 	for _, id := range req.Watched {
-		if v := o.rt.all.Load().views[ids.StreamID(id)]; v != nil {
-			o.rt.watchHere(v)()
-		}
+		o.x.deps.Node.Watch(ids.StreamID(id))
 	}
 	for _, d := range req.Durable {
 		if f := o.feed(d.Feed); f != nil {
-			f.reader.source.setDurable(f.reader, ids.Offset(d.Offset))
+			f.reader.SetDurable(ids.Offset(d.Offset))
 		}
 	}
 }
 
-func (o *outlet) feed(id uint64) *outFeed {
+func (o *sender) feed(id uint64) *outFeed {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.feeds[id]
 }
 
 // forget takes a feed out. Called with mu held.
-func (o *outlet) forget(id uint64) *outFeed {
+func (o *sender) forget(id uint64) *outFeed {
 	f := o.feeds[id]
-	if f != nil && f.reader.source.up != nil {
+	if f != nil && f.reader.Source().Upstream() != nil {
 		o.reads.Add(-1)
 		o.outputs.remove(f)
 	}
@@ -222,10 +213,10 @@ func (o *outlet) forget(id uint64) *outFeed {
 	return f
 }
 
-func (o *outlet) refuse(id uint64, why refusal) {
-	m := &internalv1.Refused{Feed: id, Reason: why.reason, Failed: why.failed}
-	if why.gone != nil {
-		m.Gone = &internalv1.Gone{Start: uint64(why.gone.start), Recomputed: why.gone.recomputed}
+func (o *sender) refuse(id uint64, why source.Refusal) {
+	m := &internalv1.Refused{Feed: id, Reason: why.Reason, Failed: why.Failed}
+	if why.Truncation != nil {
+		m.Gone = &internalv1.Gone{Start: uint64(why.Truncation.Start), Recomputed: why.Truncation.Recomputable}
 	}
 	o.mu.Lock()
 	o.forget(id)
@@ -238,31 +229,33 @@ func (o *outlet) refuse(id uint64, why refusal) {
 // back only once half of it is used, and would wait for ever for a source that stops before.
 const maxWindow = 1 << 30
 
-func (o *outlet) attach(a *internalv1.Attach) error {
-	s, err := o.rt.sourceFor(ids.StreamID(a.View), int(a.SourceIndex), ids.PartitionID(a.Source), ids.Epoch(a.Epoch))
+func (o *sender) attach(a *internalv1.Attach) error {
+	s, err := o.x.deps.Node.Source(ids.StreamID(a.View), int(a.SourceIndex), ids.PartitionID(a.Source), ids.Epoch(a.Epoch))
 	if err != nil {
 		return err
 	}
-	if int(a.Consumer) >= len(s.plan.Consumers) {
-		return fault.New(fault.Invalid, "exchange: invalid reader %d for a source of view %q, which has %d readers", a.Consumer, s.view.Name, len(s.plan.Consumers))
+	if int(a.Consumer) >= len(s.Plan().Consumers) {
+		return fault.New(fault.Invalid, "exchange: invalid reader %d for a source of view %q, which has %d readers", a.Consumer, s.Plan().View.Name, len(s.Plan().Consumers))
 	}
-	if a.InputView != s.plan.SwitchedInput() {
-		return fault.New(fault.Stale, "exchange: an input of view %q has been widened, and one of the nodes has not applied that yet", s.view.Name)
+	if a.InputView != s.Plan().SwitchedInput() {
+		return fault.New(fault.Stale, "exchange: an input of view %q has been widened, and one of the nodes has not applied that yet", s.Plan().View.Name)
 	}
 	targets := make([]ids.PartitionID, len(a.Targets))
 	for i, t := range a.Targets {
-		if int(t) >= s.view.Partitions {
-			return fault.New(fault.Invalid, "exchange: invalid partition %d of %d", t, s.view.Partitions)
+		if int(t) >= s.Plan().View.Partitions {
+			return fault.New(fault.Invalid, "exchange: invalid partition %d of %d", t, s.Plan().View.Partitions)
 		}
 		targets[i] = ids.PartitionID(t)
 	}
-	f := &outFeed{id: a.Feed, reader: newReader(s, int(a.Consumer), targets, !a.MarksOnly, progress.PositionOf(a.Position), int64(min(a.Window, maxWindow)))}
-	f.reader.durable, f.reader.lastResort = ids.Offset(a.Durable), a.LastResort
-	for _, x := range a.Stops {
-		f.reader.stops = append(f.reader.stops, ids.Offset(x))
+	req := source.Request{
+		Consumer: int(a.Consumer), Targets: targets, TimesOnly: a.MarksOnly, Position: progress.PositionOf(a.Position),
+		Window: int64(min(a.Window, maxWindow)), Durable: ids.Offset(a.Durable), LastResort: a.LastResort,
 	}
-	f.reader.deliver = func(st *shuffle.Step, cost int64) { o.enqueue(f, outStep{st: st, cost: cost}) }
-	f.reader.refused = func(why refusal) { o.refuse(f.id, why) }
+	for _, x := range a.Stops {
+		req.Stops = append(req.Stops, ids.Offset(x))
+	}
+	f := &outFeed{id: a.Feed}
+	f.reader = s.NewReader(req, func(st *shuffle.Step, cost int64) { o.enqueue(f, outStep{st: st, cost: cost}) }, func(why source.Refusal) { o.refuse(f.id, why) })
 	o.mu.Lock()
 	if o.feeds == nil {
 		o.mu.Unlock()
@@ -270,15 +263,15 @@ func (o *outlet) attach(a *internalv1.Attach) error {
 	}
 	old := o.forget(f.id)
 	o.feeds[f.id] = f
-	if s.up != nil {
+	if s.Upstream() != nil {
 		o.reads.Add(1)
 		o.outputs.add(f)
 	}
 	o.mu.Unlock()
 	if old != nil { // its reader would outlive the stream
-		old.reader.source.detach(old.reader)
+		old.reader.Detach()
 	}
-	if err := s.attach(f.reader); err != nil {
+	if err := f.reader.Attach(); err != nil {
 		o.mu.Lock()
 		o.forget(f.id)
 		o.mu.Unlock()
@@ -287,7 +280,7 @@ func (o *outlet) attach(a *internalv1.Attach) error {
 	return nil
 }
 
-func (o *outlet) enqueue(f *outFeed, s outStep) {
+func (o *sender) enqueue(f *outFeed, s outStep) {
 	o.mu.Lock()
 	if o.feeds[f.id] == f {
 		f.queue = append(f.queue, s)
@@ -301,7 +294,7 @@ func (o *outlet) enqueue(f *outFeed, s outStep) {
 	if full || s.st.Partial { // the rest of a tick may need the credit for this part
 		o.signal()
 	} else {
-		o.rt.holder.steps(o)
+		o.x.holder.steps(o)
 	}
 }
 
@@ -309,7 +302,7 @@ func (o *outlet) enqueue(f *outFeed, s outStep) {
 const gatherBytes = 64 << 10
 
 // next returns the next message: closed ticks, and some steps, one of each feed in turn; nil when there is nothing.
-func (o *outlet) next() *internalv1.PullResponse {
+func (o *sender) next() *internalv1.PullResponse {
 	resp := &internalv1.PullResponse{}
 	o.mu.Lock()
 	resp.Refused, o.refused, o.queued = o.refused, nil, 0
@@ -330,7 +323,7 @@ func (o *outlet) next() *internalv1.PullResponse {
 	}
 	empty := len(resp.Steps)+len(resp.Refused)+len(resp.Passed) == 0
 	if o.reportDue.Swap(false) || !empty {
-		resp.Closed = o.closed.Next(o.rt.closed, o.wantedReports(), o.rt.primariesHere())
+		resp.Closed = o.closed.Next(o.x.deps.Closed, o.wantedReports(), o.x.deps.Node.Primaries())
 	}
 	if empty && len(resp.Closed) == 0 {
 		return nil
@@ -339,7 +332,7 @@ func (o *outlet) next() *internalv1.PullResponse {
 }
 
 // pop takes the next step, of each feed in turn.
-func (o *outlet) pop() (f *outFeed, s outStep, ok bool) {
+func (o *sender) pop() (f *outFeed, s outStep, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for len(o.turn) > 0 {
@@ -361,7 +354,7 @@ func (o *outlet) pop() (f *outFeed, s outStep, ok bool) {
 }
 
 // message encodes a step and returns about how large it is; the rest of a large one goes back to the front of the queue.
-func (o *outlet) message(f *outFeed, s outStep) (*internalv1.Step, int) {
+func (o *sender) message(f *outFeed, s outStep) (*internalv1.Step, int) {
 	st := s.st
 	m := &internalv1.Step{
 		Feed: f.id, Tick: uint64(st.Tick), Part: st.Partial, Through: uint64(st.Through), Position: st.Position.Proto(),
@@ -403,7 +396,7 @@ func (o *outlet) message(f *outFeed, s outStep) (*internalv1.Step, int) {
 }
 
 // putBack makes s the feed's next step, and the feed the next in turn, so that pieces come one after the other.
-func (o *outlet) putBack(f *outFeed, s outStep) {
+func (o *sender) putBack(f *outFeed, s outStep) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(f.queue) == 0 {

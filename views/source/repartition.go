@@ -1,4 +1,4 @@
-package views
+package source
 
 import (
 	"github.com/millrace/millrace/internal/ids"
@@ -11,7 +11,7 @@ import (
 // reader's width. The rows are divided before the source's operators run, because those may drop or aggregate the columns that decide.
 //
 // The last columns of d are those of route.placed; see pick.
-func (s *source) repartition(st *shuffle.Step, d *record.Delta) error {
+func (s *Source) repartition(st *shuffle.Step, d *record.Delta) error {
 	read := len(s.plan.Columns)
 	by := make([]int, len(d.Cols)-read)
 	for i := range by {
@@ -31,8 +31,8 @@ func (s *source) repartition(st *shuffle.Step, d *record.Delta) error {
 			continue
 		}
 		out := d.Gathered(rows[t])
-		if s.desk.frag != nil {
-			if err := s.desk.push(out); err != nil {
+		if s.workspace.frag != nil {
+			if err := s.workspace.push(out); err != nil {
 				return err
 			}
 			result, err := s.endTick(st.Tick)
@@ -45,8 +45,8 @@ func (s *source) repartition(st *shuffle.Step, d *record.Delta) error {
 			st.Parts = append(st.Parts, shuffle.NewPart(ids.PartitionID(t), out))
 		}
 	}
-	if s.desk.frag != nil {
-		st.Counts = s.desk.frag.TakeCounts()
+	if s.workspace.frag != nil {
+		st.Counts = s.workspace.frag.TakeCounts()
 	}
 	return nil
 }

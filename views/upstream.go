@@ -1,0 +1,42 @@
+package views
+
+import (
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/source"
+	"github.com/millrace/millrace/views/store"
+)
+
+// Retained waits for the tick that is being worked on. What a reader needs that was attached before it asks stays.
+func (t *target) Retained() source.Retained {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return source.Retained{Backfilling: t.applied < t.view.Created, Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last, HasBackfill: t.base}
+}
+
+// LastOutput implements source.Upstream.
+func (t *target) LastOutput() ids.Tick { return ids.Tick(t.lastOut.Load()) }
+
+// Rows implements source.Upstream.
+func (t *target) Rows(tick ids.Tick) (*store.Scan, int64, error) {
+	s, err := t.open(tick, store.Keys{}, nil)
+	if err != nil {
+		return nil, 0, err
+	}
+	return s, int64(t.figures(0).Rows), nil
+}
+
+// Recompute implements source.Upstream.
+func (t *target) Recompute() {
+	t.redo.Store(true)
+	t.rt.wakeReap()
+}
+
+// Changes returns some of the deltas in (after, upto], and whether that is all.
+func (t *target) Changes(after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err := t.gone(); err != nil {
+		return nil, false, err
+	}
+	return t.data.Between(after, upto, maxBytes)
+}
