@@ -8,10 +8,10 @@ import (
 // HoldBack keeps what views have read, of logs and of other views and stages, although they won't ask for it again: until release is called, nothing is dropped
 // that is there now. A backup takes the state of all nodes meanwhile, one after the other, and what one stage has must go on from where the next one stood.
 func (rt *Runtime) HoldBack() (release func()) {
-	rt.archiving.Add(1)
+	rt.durability.backups.Add(1)
 	return func() {
-		rt.archiving.Add(-1)
-		rt.wakeRelease()
+		rt.durability.backups.Add(-1)
+		rt.durability.release.notify()
 	}
 }
 

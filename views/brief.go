@@ -38,9 +38,9 @@ func (rt *Runtime) standings(inv *inventory) map[ids.StreamID]*internalv1.ViewSt
 			st.State = StateBackfilling
 		}
 	}
-	for _, l := range *rt.lacks.Load() {
+	for _, l := range *rt.recovery.published.Load() {
 		st := of(l.plan.View)
-		addLacks(st, []*lack{l})
+		addHeld(st, []*heldTarget{l})
 		st.Tick = 0 // none that could be read
 	}
 	return found

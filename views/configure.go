@@ -40,7 +40,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	rt.exchange.Configure(st)
 	rt.ship.Prepare(st)
 	here := rt.primaryEpochs(st)
-	rt.dropLacks(st, here)
+	rt.dropHeld(st, here)
 	streams := graph.StreamsByID(st)
 	before := rt.dropViews(st, streams)
 	rt.addViews(st, streams, before)
@@ -55,17 +55,17 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 		}
 	}
 	rt.configureTargets(st, here, first)
-	rt.settle(st, here)
-	rt.wakeRecovery() // other replicas may be there
+	rt.connect(st, here)
+	rt.recovery.wake.notify() // other replicas may be there
 	rt.closed.KeepStreams(func(s ids.StreamID) bool {
 		return streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
 	})
 	rt.fence.advance(0, st.Index)
-	rt.lookAtBoard()
+	rt.events.closed.notify()
 }
 
-// settle connects what has changed with what hasn't.
-func (rt *Runtime) settle(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
+// connect connects what has changed with what hasn't.
+func (rt *Runtime) connect(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
 	rt.configureShipping(st)
 	rt.configureSources(here)
 	rt.publish(st, here)
@@ -78,13 +78,13 @@ func (rt *Runtime) redo() {
 	if rt.stopped || rt.state == nil {
 		return
 	}
-	again := rt.reopen.Swap(false)
+	again := rt.events.reopen.Swap(false)
 	for _, g := range slices.Clone(rt.groups) {
 		g.mu.Lock()
 		targets, broken := g.targets, g.state.Broken() || len(g.missing) > 0 // targets is never changed in place
-		lacks := map[*target]*lack{}
+		lacks := map[*target]*heldTarget{}
 		for _, t := range targets {
-			if l := g.lackOf(t); l != nil {
+			if l := g.heldFor(t); l != nil {
 				lacks[t] = l
 			}
 		}
@@ -104,8 +104,8 @@ func (rt *Runtime) redo() {
 				t.writer.Withdraw()
 				lo, hi := t.stored()
 				rt.deleteRange(lo, hi)
-				rt.redone.Add(1)
-				rt.redoing[t.key()] = true
+				rt.recovery.recomputed.Add(1)
+				rt.recovery.recomputing[t.key()] = true
 				rt.log.Info("recomputing a view stage from its inputs", "view", t.view.Name, "stage", t.plan.Index, "partition", t.p)
 			}
 		}
@@ -113,59 +113,22 @@ func (rt *Runtime) redo() {
 	if again {
 		here := rt.primaryEpochs(rt.state)
 		rt.configureTargets(rt.state, here, false)
-		rt.settle(rt.state, here)
-		rt.lookAtBoard()
+		rt.connect(rt.state, here)
+		rt.events.closed.notify()
 	}
 }
 
 // reopenSoon opens feeds anew that a source of this node gave up, after a pause.
 func (rt *Runtime) reopenSoon() {
 	time.AfterFunc(rt.cfg.RetryMax, func() {
-		rt.reopen.Store(true)
-		rt.wakeReap()
+		rt.events.reopen.Store(true)
+		rt.events.requestRepair()
 	})
-}
-
-// wantRestart says that a view must begin anew. It is called with all kinds of locks held.
-func (rt *Runtime) wantRestart(v *view) {
-	if v.restarting.Swap(true) {
-		return
-	}
-	if rt.begin == nil || v.StartNow {
-		rt.failView(v, fault.New(fault.Conflict, "view %q needs changes of an input view that are no longer retained; drop it and create it again", v.Name))
-		return
-	}
-	rt.restMu.Lock()
-	rt.restart = append(rt.restart, v)
-	rt.restMu.Unlock()
-	rt.wakeReap()
 }
 
 // backoff returns the delays for retrying work that has failed.
 func (rt *Runtime) backoff() retry.Backoff {
 	return retry.Backoff{Min: rt.cfg.RetryMin, Max: rt.cfg.RetryMax}
-}
-
-// restartViews asks for the views that must begin anew. Called with mu held.
-func (rt *Runtime) restartViews() {
-	rt.restMu.Lock()
-	views := rt.restart
-	rt.restart = nil
-	rt.restMu.Unlock()
-	if rt.stopped {
-		return
-	}
-	for _, v := range views {
-		rt.log.Warn("recomputing a view from the beginning", "view", v.Name)
-		rt.tasks.Go(func() {
-			backoff := rt.backoff()
-			for rt.begin(rt.ctx, v.ID, v.Created) != nil {
-				if backoff.Wait(rt.ctx) != nil {
-					return
-				}
-			}
-		})
-	}
 }
 
 // primaryEpochs returns the partitions whose primary is here, with their epochs.
@@ -227,10 +190,10 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 		}
 	}
 	v.inputs.Free()
-	for k, l := range rt.lacking { // it refers to the sources by their numbers, and is found again if it persists
+	for k, l := range rt.recovery.held { // it refers to the sources by their numbers, and is found again if it persists
 		if k.view == v.ID {
 			l.end()
-			delete(rt.lacking, k)
+			delete(rt.recovery.held, k)
 		}
 	}
 	for k, t := range rt.targets {
@@ -267,7 +230,7 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamI
 	for _, def := range graph.InputsFirst(st.Views) {
 		if v := rt.views[ids.StreamID(def.Id)]; v != nil {
 			if v.setIndexes(def) {
-				rt.wakeIndexer()
+				rt.indexer.notify()
 			}
 			continue
 		}
@@ -446,7 +409,7 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 			var fresh []*target
 			for _, p := range occupied {
 				k := targetKey{id, plan.Index, p}
-				held := rt.lacking[k]
+				held := rt.recovery.held[k]
 				if rt.targets[k] != nil || held != nil && !held.resume {
 					continue
 				}
@@ -459,22 +422,22 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 					rt.failView(v, err)
 					break
 				}
-				if held == nil && !rt.redoing[k] && (first || v.addedAt != st.Index) { // no replica has the state of a new view
+				if held == nil && !rt.recovery.recomputing[k] && (first || v.addedAt != st.Index) { // no replica has the state of a new view
 					if l := rt.archiveReplay(st, t); l != nil {
 						t.close()
 						rt.hold(l)
 						continue
 					}
 				}
-				t.recomputed = rt.redoing[k]
+				t.recomputed = rt.recovery.recomputing[k]
 				t.lastResort = t.recomputed // what others have doesn't do: so the stages before it are to be computed again too
 				if held != nil {
 					if !held.optional() {
 						t.lost, t.lastResort = held.lost, held.lastResort
 					}
-					delete(rt.lacking, k)
+					delete(rt.recovery.held, k)
 				}
-				delete(rt.redoing, k)
+				delete(rt.recovery.recomputing, k)
 				rt.targets[k] = t
 				fresh = append(fresh, t)
 			}
@@ -539,10 +502,10 @@ func (g *group) remove(t *target) int {
 
 // dropReplica deletes the state of a partition of which this node is no replica any more.
 func (rt *Runtime) dropReplica(p ids.PartitionID) {
-	if !rt.held[p] {
+	if !rt.stored[p] {
 		return
 	}
-	delete(rt.held, p)
+	delete(rt.stored, p)
 	for id := range rt.views {
 		lo, hi := storage.StatePartitionRange(id, p)
 		rt.deleteRange(lo, hi)
@@ -561,15 +524,14 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 	}
 	for p := range ids.PartitionID(len(st.Partitions)) {
 		if rt.replicaHere(p) {
-			rt.held[p] = true
+			rt.stored[p] = true
 		}
 	}
 	slices.Sort(inv.primaries)
 	inv.alone = len(here) == len(st.Partitions) && !slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) > 1 })
-	feeds := 0
 	for _, g := range rt.groups {
 		inv.targets = append(inv.targets, g.targets...)
-		feeds += len(g.sources)
+		inv.feeds += len(g.sources)
 	}
 	slices.SortFunc(inv.groups, func(a, b *group) int {
 		return cmp.Or(compareViews(a.view, b.view), cmp.Compare(a.plan.Index, b.plan.Index))
@@ -592,11 +554,9 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 		}
 		parts[k.p], inv.youngest = append(parts[k.p], s), max(inv.youngest, s.Plan().View.Created)
 	}
-	rt.feeds.Store(int64(feeds))
-	rt.locals.Store(int64(len(inv.targets)))
 	rt.all.Store(inv)
-	rt.publishLacks()
-	rt.wakeIndexer() // of targets that came
+	rt.recovery.publish()
+	rt.indexer.notify() // of targets that came
 }
 
 // configureFeeds opens a feed for every source of every group, from where the source is now.

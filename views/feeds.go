@@ -65,7 +65,7 @@ func (g *group) lost(f *exchange.Feed) {
 // lookIfBroken has the runtime take the group down once it has to begin again at what it has stored. Called with mu held.
 func (g *group) lookIfBroken(was bool) {
 	if !was && g.state.Broken() {
-		g.rt.wakeReap()
+		g.rt.events.requestRepair()
 	}
 }
 

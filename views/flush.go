@@ -2,6 +2,7 @@ package views
 
 import (
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -10,6 +11,20 @@ import (
 	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/store"
 )
+
+// stateMemory sums the state that all targets hold in memory. Each target remembers its own contribution.
+type stateMemory struct {
+	dirty atomic.Int64 // bytes that are not stored
+	total atomic.Int64 // bytes, including caches
+	warm  atomic.Int64 // targets with a significant cache
+}
+
+// flushPacer lengthens the interval between flushes while they are expensive.
+type flushPacer struct {
+	interval time.Duration // Config.FlushInterval
+	spent    atomic.Int64  // nanoseconds in flushes since the last call of adjust
+	delay    atomic.Int64  // nanoseconds added to interval
+}
 
 // touched notes that something isn't stored.
 func (t *target) touched() {
@@ -24,7 +39,7 @@ func (t *target) settle(c *progress.Cut) error {
 		t.cut = *c
 	}
 	dirty := t.data.UnstoredBytes()
-	total := t.rt.dirty.Add(int64(dirty - t.accounted))
+	total := t.rt.usage.dirty.Add(int64(dirty - t.accounted))
 	t.accounted = dirty
 	age := time.Duration(0)
 	if !t.dirtyFrom.IsZero() {
@@ -41,9 +56,9 @@ func (t *target) settle(c *progress.Cut) error {
 	if warm := memory > little; warm != t.warm {
 		t.warm = warm
 		if warm {
-			t.rt.warm.Add(1)
+			t.rt.usage.warm.Add(1)
 		} else {
-			t.rt.warm.Add(-1)
+			t.rt.usage.warm.Add(-1)
 		}
 	}
 	t.setLimit()
@@ -60,41 +75,41 @@ func (t *target) settle(c *progress.Cut) error {
 // countTables tells the runtime what the target's state takes in memory, and returns it, in bytes.
 func (t *target) countTables() int {
 	memory := t.data.Memory()
-	t.rt.tables.Add(int64(memory - t.counted))
+	t.rt.usage.total.Add(int64(memory - t.counted))
 	t.counted = memory
 	return memory
 }
 
 // setLimit gives the target's caches their share, of which each holds two generations.
 func (t *target) setLimit() {
-	t.data.SetLimit(int(t.rt.cfg.CacheBytes/max(1, t.rt.warm.Load())) / 2)
+	t.data.SetLimit(int(t.rt.cfg.CacheBytes/max(1, t.rt.usage.warm.Load())) / 2)
 }
 
 // flushAge is how old what isn't stored may get.
 func (t *target) flushAge() time.Duration {
-	age := max(t.rt.cfg.FlushInterval+time.Duration(t.rt.unhurry.Load()), 20*t.flushTook)
+	age := max(t.rt.cfg.FlushInterval+time.Duration(t.rt.pacer.delay.Load()), 20*t.flushTook)
 	if t.applied < t.view.Created {
 		age = max(age, 30*t.rt.cfg.FlushInterval)
 	}
 	return age
 }
 
-// slowestFlushes is how many times FlushInterval changes stay in memory at most for paceFlushes' sake: after a failover so much of the logs is
+// slowestFlushes is how many times FlushInterval changes stay in memory at most because of the flushPacer: after a failover so much of the logs is
 // read again.
 const slowestFlushes = 4
 
-// paceFlushes lets all targets flush less often while that takes more than a twentieth of the time: each of thousands takes little, and
+// adjust lets all targets flush less often while that takes more than a twentieth of the time: each of thousands takes little, and
 // what changes again and again is written once.
-func (rt *Runtime) paceFlushes(since time.Duration) {
-	took, wait := time.Duration(rt.flushed.Swap(0)), time.Duration(rt.unhurry.Load())
-	step := rt.cfg.FlushInterval / 4
+func (p *flushPacer) adjust(since time.Duration) {
+	took, wait := time.Duration(p.spent.Swap(0)), time.Duration(p.delay.Load())
+	step := p.interval / 4
 	switch {
 	case took > since/20:
-		wait = min(wait+step, (slowestFlushes-1)*rt.cfg.FlushInterval)
+		wait = min(wait+step, (slowestFlushes-1)*p.interval)
 	case took < since/40:
 		wait = max(wait-step, 0)
 	}
-	rt.unhurry.Store(int64(wait))
+	p.delay.Store(int64(wait))
 }
 
 // recentTicks is for how long stored output deltas stay in memory for readers and subscribers, who are seldom further behind. Stages may be.
@@ -124,7 +139,7 @@ func (t *target) flush() error {
 	defer b.Close()
 	t.data.Write(b)
 	t.trim(b, low)
-	releases, withPositions := t.rt.releases.Load(), t.positionsDue(began)
+	releases, withPositions := t.rt.durability.requests.Load(), t.positionsDue(began)
 	if err := t.writeProgress(b, withPositions); err != nil {
 		return err
 	}
@@ -137,9 +152,9 @@ func (t *target) flush() error {
 		t.data.ForgetOlderDeltas(t.applied - recentTicks)
 	}
 	t.data.ForgetDeltas(t.rt.share(t.rt.cfg.RecentBytes))
-	t.rt.dirty.Add(int64(-t.accounted))
+	t.rt.usage.dirty.Add(int64(-t.accounted))
 	t.accounted, t.dirtyFrom, t.flushTook = 0, time.Time{}, time.Since(began)
-	t.rt.flushed.Add(int64(t.flushTook))
+	t.rt.pacer.spent.Add(int64(t.flushTook))
 	if t.positions.outdated = !withPositions; withPositions {
 		t.positions = storedCut{at: began, rowsIn: t.allRowsIn(), releases: releases}
 		t.noteSaved()

@@ -7,13 +7,13 @@ import (
 
 // TestPaceFlushes has flushes take more and less than a twentieth of the time: they wait longer, within a bound, and no longer than needed.
 func TestPaceFlushes(t *testing.T) {
-	rt := &Runtime{cfg: Config{FlushInterval: time.Second}}
+	p := &flushPacer{interval: time.Second}
 	turn := func(n int, took time.Duration) time.Duration {
 		for range n {
-			rt.flushed.Store(int64(took))
-			rt.paceFlushes(500 * time.Millisecond)
+			p.spent.Store(int64(took))
+			p.adjust(500 * time.Millisecond)
 		}
-		return time.Duration(rt.unhurry.Load())
+		return time.Duration(p.delay.Load())
 	}
 	for _, c := range []struct {
 		turns int

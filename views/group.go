@@ -125,7 +125,7 @@ func (g *group) Receive(f *exchange.Feed, st *shuffle.Step, cost int64) {
 	read := e.Advanced && slices.ContainsFunc(g.targets, func(t *target) bool { return len(*t.outs.Load()) > 0 })
 	g.mu.Unlock()
 	if read { // targets with nothing to do follow the frontier without a word
-		g.rt.lookAtOutputs()
+		g.rt.events.output.notify()
 	}
 	g.wake(wake)
 	if cost > kept {

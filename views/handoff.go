@@ -39,7 +39,7 @@ func (t *target) needed() ids.Tick {
 		low = min(low, ids.Tick(s.LowWater()))
 	}
 	inv := t.rt.all.Load()
-	if !t.handsOver(inv) || t.rt.archiving.Load() > 0 {
+	if !t.handsOver(inv) || t.rt.durability.backups.Load() > 0 {
 		return low
 	}
 	stored := maxTick

@@ -51,16 +51,8 @@ func (t *target) syncIndexes() error {
 	}
 	t.indexed = defs
 	t.touched()
-	t.rt.wakeIndexer()
+	t.rt.indexer.notify()
 	return nil
-}
-
-// wakeIndexer lets indexes be built.
-func (rt *Runtime) wakeIndexer() {
-	select {
-	case rt.toIndex <- struct{}{}:
-	default:
-	}
 }
 
 // indexLoop builds indexes, a piece at a time, so that ticks go on in between.
@@ -69,7 +61,7 @@ func (rt *Runtime) indexLoop() {
 		select {
 		case <-rt.ctx.Done():
 			return
-		case <-rt.toIndex:
+		case <-rt.indexer:
 		}
 		for again := true; again && rt.ctx.Err() == nil; {
 			again = false

@@ -34,7 +34,7 @@ const (
 type storedCut struct {
 	at       time.Time // zero: there was none since the target was loaded
 	rowsIn   int64
-	releases uint64 // Runtime.releases
+	releases uint64 // durability.requests
 	outdated bool   // a later flush has left the positions out
 }
 
@@ -80,7 +80,7 @@ func (t *target) positionsDue(now time.Time) bool {
 // positionsExpired reports whether newer positions must be stored, however little input there was. Called with mu held.
 func (t *target) positionsExpired(now time.Time) bool {
 	age := t.rt.cfg.FlushInterval * time.Duration(len(t.cut.Positions)) / sourcesPerFlush
-	return now.Sub(t.positions.at) >= age || t.positions.releases != t.rt.releases.Load()
+	return now.Sub(t.positions.at) >= age || t.positions.releases != t.rt.durability.requests.Load()
 }
 
 func (t *target) allRowsIn() (n int64) {

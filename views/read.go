@@ -40,7 +40,7 @@ func (rt *Runtime) find(id ids.StreamID, p ids.PartitionID) (*target, error) {
 	if !v.Occupies(p) {
 		return nil, errOutside
 	}
-	for _, l := range rt.lacksOf(id) {
+	for _, l := range rt.recovery.heldOf(id) {
 		if l.p == p {
 			return nil, l.err()
 		}

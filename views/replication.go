@@ -38,7 +38,7 @@ func (n shippingNode) Progress(r storage.Reader, k shipping.Key) (*internalv1.Ta
 	return storedProgress(r, k)
 }
 
-func (n shippingNode) ReplicaDurable() { n.rt.wakeRelease() }
+func (n shippingNode) ReplicaDurable() { n.rt.durability.release.notify() }
 
 // StoredBytes implements shipping.Target.
 func (t *target) StoredBytes() int64 { return t.data.StoredBytes() }

@@ -21,7 +21,7 @@ func (t *target) history() ids.Tick {
 
 // withSinks lowers the tick up to which views have durably read the target's output to what sinks have taken of it.
 func (t *target) withSinks(low ids.Tick) ids.Tick {
-	if taken, ok := (*t.rt.taken.Load())[t.view.ID]; ok && t.plan.Last {
+	if taken, ok := (*t.rt.durability.sinks.Load())[t.view.ID]; ok && t.plan.Last {
 		return min(low, taken)
 	}
 	return low

@@ -34,62 +34,45 @@ const (
 	ReasonViewFailed      = "VIEW_FAILED"
 )
 
-// Runtime is the view runtime of one node. All methods are safe for concurrent use; Configure and OnClosed are called
-// in the order of what they tell.
+// Runtime is the view runtime of one node. All methods are safe for concurrent use; Configure and OnClosed must be called in the
+// order of the events that they report.
 type Runtime struct {
-	// immutable
+	// immutable; see Deps
 	cfg      Config
 	store    Store
 	logs     source.LogReader
 	log      *slog.Logger
-	tracer   Tracer // nil: nobody wants to know
-	begin    func(ctx context.Context, view ids.StreamID, created ids.Tick) error
-	readable func(view ids.StreamID, age time.Duration) // may be nil
-	chores   *chores.Clock                              // may be nil
-	ctx      context.Context                            // ends when the runtime stops
-	cancel   context.CancelFunc
+	tracer   Tracer
+	readable func(view ids.StreamID, age time.Duration)
+	chores   *chores.Clock
 
-	// each with its own lock
-	tasks    sync.WaitGroup // goroutines besides the workers
+	ctx    context.Context // ends when the runtime stops
+	cancel context.CancelFunc
+	tasks  sync.WaitGroup // goroutines besides the workers, including those of exchange and ship
+
+	// parts in other packages
 	sched    *scheduler.Scheduler
 	closed   *closedticks.Tracker
-	ship     *shipping.Shipper
+	memory   *memory.Budget
 	inputs   *source.Host
 	exchange *exchange.Exchange
-	fence    fence
-	memory   *memory.Budget
-	ranges   sync.Pool // of *record.Delta: see part.rows
+	ship     *shipping.Shipper
 
+	// parts in this package
+	events     loopEvents
+	fence      fence
+	usage      stateMemory
+	pacer      flushPacer
+	durability durability
+	recovery   recovery
+	restarts   restartQueue
+	indexer    wakeup    // of indexLoop
+	ranges     sync.Pool // of *record.Delta; see shuffle.Part.Rows
+
+	// published by Configure
+	all       atomic.Pointer[inventory]
 	switching atomic.Bool // some view reads one that is being widened
 	upgraded  atomic.Bool // see catalog.ReachedVersion17
-
-	// signals to loops, all buffered: one that waits already says enough
-	look      chan struct{} // the board has news, or a view failed
-	out       chan struct{} // a stage that others read has got further
-	toIndex   chan struct{} // an index is to be built
-	toRecover chan struct{} // a target lacks state
-	toRelease chan struct{} // another replica has made state durable
-	toDurable chan struct{} // see ReleaseLogs
-	ailing    atomic.Bool   // reap has something to do
-	reopen    atomic.Bool   // feeds are to be opened anew
-
-	// sums over sources and targets, each of which keeps what it has told
-	dirty   atomic.Int64 // bytes in memory that aren't stored, of all targets
-	tables  atomic.Int64 // bytes of state in memory, of all targets
-	warm    atomic.Int64 // targets with a cache worth mentioning
-	flushed atomic.Int64 // nanoseconds that flushes took since paceFlushes looked
-	unhurry atomic.Int64 // nanoseconds that flushes wait beyond FlushInterval; see paceFlushes
-	feeds   atomic.Int64
-	locals  atomic.Int64 // targets
-	redone  atomic.Int64 // targets that were computed again from their inputs
-
-	releases  atomic.Uint64                             // calls of ReleaseLogs
-	archiving atomic.Int64                              // backups that take what there is; see HoldBack
-	taken     atomic.Pointer[map[ids.StreamID]ids.Tick] // see KeepChanges
-
-	// What the loops and readers look at. None of it is changed in place: Configure makes it anew.
-	all   atomic.Pointer[inventory]
-	lacks atomic.Pointer[[]*lack]
 
 	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
 	state   *internalv1.ClusterState
@@ -97,13 +80,8 @@ type Runtime struct {
 	sources map[sourceKey]*source.Source
 	targets map[targetKey]*target // each is in one of groups, unless its view has failed
 	groups  []*group
-	held    map[ids.PartitionID]bool // partitions that have, or may have, state here
-	lacking map[targetKey]*lack      // targets that aren't run; none of them is in targets
-	redoing map[targetKey]bool       // targets that were deleted to be computed again
+	stored  map[ids.PartitionID]bool // partitions that have, or may have, state here
 	stopped bool
-
-	restMu  sync.Mutex
-	restart []*view // that must begin anew
 }
 
 type viewPartition struct {
@@ -133,6 +111,7 @@ type inventory struct {
 	primaries  []ids.PartitionID // here
 	alone      bool              // all partitions are here, and nowhere else
 	groups     []*group
+	feeds      int // of all groups
 	targets    []*target
 	views      map[ids.StreamID]*view
 	derived    []*group         // of groups, those that read outputs of stages; in an order in which these come first
@@ -152,18 +131,24 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		return nil, fault.New(fault.Invalid, "views: Store, Logs, Peers and Logger must be given")
 	}
 	rt := &Runtime{
-		memory: memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes), cfg: cfg, store: d.Store, logs: d.Logs, tracer: d.Tracer, log: d.Logger.With("part", "stage"),
-		closed: closedticks.NewTracker(), look: make(chan struct{}, 1), out: make(chan struct{}, 1), toIndex: make(chan struct{}, 1), begin: d.Restart, readable: d.Readable, chores: d.Chores,
-		toRecover: make(chan struct{}, 1), toRelease: make(chan struct{}, 1), toDurable: make(chan struct{}, 1), lacking: map[targetKey]*lack{}, redoing: map[targetKey]bool{},
-		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{},
-		held: map[ids.PartitionID]bool{},
+		cfg: cfg, store: d.Store, logs: d.Logs, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, chores: d.Chores,
+		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{}, stored: map[ids.PartitionID]bool{},
+
+		closed:     closedticks.NewTracker(),
+		memory:     memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes),
+		events:     loopEvents{closed: newWakeup(), output: newWakeup()},
+		pacer:      flushPacer{interval: cfg.FlushInterval},
+		durability: durability{sync: newWakeup(), release: newWakeup()},
+		recovery:   recovery{wake: newWakeup(), held: map[targetKey]*heldTarget{}, recomputing: map[targetKey]bool{}},
+		restarts:   restartQueue{request: d.Restart},
+		indexer:    newWakeup(),
 	}
 	rt.sched = scheduler.New(func() { rt.exchange.BecameIdle() })
 	rt.KeepChanges(nil)
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
 	rt.exchange = exchange.New(rt.ctx, exchange.Deps{
 		Self: cfg.NodeID, Node: exchangeNode{rt}, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go, Backoff: rt.backoff(), Logger: rt.log,
-		Idle: rt.sched.Idle, OnClosed: rt.lookAtBoard, OnPassed: rt.lookAtOutputs,
+		Idle: rt.sched.Idle, OnClosed: rt.events.closed.notify, OnPassed: rt.events.output.notify,
 	})
 	rt.ship = shipping.New(rt.ctx, cfg.Ship, shipping.Deps{
 		Self: cfg.NodeID, Node: shippingNode{rt}, Store: d.Store, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go,
@@ -178,7 +163,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		DeferPatience: cfg.deferPatience, Backoff: rt.backoff(),
 	}, inputs)
 	rt.all.Store(&inventory{})
-	rt.lacks.Store(&[]*lack{})
+	rt.recovery.publish()
 	return rt, nil
 }
 
@@ -188,7 +173,7 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	wctx, stop := context.WithCancel(context.Background())
 	idle := make(chan struct{}) // no worker has anything left
 	workers.Go(func() { rt.sched.Run(wctx, rt.cfg.Workers) })
-	rt.lookAtBoard()
+	rt.events.closed.notify()
 	rt.tasks.Go(rt.indexLoop)
 	rt.tasks.Go(rt.recoverLoop)
 	keeper.Go(func() { rt.keepHouse(ctx) })
@@ -249,34 +234,6 @@ func (rt *Runtime) save() error {
 	return first
 }
 
-// loop looks at the board when there is news. It waits for no tick that is being worked on.
-func (rt *Runtime) loop(ctx context.Context) {
-	var roused time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-rt.look:
-			if rt.ailing.Swap(false) {
-				rt.reap()
-			}
-			inv, closed := rt.all.Load(), rt.closed.Highest()
-			for _, g := range inv.groups {
-				if !g.plan.Derived && !g.rests(closed) {
-					g.refresh()
-				}
-			}
-			rouse := time.Since(roused) >= derivedRest
-			if rouse {
-				roused = time.Now()
-			}
-			rt.followOutputs(inv, rouse)
-		case <-rt.out:
-			rt.followOutputs(rt.all.Load(), false)
-		}
-	}
-}
-
 // keepHouse flushes targets periodically, makes what they flushed durable, and releases logs for truncation.
 func (rt *Runtime) keepHouse(ctx context.Context) {
 	house := rt.chores.Every(max(rt.cfg.FlushInterval/2, time.Millisecond))
@@ -290,7 +247,7 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			return
 		case <-house.C:
 			now := time.Now()
-			rt.paceFlushes(now.Sub(last))
+			rt.pacer.adjust(now.Sub(last))
 			last = now
 			for _, t := range rt.all.Load().targets {
 				if err := t.house(now, turn%32 == 0); err != nil {
@@ -306,64 +263,12 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			turn++
 		case <-durable.C:
 			rt.makeDurable()
-		case <-rt.toDurable:
+		case <-rt.durability.sync:
 			rt.makeDurable()
-		case <-rt.toRelease:
+		case <-rt.durability.release:
 			rt.release(rt.all.Load().groups)
 		}
 	}
-}
-
-func (rt *Runtime) wakeRelease() {
-	select {
-	case rt.toRelease <- struct{}{}:
-	default:
-	}
-}
-
-// derivedRest is for how long a group that reads outputs rests at a time. It stays where it was while an earlier stage works on a tick, and would
-// seem to be behind for all of its rest.
-const derivedRest = time.Second
-
-// followOutputs lets the groups that read outputs of stages see how far those are, each after those that it reads; with rouse those too that rest.
-func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
-	if len(inv.derived)+len(inv.outputs) == 0 {
-		return
-	}
-	closed := rt.closed.Highest()
-	for _, g := range inv.derived {
-		if rouse || !g.rests(closed) {
-			g.refresh()
-		}
-	}
-	if rt.inputs.TakeWaiting() || rouse { // else it is enough that targets tell their readers
-		for _, s := range inv.outputs {
-			s.PollUpstream()
-		}
-	}
-	rt.exchange.ReportOutputs()
-}
-
-// lookAtOutputs makes the loop do so.
-func (rt *Runtime) lookAtOutputs() {
-	select {
-	case rt.out <- struct{}{}:
-	default:
-	}
-}
-
-// lookAtBoard lets the groups see what partitions have closed.
-func (rt *Runtime) lookAtBoard() {
-	select {
-	case rt.look <- struct{}{}:
-	default:
-	}
-}
-
-// wakeReap makes the loop take down what has failed, or has to begin again.
-func (rt *Runtime) wakeReap() {
-	rt.ailing.Store(true)
-	rt.lookAtBoard()
 }
 
 // OnClosed tells that a partition whose primary is here has closed a tick; in tick order for each partition.
@@ -387,7 +292,7 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 		}
 	}
 	rt.inputs.WakeDeferred(c.Tick)
-	rt.lookAtBoard()
+	rt.events.closed.notify()
 	rt.exchange.ReportClosed(c.Tick)
 }
 
@@ -402,127 +307,18 @@ func (rt *Runtime) failView(v *view, err error) {
 	}
 	if v.markFailed(err) {
 		rt.log.Error("a view has failed on this node", "view", v.Name, "error", err)
-		rt.wakeReap()
+		rt.events.requestRepair()
 	}
-}
-
-// reap takes down what failed views still have running.
-func (rt *Runtime) reap() {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	for k, s := range rt.sources {
-		if rt.views[k.view].failed.Load() != nil {
-			s.Stop("the view has failed")
-		}
-	}
-	for _, g := range rt.groups {
-		if g.view.failed.Load() != nil {
-			closeFeeds(g.stop())
-		}
-	}
-	rt.redo()
-	rt.restartViews()
 }
 
 // window is what a new feed may have under way, in bytes.
 func (rt *Runtime) window() int64 {
-	return min(max(rt.cfg.ExchangeBytes/max(1, rt.feeds.Load()), rt.cfg.FeedBytes), max(8<<20, rt.cfg.FeedBytes))
+	return min(max(rt.cfg.ExchangeBytes/max(1, int64(rt.all.Load().feeds)), rt.cfg.FeedBytes), max(8<<20, rt.cfg.FeedBytes))
 }
 
 // share is a target's part of something that is limited for all of them.
 func (rt *Runtime) share(total int64) int {
-	return int(min(total/max(1, rt.locals.Load()), math.MaxInt32))
-}
-
-// ReleaseLogs makes the views' state durable now instead of at the next interval, for a caller that waits to remove records. It does not block.
-func (rt *Runtime) ReleaseLogs() {
-	rt.releases.Add(1)
-	select {
-	case rt.toDurable <- struct{}{}:
-	default:
-	}
-}
-
-// makeDurable lets logs be truncated: what is stored now survives a crash afterwards, and once the other replicas have it
-// too, nobody will ask for what lies below the stored positions.
-func (rt *Runtime) makeDurable() {
-	inv := rt.all.Load()
-	retains := func(id ids.StreamID) bool { return inv.views[id] != nil && rt.retains(inv.views[id]) }
-	if !slices.ContainsFunc(inv.groups, (*group).heldBack) && !rt.ship.Follower().HasUnsynced(retains) {
-		return
-	}
-	marks := rt.ship.Follower().Applied()
-	saved, now := make([]*shipping.Positions, len(inv.targets)), time.Now()
-	for i, t := range inv.targets {
-		saved[i] = t.saved.Load()
-	}
-	if err := rt.store.Flush(); err != nil {
-		rt.log.Warn("could not flush the state store; logs are retained until a flush succeeds", "error", err)
-		return
-	}
-	rt.ship.Follower().Synced(marks)
-	for i, t := range inv.targets {
-		t.writer.Synced(*saved[i], now)
-	}
-	rt.release(inv.groups)
-}
-
-// release tells the sources what neither this node nor another replica will ask for again.
-func (rt *Runtime) release(groups []*group) {
-	if rt.archiving.Load() > 0 {
-		return // it is called again then
-	}
-	for _, g := range groups {
-		if !g.heldBack() {
-			continue
-		}
-		g.mu.Lock()
-		targets := g.targets // never changed in place
-		g.mu.Unlock()
-		if c, ok := replicatedCut(targets, len(g.sources)); ok {
-			g.setDurable(c)
-			g.durableTick.Store(uint64(c.Tick))
-		}
-	}
-}
-
-// heldBack tells whether something is kept for the group that could go once the group's state is durable.
-func (g *group) heldBack() bool {
-	if g.view.switching.Load() {
-		return true
-	}
-	for i, f := range g.sources {
-		l := g.plan.Inputs[f.Input].Source.Log
-		if l != nil && !g.rt.inputs.MayTruncate(l) {
-			continue
-		}
-		g.mu.Lock()
-		more := g.state.Reached(i).Low() > g.feeds[i].durable
-		g.mu.Unlock()
-		if more {
-			return true
-		}
-	}
-	return false
-}
-
-// setDurable tells the sources what will never be asked for again.
-func (g *group) setDurable(c progress.Cut) {
-	for src := range g.sources {
-		offset := c.Positions[src].Low()
-		g.mu.Lock()
-		in := &g.feeds[src]
-		f := in.feed
-		if offset <= in.durable || f == nil {
-			f = nil
-		} else {
-			in.durable = offset
-		}
-		g.mu.Unlock()
-		if f != nil {
-			f.SetDurable(offset)
-		}
-	}
+	return int(min(total/max(1, int64(len(rt.all.Load().targets))), math.MaxInt32))
 }
 
 // Taken returns the tick up to which all views that read a stream, be it by way of others, are done in the partitions here,
@@ -564,30 +360,6 @@ func (inv *inventory) sent(stream ids.StreamID) ids.Tick {
 
 // Reads tells whether a view reads a stream's log in a partition here.
 func (rt *Runtime) Reads(stream ids.StreamID) bool { return rt.all.Load().byStream[stream] != nil }
-
-// LowWater returns the offset below which no view needs the log of a stream in a partition whose primary is here; the highest there is
-// if none reads it. Objects whose id is `next` or higher aren't known here yet. Where this node isn't the primary it knows nothing and
-// returns 0.
-func (rt *Runtime) LowWater(stream ids.StreamID, p ids.PartitionID) (low ids.Offset, next ids.StreamID) {
-	inv := rt.all.Load()
-	if inv.byStream == nil {
-		return 0, 0 // not configured yet
-	}
-	low = math.MaxUint64
-	for id, v := range inv.views {
-		for _, plan := range v.Sources {
-			if plan.Log == nil || plan.Log.StoredIn() != stream {
-				continue
-			}
-			s := inv.sources[sourceKey{id, plan.Index, p}]
-			if s == nil {
-				return 0, inv.next
-			}
-			low = min(low, s.LowWater())
-		}
-	}
-	return low, inv.next
-}
 
 // Register adds the services of the exchange and of state shipping to a gRPC server.
 func (rt *Runtime) Register(s grpc.ServiceRegistrar) {

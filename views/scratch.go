@@ -101,4 +101,4 @@ func (t *target) rested(now time.Time) {
 }
 
 // tight tells whether the targets' state takes more memory than it may.
-func (rt *Runtime) tight() bool { return rt.tables.Load() > rt.cfg.CacheBytes+rt.cfg.DirtyBytes }
+func (rt *Runtime) tight() bool { return rt.usage.total.Load() > rt.cfg.CacheBytes+rt.cfg.DirtyBytes }

@@ -55,7 +55,7 @@ func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewSt
 	for i, v := range views {
 		out[i] = v.stats(targets[v.ID], sources[v.ID], v.ID == detail)
 		v.addWidening(out[i], targets[v.ID], v.ID == detail)
-		addLacks(out[i], rt.lacksOf(v.ID))
+		addHeld(out[i], rt.recovery.heldOf(v.ID))
 		if v.ID == detail {
 			v.addKept(out[i], targets[v.ID])
 		}
@@ -63,8 +63,8 @@ func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewSt
 	return out
 }
 
-// addLacks adds the partitions that lack state.
-func addLacks(st *internalv1.ViewStats, lacks []*lack) {
+// addHeld adds the partitions that lack state.
+func addHeld(st *internalv1.ViewStats, lacks []*heldTarget) {
 	for _, l := range lacks {
 		if l.plan.Last {
 			st.Partitions++
@@ -329,8 +329,8 @@ type Metrics struct {
 func (rt *Runtime) Metrics() Metrics {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	return Metrics{Views: len(rt.views), Targets: len(rt.targets), Feeds: int(rt.feeds.Load()), DirtyBytes: rt.dirty.Load(), Redone: rt.redone.Load(),
-		StateBytes: rt.tables.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.inputs.DecodedBytes()}
+	return Metrics{Views: len(rt.views), Targets: len(rt.targets), Feeds: rt.all.Load().feeds, DirtyBytes: rt.usage.dirty.Load(), Redone: rt.recovery.recomputed.Load(),
+		StateBytes: rt.usage.total.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.inputs.DecodedBytes()}
 }
 
 // TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.

@@ -35,7 +35,7 @@ type target struct {
 	loaded progress.Cut // stored positions that it began with
 	since  time.Time    // when it was loaded
 
-	// Immutable too, of a target that lacked state before; see lack.
+	// Immutable too, of a target that lacked state before; see heldTarget.
 	lost       []lostInput
 	lastResort bool
 	recomputed bool // what it had was deleted, to compute it again
@@ -49,7 +49,7 @@ type target struct {
 	frag      *dataflow.Fragment
 	applied   ids.Tick
 	partial   ids.Tick        // pushed, not ended: data has nothing of it; 0: none
-	subTick   ids.Tick        // the last sub-tick with input; see bulk.go
+	subTick   ids.Tick        // the last sub-tick with input; see source/bulk.go
 	cut       progress.Cut    // to be stored: not after applied
 	closed    bool            // nothing is applied or stored any more
 	base      bool            // of an earlier stage: data has its output in the history
@@ -134,7 +134,7 @@ func (t *target) tellReaders() {
 		s.PollUpstream()
 	}
 	if len(outs) > 0 {
-		t.rt.lookAtOutputs()
+		t.rt.events.output.notify()
 	}
 }
 
@@ -408,104 +408,6 @@ func (t *target) pushEarly(tick ids.Tick, items []item) (err error) {
 	return t.push(items)
 }
 
-// processHistory applies a piece of the view's history. It is stored with the positions of the pieces, and visible once
-// it is complete.
-func (t *target) processHistory(w *work) (err error) {
-	t.mu.Lock()
-	defer release(w.Items)
-	defer t.mu.Unlock()
-	defer func() { t.spoiled(err) }()
-	if t.closed {
-		return nil
-	}
-	created := t.view.Created
-	if len(w.Items) > 0 {
-		if err := t.push(w.Items); err != nil {
-			return err
-		}
-		t.partial = created
-		t.touched()
-	}
-	if t.partial != 0 && (w.Finish || t.endsPieces()) {
-		if err := t.endHistory(operator.PhasePiece, operator.NoMarks); err != nil {
-			return err
-		}
-	}
-	if w.Cut != nil { // before anyone can store the rows: they would be read again
-		t.cut, w.Cut = *w.Cut, nil
-	}
-	if w.Finish {
-		marks := operator.NoMarks
-		for _, s := range w.Steps {
-			if s.Tick <= created {
-				marks = s.At(created)
-			}
-		}
-		// With a backlog the target is run again, after it has had the chance to store what it has produced.
-		if err := t.endHistory(operator.PhaseLast, marks); err != nil || t.frag.Backlog() {
-			return err
-		}
-		t.applied = created
-		t.data.EndHistory(created)
-		t.lastOut.Store(uint64(created))
-		t.bulk.Store(false)
-		t.wantsCut.Store(true)
-	}
-	return nil
-}
-
-// endsPieces tells whether the operators have to end what they were given of the history, so that it can be stored. Until then a group that comes in
-// many pieces is read, written and put out once for all of them.
-func (t *target) endsPieces() bool {
-	inMemory := t.rt.memory.TickBytes() + t.rt.dirty.Load()
-	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.dirtyFrom) > t.flushAge()/2
-}
-
-func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
-	t.frag.SetPhase(phase)
-	defer t.frag.SetPhase(operator.PhaseLive)
-	if err := t.syncIndexes(); err != nil {
-		return err
-	}
-	if t.data.Silent() {
-		more, ok, err := t.frag.EndQuietly(t.view.Created, marks)
-		if err != nil {
-			return err
-		}
-		if ok {
-			t.partial = 0
-			t.handled(&record.Delta{})
-			t.count(t.frag.TakeCounts())
-			t.touched()
-			t.rowsOut += max(0, more)
-			t.data.CountHistory(more)
-			return nil
-		}
-	}
-	out, err := t.frag.EndTick(t.view.Created, marks)
-	if err != nil {
-		return err
-	}
-	t.partial = 0
-	t.handled(out)
-	t.count(t.frag.TakeCounts())
-	t.touched()
-	t.rowsOut += int64(out.N)
-	err = t.data.ApplyHistory(t.view.Created, out)
-	t.frag.Release()
-	return err
-}
-
-// endPieces ends the pieces of the history that the operators hold. Called with mu held.
-func (t *target) endPieces() error {
-	if t.partial == 0 || t.applied >= t.view.Created || t.closed {
-		return nil
-	}
-	err := t.endHistory(operator.PhasePiece, operator.NoMarks)
-	t.spoiled(err)
-	return err
-}
-
 // catchCut brings applied and the positions up to the group's frontier if nothing is waiting for this target.
 func (t *target) catchCut() {
 	g := t.group
@@ -596,13 +498,13 @@ func (t *target) letGo() {
 	}
 	t.closed = true
 	t.account.Free()
-	t.rt.dirty.Add(int64(-t.accounted))
-	t.rt.tables.Add(int64(-t.counted))
+	t.rt.usage.dirty.Add(int64(-t.accounted))
+	t.rt.usage.total.Add(int64(-t.counted))
 	t.accounted, t.counted = 0, 0
 	t.rt.memory.AddScratch(-t.scratch)
 	t.scratch = 0
 	if t.warm {
 		t.warm = false
-		t.rt.warm.Add(-1)
+		t.rt.usage.warm.Add(-1)
 	}
 }

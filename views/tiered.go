@@ -13,9 +13,9 @@ import (
 // replicaPatience is how long a target waits for replicas that do not respond before it replays the archive.
 const replicaPatience = 10 * time.Second
 
-// archiveReplay returns an optional lack if a target that was just loaded would have to read archived records, while another replica may have newer
+// archiveReplay returns an optional heldTarget if a target that was just loaded would have to read archived records, while another replica may have newer
 // state. Only the logs that this node replicates are considered. Called with mu held.
-func (rt *Runtime) archiveReplay(st *internalv1.ClusterState, t *target) *lack {
+func (rt *Runtime) archiveReplay(st *internalv1.ClusterState, t *target) *heldTarget {
 	logs, tiered := rt.logs.(source.TieredLogs)
 	if !tiered || st.Archive == nil || len(st.Partitions[t.p].Replicas) < 2 {
 		return nil
@@ -27,7 +27,7 @@ func (rt *Runtime) archiveReplay(st *internalv1.ClusterState, t *target) *lack {
 		}
 		// Any state that is further in this log is newer.
 		lost := lostInput{src: src, reason: fmt.Sprintf("the records of %q are in the archive", log.Stream.Name), Truncation: source.Truncation{Start: at + 1}}
-		return &lack{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(replicaPatience)}
+		return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(replicaPatience)}
 	}
 	return nil
 }

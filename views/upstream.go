@@ -28,7 +28,7 @@ func (t *target) Rows(tick ids.Tick) (*store.Scan, int64, error) {
 // Recompute implements source.Upstream.
 func (t *target) Recompute() {
 	t.redo.Store(true)
-	t.rt.wakeReap()
+	t.rt.events.requestRepair()
 }
 
 // Changes returns some of the deltas in (after, upto], and whether that is all.

@@ -42,7 +42,7 @@ func (rt *Runtime) watchHere(v *view) (done func()) {
 		v.inputs.WakeDeferred()
 		if !was {
 			rt.exchange.BecameWatched()
-			rt.lookAtOutputs() // the exchange then reports the progress that it has withheld
+			rt.events.output.notify() // the exchange then reports the progress that it has withheld
 		}
 	}
 	return func() {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -19,6 +20,17 @@ import (
 	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/source"
 )
+
+// recovery tracks the targets that cannot resume from their local state.
+type recovery struct {
+	wake       wakeup                        // of recoverLoop
+	published  atomic.Pointer[[]*heldTarget] // a snapshot of held, for readers
+	recomputed atomic.Int64                  // see Metrics.Redone
+
+	// guarded by Runtime.mu
+	held        map[targetKey]*heldTarget // none of them is in Runtime.targets
+	recomputing map[targetKey]bool        // deleted, to be computed again from their inputs
+}
 
 // ReasonLogTruncated is the reason of errors of a view that can't be computed any more from what retention has left.
 const ReasonLogTruncated = "LOG_TRUNCATED"
@@ -38,9 +50,9 @@ func (l *lostInput) hits(pos progress.Position, created ids.Tick, derived bool) 
 	return pos.Through < created && pos.Offset == 0 || pos.Low() < l.Start
 }
 
-// lack is a target that isn't run, as what it needs to go on from its state is gone. What other replicas have may do: the newest
+// heldTarget is a target that isn't run, as what it needs to go on from its state is gone. What other replicas have may do: the newest
 // such state is taken over, and as long as a replica doesn't answer it may be the one that has it.
-type lack struct {
+type heldTarget struct {
 	plan       *graph.Target
 	p          ids.PartitionID
 	lost       []lostInput
@@ -56,20 +68,20 @@ type lack struct {
 	why   string
 }
 
-func (l *lack) key() targetKey { return targetKey{l.plan.View.ID, l.plan.Index, l.p} }
+func (l *heldTarget) key() targetKey { return targetKey{l.plan.View.ID, l.plan.Index, l.p} }
 
 // optional reports whether the target could do without another replica's state, by replaying the archive.
-func (l *lack) optional() bool { return !l.replayAt.IsZero() }
+func (l *heldTarget) optional() bool { return !l.replayAt.IsZero() }
 
 // end gives the shard up: when it returns, nothing more is stored.
-func (l *lack) end() {
+func (l *heldTarget) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = true
 }
 
 // say notes how it stands, and tells whether that is news.
-func (l *lack) say(final bool, format string, args ...any) bool {
+func (l *heldTarget) say(final bool, format string, args ...any) bool {
 	why := ReasonLogTruncated + ": " + fmt.Sprintf("the state of partition %d is missing, and %s; ", l.p, l.lost[len(l.lost)-1].reason) + fmt.Sprintf(format, args...)
 	if l.optional() {
 		why = strings.TrimPrefix(why, ReasonLogTruncated+": ")
@@ -82,7 +94,7 @@ func (l *lack) say(final bool, format string, args ...any) bool {
 }
 
 // state returns what SHOW VIEWS says.
-func (l *lack) state() (state, why string) {
+func (l *heldTarget) state() (state, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.final {
@@ -92,33 +104,12 @@ func (l *lack) state() (state, why string) {
 }
 
 // err is what a read of the view gets.
-func (l *lack) err() error {
+func (l *heldTarget) err() error {
 	state, why := l.state()
 	if state == StateHeld {
 		return fault.New(fault.Unavailable, "view %q is suspended: %s", l.plan.View.Name, why).WithReason(ReasonLogTruncated)
 	}
 	return fault.New(fault.Conflict, "view %q has failed: %s", l.plan.View.Name, why).WithReason(ReasonLogTruncated)
-}
-
-// losesByRestart tells whether the view may come out with less if it is computed again: it reads logs whose front retention removes,
-// or nothing from before it was made.
-func (rt *Runtime) losesByRestart(v *graph.View) bool {
-	return v.StartNow || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
-		return s.InputView != 0 && s.From.View.Plan.Retention > 0 || s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.inputs.MayTruncate(s.Log)
-	})
-}
-
-// restartLoses tells whether that holds for the view or for one over it, which begins anew with it. Called with mu held.
-func (rt *Runtime) restartLoses(v *graph.View) bool {
-	if rt.losesByRestart(v) {
-		return true
-	}
-	for _, o := range rt.views { // views over views are made later: this ends
-		if slices.Contains(o.Uses, v.ID) && rt.restartLoses(o.View) {
-			return true
-		}
-	}
-	return false
 }
 
 // Truncated implements exchange.Consumer. The runtime then takes the group down.
@@ -129,12 +120,12 @@ func (g *group) Truncated(f *exchange.Feed, reason string, t source.Truncation) 
 		g.missing = append(g.missing, lostInput{f.Index, reason, t})
 	}
 	g.mu.Unlock()
-	g.rt.wakeReap()
+	g.rt.events.requestRepair()
 }
 
-// lackOf returns what a target of the group lacks; nil: nothing. Called with mu held.
-func (g *group) lackOf(t *target) *lack {
-	var out *lack
+// heldFor returns what a target of the group lacks; nil: nothing. Called with mu held.
+func (g *group) heldFor(t *target) *heldTarget {
+	var out *heldTarget
 	for _, l := range g.missing {
 		pos := t.loaded.Positions[l.src]
 		if at := g.state.Received(l.src); pos.Before(at) {
@@ -144,7 +135,7 @@ func (g *group) lackOf(t *target) *lack {
 			continue
 		}
 		if out == nil {
-			out = &lack{plan: t.plan, p: t.p, lost: slices.Clone(t.lost), lastResort: t.lastResort,
+			out = &heldTarget{plan: t.plan, p: t.p, lost: slices.Clone(t.lost), lastResort: t.lastResort,
 				recomputed: t.recomputed && g.doneOf(t) < g.view.Created}
 		}
 		out.lost = append(out.lost, l)
@@ -153,29 +144,22 @@ func (g *group) lackOf(t *target) *lack {
 }
 
 // hold keeps a target from running until there is state that it can go on from. Called with mu held.
-func (rt *Runtime) hold(l *lack) {
+func (rt *Runtime) hold(l *heldTarget) {
 	if l.say(false, "requesting the state from other replicas") && !l.optional() {
 		rt.log.Warn("a view partition is suspended because its input is no longer retained", "view", l.plan.View.Name, "partition", l.p, "reason", l.why)
 	}
-	rt.lacking[l.key()] = l
-	rt.wakeRecovery()
+	rt.recovery.held[l.key()] = l
+	rt.recovery.wake.notify()
 }
 
-func (rt *Runtime) wakeRecovery() {
-	select {
-	case rt.toRecover <- struct{}{}:
-	default:
-	}
-}
-
-// dropLacks forgets the targets that lack state of partitions that have moved, and of views that are gone or begin anew. Called with mu
+// dropHeld forgets the targets that lack state of partitions that have moved, and of views that are gone or begin anew. Called with mu
 // held, before anyone else stores or deletes anything of them.
-func (rt *Runtime) dropLacks(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
+func (rt *Runtime) dropHeld(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
 	views := graph.CreatedTicks(st)
-	for k, l := range rt.lacking {
+	for k, l := range rt.recovery.held {
 		if _, ok := here[k.p]; !ok || views[k.view] != l.plan.View.Created {
 			l.end()
-			delete(rt.lacking, k)
+			delete(rt.recovery.held, k)
 		}
 	}
 }
@@ -189,7 +173,7 @@ func (rt *Runtime) recoverLoop() {
 		select {
 		case <-rt.ctx.Done():
 			return
-		case <-rt.toRecover:
+		case <-rt.recovery.wake:
 			backoff.Reset()
 		case <-again.C:
 		}
@@ -202,13 +186,13 @@ func (rt *Runtime) recoverLoop() {
 // recoverAll asks for the state of each target that lacks it, resumes those that got it, and tells whether others are left.
 func (rt *Runtime) recoverAll() bool {
 	type holder struct {
-		l     *lack
+		l     *heldTarget
 		nodes []ids.NodeID
 		loses bool
 	}
 	rt.mu.Lock()
 	var list []holder
-	for _, l := range rt.lacking {
+	for _, l := range rt.recovery.held {
 		h := holder{l: l, loses: rt.restartLoses(l.plan.View)}
 		for _, id := range rt.state.Partitions[l.p].Replicas {
 			if id != string(rt.cfg.NodeID) {
@@ -222,7 +206,7 @@ func (rt *Runtime) recoverAll() bool {
 		return cmp.Or(cmp.Compare(a.l.plan.View.ID, b.l.plan.View.ID), cmp.Compare(a.l.p, b.l.p), cmp.Compare(a.l.plan.Index, b.l.plan.Index))
 	})
 	silent := map[ids.NodeID]bool{} // asked once in a round
-	found := map[*lack]bool{}
+	found := map[*heldTarget]bool{}
 	for _, h := range list {
 		if rt.ctx.Err() != nil {
 			return false
@@ -237,20 +221,20 @@ func (rt *Runtime) recoverAll() bool {
 		return false
 	}
 	for l := range found {
-		l.resume = rt.lacking[l.key()] == l
+		l.resume = rt.recovery.held[l.key()] == l
 	}
 	if len(found) > 0 {
 		here := rt.primaryEpochs(rt.state)
 		rt.configureTargets(rt.state, here, false)
-		rt.settle(rt.state, here)
-		rt.lookAtBoard()
+		rt.connect(rt.state, here)
+		rt.events.closed.notify()
 	}
-	return len(rt.lacking) > 0
+	return len(rt.recovery.held) > 0
 }
 
 // recoverOne takes over the newest state of a target that any replica has and that can be gone on from, and tells whether the target is
 // to be loaded again. loses: computed again the view could come out with less, so whoever doesn't answer is waited for.
-func (rt *Runtime) recoverOne(l *lack, nodes []ids.NodeID, loses bool, silent map[ids.NodeID]bool) bool {
+func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, silent map[ids.NodeID]bool) bool {
 	var best ids.NodeID
 	var newest shipping.Mark
 	var waits []string
@@ -313,10 +297,10 @@ func (rt *Runtime) nameOf(node ids.NodeID) string {
 	return string(node)
 }
 
-// lacksOf returns the lacks of each view.
-func (rt *Runtime) lacksOf(id ids.StreamID) []*lack {
-	var out []*lack
-	for _, l := range *rt.lacks.Load() {
+// heldOf returns a view's held targets.
+func (r *recovery) heldOf(id ids.StreamID) []*heldTarget {
+	var out []*heldTarget
+	for _, l := range *r.published.Load() {
 		if l.plan.View.ID == id {
 			out = append(out, l)
 		}
@@ -324,14 +308,14 @@ func (rt *Runtime) lacksOf(id ids.StreamID) []*lack {
 	return out
 }
 
-// publishLacks makes the list that readers look at. Called with mu held.
-func (rt *Runtime) publishLacks() {
-	list := slices.Collect(maps.Values(rt.lacking))
-	rt.lacks.Store(&list)
+// publish makes the held targets visible to readers. Called with Runtime.mu held.
+func (r *recovery) publish() {
+	list := slices.Collect(maps.Values(r.held))
+	r.published.Store(&list)
 }
 
 // usable tells whether a target that lacks state can go on from what another replica has.
-func (l *lack) usable(m shipping.Mark, has *internalv1.TargetProgress) bool {
+func (l *heldTarget) usable(m shipping.Mark, has *internalv1.TargetProgress) bool {
 	created := l.plan.View.Created
 	positions, fits := l.plan.RestorePositions(l.p, has)
 	if m.Tick == 0 || m.Copying || m.Created != created || !m.Live() && (l.plan.Derived || l.optional()) ||
@@ -348,7 +332,7 @@ func (l *lack) usable(m shipping.Mark, has *internalv1.TargetProgress) bool {
 }
 
 // request describes the missing state to the shipper.
-func (l *lack) request(to Store) *shipping.Recovery {
+func (l *heldTarget) request(to Store) *shipping.Recovery {
 	return &shipping.Recovery{Key: shipping.KeyOf(l.plan, l.p), View: l.plan.View, Usable: l.usable, Commit: func(b *storage.Batch) error {
 		l.mu.Lock()
 		defer l.mu.Unlock()

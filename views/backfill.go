@@ -1,0 +1,106 @@
+package views
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/record"
+)
+
+// processHistory applies a piece of the view's history. It is stored with the positions of the pieces, and visible once
+// it is complete.
+func (t *target) processHistory(w *work) (err error) {
+	t.mu.Lock()
+	defer release(w.Items)
+	defer t.mu.Unlock()
+	defer func() { t.spoiled(err) }()
+	if t.closed {
+		return nil
+	}
+	created := t.view.Created
+	if len(w.Items) > 0 {
+		if err := t.push(w.Items); err != nil {
+			return err
+		}
+		t.partial = created
+		t.touched()
+	}
+	if t.partial != 0 && (w.Finish || t.endsPieces()) {
+		if err := t.endHistory(dataflow.PhasePiece, dataflow.NoMarks); err != nil {
+			return err
+		}
+	}
+	if w.Cut != nil { // before anyone can store the rows: they would be read again
+		t.cut, w.Cut = *w.Cut, nil
+	}
+	if w.Finish {
+		marks := dataflow.NoMarks
+		for _, s := range w.Steps {
+			if s.Tick <= created {
+				marks = s.At(created)
+			}
+		}
+		// With a backlog the target is run again, after it has had the chance to store what it has produced.
+		if err := t.endHistory(dataflow.PhaseLast, marks); err != nil || t.frag.Backlog() {
+			return err
+		}
+		t.applied = created
+		t.data.EndHistory(created)
+		t.lastOut.Store(uint64(created))
+		t.bulk.Store(false)
+		t.wantsCut.Store(true)
+	}
+	return nil
+}
+
+// endsPieces tells whether the operators have to end what they were given of the history, so that it can be stored. Until then a group that comes in
+// many pieces is read, written and put out once for all of them.
+func (t *target) endsPieces() bool {
+	inMemory := t.rt.memory.TickBytes() + t.rt.usage.dirty.Load()
+	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.dirtyFrom) > t.flushAge()/2
+}
+
+func (t *target) endHistory(phase dataflow.Phase, marks dataflow.Marks) error {
+	t.frag.SetPhase(phase)
+	defer t.frag.SetPhase(dataflow.PhaseLive)
+	if err := t.syncIndexes(); err != nil {
+		return err
+	}
+	if t.data.Silent() {
+		more, ok, err := t.frag.EndQuietly(t.view.Created, marks)
+		if err != nil {
+			return err
+		}
+		if ok {
+			t.partial = 0
+			t.handled(&record.Delta{})
+			t.count(t.frag.TakeCounts())
+			t.touched()
+			t.rowsOut += max(0, more)
+			t.data.CountHistory(more)
+			return nil
+		}
+	}
+	out, err := t.frag.EndTick(t.view.Created, marks)
+	if err != nil {
+		return err
+	}
+	t.partial = 0
+	t.handled(out)
+	t.count(t.frag.TakeCounts())
+	t.touched()
+	t.rowsOut += int64(out.N)
+	err = t.data.ApplyHistory(t.view.Created, out)
+	t.frag.Release()
+	return err
+}
+
+// endPieces ends the pieces of the history that the operators hold. Called with mu held.
+func (t *target) endPieces() error {
+	if t.partial == 0 || t.applied >= t.view.Created || t.closed {
+		return nil
+	}
+	err := t.endHistory(dataflow.PhasePiece, dataflow.NoMarks)
+	t.spoiled(err)
+	return err
+}

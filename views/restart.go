@@ -1,0 +1,106 @@
+package views
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/graph"
+)
+
+// restartQueue holds the views whose restart has yet to be requested from the cluster.
+type restartQueue struct {
+	request func(ctx context.Context, view ids.StreamID, created ids.Tick) error // Deps.Restart
+
+	mu    sync.Mutex // after all other locks
+	views []*view
+}
+
+func (q *restartQueue) add(v *view) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.views = append(q.views, v)
+}
+
+func (q *restartQueue) take() (views []*view) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	views, q.views = q.views, nil
+	return views
+}
+
+// BeginAnew has tables and views computed again from the logs, since an operator has chosen which copy of a partition's log counts: their state may have been made of the other
+// one. It returns the names of those that go on with what they have, as they, or others over them, would lose what they have counted of records that retention has removed.
+func (rt *Runtime) BeginAnew() (kept []string) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	anew := map[ids.StreamID]bool{}
+	for _, v := range slices.SortedFunc(maps.Values(rt.views), compareViews) {
+		switch {
+		case slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return anew[id] }): // it follows by itself: see addViews
+		case rt.restartLoses(v.View):
+			kept = append(kept, v.Name)
+			continue
+		default:
+			rt.wantRestart(v)
+		}
+		anew[v.ID] = true
+	}
+	return kept
+}
+
+// wantRestart says that a view must begin anew. It is called with all kinds of locks held.
+func (rt *Runtime) wantRestart(v *view) {
+	if v.restarting.Swap(true) {
+		return
+	}
+	if rt.restarts.request == nil || v.StartNow {
+		rt.failView(v, fault.New(fault.Conflict, "view %q needs changes of an input view that are no longer retained; drop it and create it again", v.Name))
+		return
+	}
+	rt.restarts.add(v)
+	rt.events.requestRepair()
+}
+
+// restartViews asks for the views that must begin anew. Called with mu held.
+func (rt *Runtime) restartViews() {
+	views := rt.restarts.take()
+	if rt.stopped {
+		return
+	}
+	for _, v := range views {
+		rt.log.Warn("recomputing a view from the beginning", "view", v.Name)
+		rt.tasks.Go(func() {
+			backoff := rt.backoff()
+			for rt.restarts.request(rt.ctx, v.ID, v.Created) != nil {
+				if backoff.Wait(rt.ctx) != nil {
+					return
+				}
+			}
+		})
+	}
+}
+
+// losesByRestart tells whether the view may come out with less if it is computed again: it reads logs whose front retention removes,
+// or nothing from before it was made.
+func (rt *Runtime) losesByRestart(v *graph.View) bool {
+	return v.StartNow || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
+		return s.InputView != 0 && s.From.View.Plan.Retention > 0 || s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.inputs.MayTruncate(s.Log)
+	})
+}
+
+// restartLoses tells whether that holds for the view or for one over it, which begins anew with it. Called with mu held.
+func (rt *Runtime) restartLoses(v *graph.View) bool {
+	if rt.losesByRestart(v) {
+		return true
+	}
+	for _, o := range rt.views { // views over views are made later: this ends
+		if slices.Contains(o.Uses, v.ID) && rt.restartLoses(o.View) {
+			return true
+		}
+	}
+	return false
+}
