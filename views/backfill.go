@@ -3,7 +3,7 @@ package views
 import (
 	"time"
 
-	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/record"
 )
 
@@ -26,7 +26,7 @@ func (t *target) processHistory(w *work) (err error) {
 		t.touched()
 	}
 	if t.partial != 0 && (w.Finish || t.endsPieces()) {
-		if err := t.endHistory(dataflow.PhasePiece, dataflow.NoMarks); err != nil {
+		if err := t.endHistory(operator.PhasePiece, operator.NoMarks); err != nil {
 			return err
 		}
 	}
@@ -34,14 +34,14 @@ func (t *target) processHistory(w *work) (err error) {
 		t.cut, w.Cut = *w.Cut, nil
 	}
 	if w.Finish {
-		marks := dataflow.NoMarks
+		marks := operator.NoMarks
 		for _, s := range w.Steps {
 			if s.Tick <= created {
 				marks = s.At(created)
 			}
 		}
 		// With a backlog the target is run again, after it has had the chance to store what it has produced.
-		if err := t.endHistory(dataflow.PhaseLast, marks); err != nil || t.frag.Backlog() {
+		if err := t.endHistory(operator.PhaseLast, marks); err != nil || t.frag.Backlog() {
 			return err
 		}
 		t.applied = created
@@ -60,9 +60,9 @@ func (t *target) endsPieces() bool {
 	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.dirtyFrom) > t.flushAge()/2
 }
 
-func (t *target) endHistory(phase dataflow.Phase, marks dataflow.Marks) error {
+func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
 	t.frag.SetPhase(phase)
-	defer t.frag.SetPhase(dataflow.PhaseLive)
+	defer t.frag.SetPhase(operator.PhaseLive)
 	if err := t.syncIndexes(); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (t *target) endPieces() error {
 	if t.partial == 0 || t.applied >= t.view.Created || t.closed {
 		return nil
 	}
-	err := t.endHistory(dataflow.PhasePiece, dataflow.NoMarks)
+	err := t.endHistory(operator.PhasePiece, operator.NoMarks)
 	t.spoiled(err)
 	return err
 }

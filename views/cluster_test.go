@@ -194,7 +194,8 @@ func (c *testCluster) start(n *testNode) {
 	cfg.NodeID, cfg.Workers = n.id, 2
 	cfg.ShareWait, cfg.FlushInterval = 5*time.Millisecond, 20*time.Millisecond
 	cfg.RetryMin, cfg.RetryMax = time.Millisecond, 20*time.Millisecond
-	cfg.DurableInterval = c.durable
+	cfg.DurableInterval, cfg.deferPatience = c.durable, 20*time.Millisecond
+	cfg.Ship.NoticeInterval = 50 * time.Millisecond // a refused shard is offered again with the next notice
 	if c.cfg != nil {
 		c.cfg(&cfg)
 	}

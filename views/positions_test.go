@@ -62,6 +62,7 @@ func TestBytesPerFlush(t *testing.T) {
 			func(s *storage.Store) Store { return countingStore{s, &written} })
 		rng, v := rand.New(rand.NewPCG(1, 1)), perKey()
 		m := c.createView(100, v, false)
+		defer c.nodes[0].rt.watch(c.nodes[0].rt.all.Load().views[100])() // or each tick would be deferred
 		measure := func(flushes int) int64 {
 			written.Store(0)
 			for range flushes {

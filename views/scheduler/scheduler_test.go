@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/millrace/millrace/internal/leaks"
 )
 
 type funcTask struct {
@@ -161,3 +163,5 @@ func TestAwaitedViews(t *testing.T) {
 		t.Errorf("the turns are %s", order)
 	}
 }
+
+func TestMain(m *testing.M) { leaks.Main(m) }
