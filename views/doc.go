@@ -15,7 +15,7 @@
 // of one node. Feeds to other nodes share one gRPC stream per pair of nodes. A group knows from its feeds, and from the
 // ticks that the sources' partitions have closed, up to which tick it has everything, and lets its targets run. A
 // target (one per stage with state and local primary partition) runs its stage over its state and keeps output deltas and,
-// if it is the last, the view's rows. DESIGN.md says how stages read each other.
+// if it is the last, the view's rows. DESIGN.md says how stages read each other, and which subpackage has which part.
 //
 // # History
 //

@@ -10,7 +10,7 @@ import (
 // in no other, that can be spared mostly. The store falls back to a prefix of its batches. So once a reader's state is in one of them, no later batch needs the output
 // that the state was made of: it is never there without the reader's. flushReaders has the readers stored first, and needed tells what is left.
 //
-// With other replicas, or readers on other nodes, each store falls back by itself: then only what all have made durable goes (source.low).
+// With other replicas, or readers on other nodes, each store falls back by itself: then only what all have made durable goes (Source.LowWater).
 
 // flushReaders stores the targets that read t's output, if they have much that isn't. One that is being worked on is left out. Called with mu held, which comes before
 // a reader's; nobody waits for it with that one held.

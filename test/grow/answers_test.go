@@ -26,7 +26,7 @@ const (
 	countsAlone = "SELECT n, count(*) FROM (" + byUser + ") b GROUP BY n"
 )
 
-// oldViews exist before the growth. They cover each route of views/widths.go.
+// oldViews exist before the growth. They cover each route of views/graph/widths.go.
 var oldViews = []shopView{
 	{name: "by_user", query: byUser},
 	{name: "overall", query: "SELECT count(*) AS n, sum(amount) AS total FROM orders"},

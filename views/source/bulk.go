@@ -8,7 +8,7 @@ import (
 
 // A bulk transaction changes more rows of a table than one tick can hold in memory. The leader issues only multiples of TickStep, and a source
 // spreads the transaction over the sub-ticks before its commit tick. Stages treat each sub-tick as an ordinary tick. Reads skip them, so a query
-// sees all of the transaction or none of it. See DESIGN.md.
+// sees all of the transaction or none of it. See ../DESIGN.md.
 
 // subTick returns the tick of the bulk transaction's batch that ends at an offset. The last batch gets the commit tick.
 func subTick(marker *LogBatch, end ids.Offset) ids.Tick {
