@@ -77,11 +77,16 @@ func TestArchivedBackfill(t *testing.T) {
 	}
 	s := newTestSource(t, l, 20)
 	c := collect(t, s, progress.Position{})
-	for ; l.fetched < l.end; l.fetched += 50 {
-		readTo(s, 20)
-		c.expect(0, max(0, int64(l.fetched)-10)) // a chunk must see the batch after its end
-		l.wake()
-	}
 	readTo(s, 20)
+	for ; l.fetched <= l.end; l.fetched += 50 {
+		for steps := -1; steps < len(c.steps); {
+			steps = len(c.steps)
+			l.wake()
+			readTo(s, 20)
+		}
+		if l.fetched < l.end {
+			c.expect(0, max(0, int64(l.fetched)-10)) // a chunk must see the batch after its end
+		}
+	}
 	c.expect(0, 200)
 }
