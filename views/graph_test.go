@@ -453,6 +453,7 @@ func TestRandomGraph(t *testing.T) {
 
 // TestGraphPlans runs each plan alone, on one node and on three, and reads it at old ticks too.
 func TestGraphPlans(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		for _, v := range []testView{histogram(), relayed(), deep(), diamond(), everywhere(5), finals(0)} {
 			t.Run(fmt.Sprintf("%s/%d", v.name, nodes), func(t *testing.T) {
@@ -461,7 +462,7 @@ func TestGraphPlans(t *testing.T) {
 				c.fill(rng, 10, 20)
 				m := c.createView(100, v, false)
 				c.check(100, v, m, c.tick)
-				for range 10 {
+				for range roundsOf(10) {
 					c.fill(rng, 3, 10)
 					c.check(100, v, m, c.tick)
 				}

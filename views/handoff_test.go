@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 // TestHandOff: on a node that is alone, a stage's output goes without waiting for the store to be made durable, and power failures in between change no answer.
@@ -35,7 +36,7 @@ func TestHandOff(t *testing.T) {
 		}
 		return gone > 0
 	}
-	for range roundsOf(12) {
+	for range roundsOf(testsize.Pick(4, 12)) {
 		since := c.tick
 		eventually(t, "all stages have let go of what they put out before", func() bool {
 			c.fill(rng, 1, 10)

@@ -64,6 +64,7 @@ func (h hostLogs) End(p ids.PartitionID, s ids.StreamID) (start, end ids.Offset,
 
 // TestWithHost runs views over the real log of one node: appends while ticks go on, with a restart in between.
 func TestWithHost(t *testing.T) {
+	t.Parallel()
 	const partitions = 4
 	logFS, stateFS := vfs.NewMem(), vfs.NewMem()
 	st := &internalv1.ClusterState{
@@ -130,7 +131,7 @@ func runWithHost(t *testing.T, st *internalv1.ClusterState, m *model, views []te
 	})
 	host.Configure(st)
 	rt.Configure(st)
-	for range 40 {
+	for range roundsOf(40) {
 		tick += ids.Tick(1000 + rng.IntN(20_000))
 		host.Tick(tick, st.Index)
 		appendAll(t, host, m, rng, tick)

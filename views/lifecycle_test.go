@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
@@ -100,7 +101,7 @@ func TestLowWater(t *testing.T) {
 	for id, v := range views {
 		models[id] = c.createView(id, v, false)
 	}
-	for range roundsOf(5) {
+	for range roundsOf(testsize.Pick(4, 5)) {
 		c.fill(rng, 10, 20)
 		for p := range ids.PartitionID(4) {
 			eventually(t, "the low water rises", func() bool {
@@ -245,7 +246,7 @@ func TestReplicaLeaves(t *testing.T) {
 func TestLargeSteps(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("72 MB of keys")
+		t.Skip("megabytes of keys")
 	}
 	c := newTestCluster(t, 2, 4, func(cfg *Config) { cfg.ChunkBytes = 64 << 20 })
 	big := strings.Repeat("x", 1<<20)
@@ -261,10 +262,10 @@ func TestLargeSteps(t *testing.T) {
 		}
 		c.closeTick(next, []int{0, 1, 2, 3})
 	}
-	fillBig(8)
+	fillBig(testsize.Pick(1, 8))
 	m := c.createView(100, v, false)
-	fillBig(10)
-	got, err := c.readWithin(5*wait, 100, c.tick) // 70 MB of keys
+	fillBig(testsize.Pick(6, 10))
+	got, err := c.readWithin(5*wait, 100, c.tick)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +289,7 @@ func TestTightMemory(t *testing.T) {
 	c.fill(rand.New(rand.NewPCG(1, 1)), 1, 1)
 	m := c.createView(100, v, false)
 	text := strings.Repeat("x", size)
-	for round := range 5 {
+	for round := range roundsOf(5) {
 		next := c.tick + 5000
 		for p := range ids.PartitionID(4) {
 			var events []event
@@ -331,6 +332,7 @@ func TestDecodeOnce(t *testing.T) {
 
 // TestSlowReader: a reader that takes nothing holds nobody back, and gets everything in the end.
 func TestSlowReader(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1, 2, func(cfg *Config) { cfg.ChunkBytes = 1000 })
 	rng := rand.New(rand.NewPCG(1, 1))
 	v := perKey()
@@ -423,12 +425,13 @@ func (c *testCluster) live(n int) bool {
 func TestCrashInHistory(t *testing.T) {
 	t.Parallel()
 	seeds := seedsOf(1, 0, 2)
+	required := len(seeds)
 	if !testing.Short() {
 		seeds = append(seeds, 3, 4, 5, 6, 7, 8) // where a busy machine was unlucky with the others
 	}
 	half := 0
 	for i, seed := range seeds {
-		if i >= 3 && half > 0 {
+		if i >= required && half > 0 {
 			break
 		}
 		rng := rand.New(rand.NewPCG(seed, 7))
@@ -436,7 +439,7 @@ func TestCrashInHistory(t *testing.T) {
 			cfg.ChunkBytes, cfg.FlushInterval = 2000, 100*time.Microsecond
 			cfg.DirtyBytes, cfg.CacheBytes = 4000, 20_000
 		})
-		c.fill(rng, 150, 30)
+		c.fill(rng, roundsOf(150), 30)
 		views := map[ids.StreamID]testView{100: perKey(), 101: windows(true), 102: filtered(), 103: sizes()}
 		models := map[ids.StreamID]*model{}
 		for id, v := range views {

@@ -54,6 +54,9 @@ func (s countingStore) Commit(b *storage.Batch, sync bool) error {
 
 // TestBytesPerFlush measures the batches of one stage, which are also what is shipped, before and after the upgrade of the cluster.
 func TestBytesPerFlush(t *testing.T) {
+	if testing.Short() {
+		t.Skip("256 partitions")
+	}
 	t.Parallel()
 	perTarget := map[int]int64{}
 	for _, partitions := range []int{8, 64, 256} {
@@ -136,6 +139,7 @@ func TestWideRandom(t *testing.T) {
 
 // TestInterimLowWater: logs are released only up to the stored positions, and ReleaseLogs brings those up to date.
 func TestInterimLowWater(t *testing.T) {
+	t.Parallel()
 	const partitions = 8 * fewSources
 	c := newTestCluster(t, 2, partitions, func(cfg *Config) {
 		cfg.DurableInterval, cfg.FlushInterval = 20*time.Millisecond, 500*time.Millisecond

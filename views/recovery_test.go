@@ -119,7 +119,7 @@ func TestStateNowhere(t *testing.T) {
 
 // TestOldStateLeads: the node that leads has state from before what retention has removed, as after a crash or a long absence.
 func TestOldStateLeads(t *testing.T) {
-	for seed := range uint64(3) {
+	for _, seed := range seedsOf(0, 1, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 2))
 			v := perKey()

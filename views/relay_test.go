@@ -66,6 +66,7 @@ func (a *askedReports) count() (direct, relayed int) {
 
 // TestRelay: only the streams to and from the relay carry ticks without rows, and no other node depends on the relay.
 func TestRelay(t *testing.T) {
+	t.Parallel()
 	const nodes, relay = 6, 5
 	c := newTestCluster(t, nodes, nodes, nil)
 	var muted atomic.Bool

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,13 +14,17 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the heaps are small, so the default collects almost continuously
+	leaks.Main(m)
+}
 
 var (
 	seedFlag   = flag.Uint64("views.seed", 0, "seed of the random tests; 0: a few fixed ones")
@@ -46,15 +51,15 @@ func randomEvents(rng *rand.Rand, tick ids.Tick, n int) []event {
 	return out
 }
 
-// seedsOf returns the seeds that a random test runs with: a third of them with -short, as the race detector makes each ten times as long.
+// seedsOf returns the seeds of a random test: all in the full run, the first half in the standard run, and one with -short.
 func seedsOf(seeds ...uint64) []uint64 {
 	switch {
 	case *seedFlag != 0:
 		return []uint64{*seedFlag}
 	case testing.Short():
-		return seeds[:max(1, len(seeds)/3)]
+		return seeds[:1]
 	}
-	return seeds
+	return testsize.Pick(seeds[:(len(seeds)+1)/2], seeds)
 }
 
 // roundsOf returns how many rounds a random test has: n, or a quarter of them with -short.

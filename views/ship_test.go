@@ -193,6 +193,9 @@ func shippedViews(c *testCluster) (map[ids.StreamID]testView, map[ids.StreamID]*
 	models := map[ids.StreamID]*model{}
 	var names []ids.StreamID
 	for i, v := range testViews() {
+		if testing.Short() && i%3 != 0 {
+			continue
+		}
 		id := ids.StreamID(100 + i)
 		views[id], models[id] = v, c.createView(id, v, false)
 		names = append(names, id)
@@ -202,11 +205,12 @@ func shippedViews(c *testCluster) (map[ids.StreamID]testView, map[ids.StreamID]*
 
 // TestShipFailover: after a node is lost, views go on from what was shipped: no record that it covers is read again.
 func TestShipFailover(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, 6, nil)
 	rng := rand.New(rand.NewPCG(1, 1))
 	c.fill(rng, 20, 20)
 	views, models, shards := shippedViews(c)
-	c.fill(rng, 40, 20)
+	c.fill(rng, roundsOf(40), 20)
 	c.awaitShipped(t, shards)
 	c.sameEverywhere(t, shards, true)
 	retained := c.tick
@@ -309,6 +313,7 @@ func TestShipHistory(t *testing.T) {
 
 // TestShipCopy: a replica that missed more than the backlog gets a copy, while the views go on.
 func TestShipCopy(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, 4, func(cfg *Config) {
 		cfg.Ship.BacklogBytes, cfg.Ship.ChunkBytes, cfg.Ship.CopyPause = 200_000, 300, time.Millisecond
 		cfg.Ship.WindowBytes = 1000
@@ -332,7 +337,7 @@ func TestShipCopy(t *testing.T) {
 		t.Errorf("%d bytes are kept for a dead replica", n)
 	}
 	c.start(c.nodes[2])
-	for range 30 {
+	for range roundsOf(30) {
 		c.fill(rng, 1, 20)
 	}
 	c.awaitShipped(t, shards)
@@ -460,6 +465,7 @@ func (c *testCluster) checkAlone(t *testing.T, n *testNode, id ids.StreamID, v t
 
 // TestShipReads: what was shipped can be read, and while nothing changes at the newest tick.
 func TestShipReads(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, 4, func(cfg *Config) { cfg.Ship.NoticeInterval = 2 * time.Millisecond })
 	rng := rand.New(rand.NewPCG(6, 1))
 	c.fill(rng, 5, 20)

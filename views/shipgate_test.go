@@ -21,6 +21,7 @@ import (
 
 // TestShipHalfCopy: a replica that becomes the primary in the middle of a copy doesn't use it.
 func TestShipHalfCopy(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 2, 2, func(cfg *Config) { cfg.Ship.ChunkBytes, cfg.Ship.WindowBytes = 100, 100 })
 	rng := rand.New(rand.NewPCG(3, 1))
 	c.loses(1)

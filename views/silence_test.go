@@ -91,6 +91,7 @@ func TestSilentStages(t *testing.T) {
 
 // TestWatchedElsewhere: who reads one partition needs no further tick, though the other nodes have no reader of their own.
 func TestWatchedElsewhere(t *testing.T) {
+	t.Parallel()
 	c, v := newTestCluster(t, 3, 5, nil), reachedCounts()
 	c.tick = 10_000_000 // a multiple of the gap between the reports for unwatched views
 	m := c.createView(100, v, false)

@@ -253,7 +253,7 @@ func (g *grapher) add(s *Source) {
 	g.v.Sources = append(g.v.Sources, s)
 }
 
-// ColumnsOf returns where the columns that s reads are among those of a view; -1 for plan.ColTick and plan.ColArrival.
+// ColumnsOf returns the index in schema of each of Columns, or -1 for plan.ColTick and plan.ColArrival.
 func (s *Source) ColumnsOf(schema record.Schema) ([]int, error) {
 	out := make([]int, len(s.Columns))
 	for i, name := range s.Columns {
@@ -418,6 +418,6 @@ func levelsOf(ops []plan.Op) []int {
 }
 
 // ReadsViews reports whether an input of the stage is the output of another view.
-func (p *Target) ReadsViews() bool {
-	return slices.ContainsFunc(p.Inputs, func(in *Input) bool { return in.Source.InputView != 0 })
+func (t *Target) ReadsViews() bool {
+	return slices.ContainsFunc(t.Inputs, func(in *Input) bool { return in.Source.InputView != 0 })
 }

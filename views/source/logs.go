@@ -32,15 +32,14 @@ func (b *LogBatch) meta(p ids.PartitionID) formats.Meta {
 
 // LogReader reads the logs of this node's partitions. It must be safe for concurrent use.
 type LogReader interface {
-	// ReadTicks hands the committed batches of a stream to fn, in order, from the one that holds from, or the first one
-	// above, up to the last with a tick <= maxTick, until fn returns false or an error. A batch is valid during fn.
+	// ReadTicks calls fn with a stream's committed batches in order, from the first that ends after from to the last with a tick <= maxTick,
+	// until fn returns false or an error. A batch is valid only during the call.
 	ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (more bool, err error)) error
-	// End returns the offset of the first record that is there and the offset after the last committed one.
+	// End returns the offset of the first retained record and the offset after the last committed one.
 	End(p ids.PartitionID, stream ids.StreamID) (start, end ids.Offset, err error)
 	// Stable returns the first offset of the oldest transaction that hasn't ended yet, or the end of the log.
 	Stable(p ids.PartitionID, stream ids.StreamID) (ids.Offset, error)
-	// Start returns the offset of the first record and since when it is the first: objects whose id is `since` or higher were made
-	// later.
+	// Start returns the offset of the first retained record. Objects with an ID of at least since were created after it became the first.
 	Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offset, since ids.StreamID, err error)
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
@@ -14,7 +15,7 @@ import (
 // some were given up that weren't stored.
 func TestPlaced(t *testing.T) {
 	schema := record.Schema{{Name: "n", Type: record.BigInt}, {Name: "text", Type: record.Text}}
-	for seed := range uint64(6) {
+	for seed := range testsize.Pick[uint64](2, 6) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		state := memStore(t)
 		open := func() *Partition {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -37,7 +38,7 @@ func memStore(t testing.TB) *storage.Store {
 
 // TestStateTable compares it with a map, with flushes, evictions and new tables over the same store in between.
 func TestStateTable(t *testing.T) {
-	seeds := uint64(20)
+	seeds := testsize.Pick[uint64](6, 20)
 	if testing.Short() { // for the race detector, which has little to find in one goroutine
 		seeds = 2
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -59,8 +60,9 @@ func TestSharedTexts(t *testing.T) {
 				t.Fatal("it doesn't know any more what it has stored")
 			}
 		}
-		for round := range 60 {
-			p.texts.disabled = round < 20
+		rounds := testsize.Pick(30, 60)
+		for round := range rounds {
+			p.texts.disabled = round < rounds/3
 			tick += 1 + ids.Tick(rng.IntN(9))
 			d := w.change(codec.layout == appended)
 			deltas[tick], past[tick] = rowsOf(d), rowsOf(w.now)
