@@ -69,7 +69,7 @@ func (j *Operator) probeRightFirst() error {
 // that. Which version that is, is found here; the pairs go through a join that keeps nothing.
 //
 // State: (op, 0) and (op, 1) are the left rows that wait; see eventtime.EmitFinal. (op, 2) and the ordered encoding of the key are the
-// versions of a key in the order of their times: a version byte and the rows as in sorting.topN. (op, 3) is lists of keys that may
+// versions of a key in the order of their times: a version byte and the rows (see sortkey.AppendRow). (op, 3) is lists of keys that may
 // have versions to forget.
 type versionJoin struct {
 	index     byte
