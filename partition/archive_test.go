@@ -16,6 +16,7 @@ import (
 
 // TestArchive restores a log with a trimmed beginning, producers and transactions, while more comes, and looks whether all is as it was when the tick closed.
 func TestArchive(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 2, patient).startAll()
 	n := c.nodes["n1"]
 	send := func(seq uint64, value string) replica.AppendResult {
@@ -92,6 +93,7 @@ func TestArchive(t *testing.T) {
 
 // TestArchiveMoves gives an archive up whose partition has got another primary.
 func TestArchiveMoves(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, nil).startAll()
 	res := c.must(0, 1, batchtest.Native(0, 0, "x"))
 	archive := takeArchive(t, c.primary(0))

@@ -123,6 +123,7 @@ func (k *closedTicks) look(c *cluster, id ids.NodeID) {
 // at once too, are cut off, partitions fail over and are handed over. Nothing acknowledged may be lost or be there
 // twice, all members have the same log, and what a closed tick held stays as it was.
 func TestChaos(t *testing.T) {
+	t.Parallel()
 	seed := *chaosSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())

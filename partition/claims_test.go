@@ -12,6 +12,7 @@ import (
 
 // TestClaims: who relies on a fact and who breaks it disturb each other until one has ended, also over a failover, and nobody else does.
 func TestClaims(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	since := c.must(0, 1, batchtest.Native(0, 0, "a")).Tick
 	closed := func(tick ids.Tick) {
@@ -94,6 +95,7 @@ func TestClaims(t *testing.T) {
 
 // TestManyClaims: a transaction that claims more than is remembered by itself claims all.
 func TestManyClaims(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, patient).startAll()
 	since := c.must(0, 1, batchtest.Native(0, 0, "a")).Tick
 	eventually(t, "a tick closes", func() bool { now, ok := c.primary(0).host.Closed(0); return ok && now >= since })
@@ -124,6 +126,7 @@ func TestManyClaims(t *testing.T) {
 
 // TestSharedRows: rows that transactions leave as they are don't change, and others may do the same at once; who changes them is on his own.
 func TestSharedRows(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, patient).startAll()
 	since := c.must(0, 2, batchtest.Native(0, 0, "a")).Tick
 	n := c.primary(0)

@@ -74,6 +74,7 @@ func (n *node) keyedRecords(t *testing.T, s ids.StreamID) string {
 // TestCompactedTopic: a topic with cleanup.policy=compact keeps each key's last record where it is, on every replica, a later copy and
 // after a restart too. Deletions stay for a while, what an open transaction has stays, and so does all while a view reads the topic.
 func TestCompactedTopic(t *testing.T) {
+	t.Parallel()
 	var reads idleOrNot
 	c := newCluster(t, 4, 1, func(cfg *Config) {
 		patient(cfg)

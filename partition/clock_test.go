@@ -36,6 +36,7 @@ func TestTimeWithoutTicks(t *testing.T) {
 // TestClockSteps has the machine's clock, but not the cluster's, step by a year, forth and back, while records with a
 // retention of an hour and producers are there: nothing is removed or forgotten, and every time is the cluster's.
 func TestClockSteps(t *testing.T) {
+	t.Parallel()
 	var step atomic.Int64
 	c := newCluster(t, 1, 1, func(cfg *Config) {
 		cfg.RetentionInterval = 5 * time.Millisecond
@@ -59,7 +60,7 @@ func TestClockSteps(t *testing.T) {
 	}
 	add()
 	const year = 365 * 24 * time.Hour
-	for _, s := range []time.Duration{year, -year, time.Second, 0} {
+	for _, s := range []time.Duration{year, -year, 100 * time.Millisecond, 0} {
 		step.Store(int64(s))
 		for range 5 {
 			add()

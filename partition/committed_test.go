@@ -16,6 +16,7 @@ import (
 
 // TestCommittedReads: the records of transactions as SQL has them, and in the order of their offsets.
 func TestCommittedReads(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, patient).startAll()
 	send := func(producer int64, sequence int32, values ...string) {
 		attributes := int16(batchtest.Transactional)
@@ -81,6 +82,7 @@ func TestCommittedReads(t *testing.T) {
 
 // TestCompactionOfTransactions: the rows of a table whose log has transactions are the same after its front was removed; one that is open stays.
 func TestCompactionOfTransactions(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) {
 		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = 5*time.Millisecond, 4<<10, 1
 	}).startAll()
@@ -138,6 +140,7 @@ func TestCompactionOfTransactions(t *testing.T) {
 
 // No copy follows a transaction's record of the same row, and the row of an aborted transaction survives the removal of the front.
 func TestCompactionSkipsUncommittedRows(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) {
 		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = time.Millisecond, 4<<10, 1
 	}).startAll()

@@ -48,6 +48,7 @@ func tableOf(t *testing.T, rs []readRecord) map[string]string {
 // and compares what the log says of the rows with what was acknowledged: with the fronts of logs removed, and with all of
 // the log, where a copy that came too late would bring an old row back.
 func TestCompaction(t *testing.T) {
+	t.Parallel()
 	for _, keep := range []bool{false, true} {
 		t.Run(fmt.Sprintf("keep=%v", keep), func(t *testing.T) { testCompaction(t, keep) })
 	}
@@ -151,6 +152,7 @@ func testCompaction(t *testing.T, keep bool) {
 
 // TestCompactionLeavesRows checks that a log of rows that are there once is left alone, and that one of old rows isn't.
 func TestCompactionLeavesRows(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) {
 		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = time.Millisecond, 1<<10, 1
 	}).startAll()
@@ -185,6 +187,7 @@ func TestCompactionLeavesRows(t *testing.T) {
 
 // A row that a Kafka client sent with a serializer's prefix is still a row after compaction has copied it.
 func TestCompactionOpensEnvelopes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) {
 		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = time.Millisecond, 1<<10, 1
 	}).startAll()

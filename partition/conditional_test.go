@@ -21,6 +21,7 @@ func changed(err error) bool {
 }
 
 func TestConditionalAppend(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	first := c.must(0, 2, batchtest.Native(0, 0, "a"))
 	n := c.primary(0)
@@ -55,6 +56,7 @@ func TestConditionalAppend(t *testing.T) {
 
 // TestConditionalAppendsExclude lets many raise one number, each on the condition that nobody else did meanwhile.
 func TestConditionalAppendsExclude(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	c.must(0, 2, batchtest.Native(0, 0, "0"))
 	n := c.primary(0)
@@ -93,6 +95,7 @@ func TestConditionalAppendsExclude(t *testing.T) {
 
 // TestGeneratedAppend appends batches that hold no records but their number, each where the log ends.
 func TestGeneratedAppend(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	c.must(0, 1, batchtest.Native(0, 0, "a")) // the partition is open
 	n := c.primary(0)

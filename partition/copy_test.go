@@ -15,6 +15,7 @@ import (
 // TestCopiesThroughBrokenStreams copies many partitions from disk to an empty node while the streams to it break again
 // and again: no copy may be forgotten when a stream ends before its turn, nor when one can't be opened.
 func TestCopiesThroughBrokenStreams(t *testing.T) {
+	t.Parallel()
 	const partitions = 24
 	c := newCluster(t, 2, partitions, func(cfg *Config) { cfg.FrameBytes, cfg.CopyWindow = 16<<10, 16<<10 })
 	for _, p := range c.state.Partitions {

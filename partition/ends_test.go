@@ -16,6 +16,7 @@ import (
 // TestEndsOfProducers: a producer's transaction ends in two logs at the tick that its partition was prepared for, also over a failover; and in a table nobody else's is
 // open meanwhile.
 func TestEndsOfProducers(t *testing.T) {
+	t.Parallel()
 	const stream, table, ends = 1, 2, 3
 	c := newCluster(t, 3, 1, patient)
 	c.state.Streams[table-1].Stream.PrimaryKey = []string{"k"}

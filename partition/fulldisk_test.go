@@ -28,6 +28,7 @@ func (f tightFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // TestFullDisks fills the disks of several replicas at once while they are appended to: new appends are refused at the primary, with the reason, and what it had taken is
 // committed, or no tick would close any more and nobody could read.
 func TestFullDisks(t *testing.T) {
+	t.Parallel()
 	const plenty, scarce, low = 1 << 30, 300 << 20, 200 << 20 // below 3/4 of the mark, and below half of it
 	for _, tc := range []struct {
 		name string
@@ -37,6 +38,7 @@ func TestFullDisks(t *testing.T) {
 		{"all", map[ids.NodeID]uint64{"n1": low, "n2": low, "n3": low}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
 			free := map[ids.NodeID]*atomic.Uint64{}
 			c := newCluster(t, 3, 1, func(cfg *Config) { cfg.Vital = func(s ids.StreamID) bool { return s == 2 } })
 			for _, id := range c.order {
@@ -60,6 +62,7 @@ func TestFullDisks(t *testing.T) {
 						_, err := n.append(0, 1, batchtest.Native(0, 0, value), 0)
 						if err == nil {
 							acked.Add(1)
+							time.Sleep(5 * time.Millisecond) // the store notices the shortage after some time, however much is written
 						} else if fault.ReasonOf(err) == storage.ReasonDiskFull {
 							full.Store(true)
 							return

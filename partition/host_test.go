@@ -22,6 +22,7 @@ type randSource struct{ seed uint64 }
 func (r randSource) pcg() *rand.Rand { return rand.New(rand.NewPCG(r.seed, 1)) }
 
 func TestAppendAndRead(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 2, nil).startAll()
 	var want []string
 	for i := range 50 {
@@ -80,6 +81,7 @@ func TestAppendAndRead(t *testing.T) {
 }
 
 func TestReplication(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 3, nil).startAll()
 	for i := range 30 {
 		c.must(ids.PartitionID(i%3), 1, batchtest.Native(uint64(i%3+1), uint64(i/3+1), fmt.Sprint(i)))
@@ -99,6 +101,7 @@ func TestReplication(t *testing.T) {
 }
 
 func TestFailover(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, nil).startAll()
 	for i := range 10 {
 		c.must(0, 1, batchtest.Native(5, uint64(i+1), fmt.Sprint(i)))
@@ -127,6 +130,7 @@ func TestFailover(t *testing.T) {
 }
 
 func TestUnresponsiveIsRemoved(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, nil).startAll()
 	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	c.isolate("n2", true)
@@ -148,6 +152,7 @@ func TestUnresponsiveIsRemoved(t *testing.T) {
 // TestTwoOfThreeLost: the primary and another in-sync member are lost at once. The third one can't commit without that member, nor have it taken out as long as it would be alone. A new
 // replica elsewhere ends that, once it has everything.
 func TestTwoOfThreeLost(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 4, 1, nil).startAll()
 	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	c.isolate("n1", true)
@@ -175,6 +180,7 @@ func sameMembers(in []string, want ...string) bool {
 }
 
 func TestHandover(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, nil).startAll()
 	stop, failed := make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -209,6 +215,7 @@ func TestHandover(t *testing.T) {
 }
 
 func TestClosedTicks(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, nil).startAll()
 	last := c.must(0, 1, batchtest.Native(0, 0, "a"))
 	last = c.must(0, 2, batchtest.Native(0, 0, "b"))

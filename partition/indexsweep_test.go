@@ -31,6 +31,7 @@ func (n *node) indexEntries(t *testing.T) (count int) {
 // TestIndexBesideSmallTable checks that one old batch does not keep the index entries of later, removed batches: on the replicas,
 // on a learner that was away meanwhile, and in a backup.
 func TestIndexBesideSmallTable(t *testing.T) {
+	t.Parallel()
 	const batches, few = 300, 20
 	c := newCluster(t, 3, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()
 	c.must(0, 1, batchtest.Native(0, 0, "the table's row"))

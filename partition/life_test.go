@@ -50,6 +50,7 @@ func (c *cluster) setStreams(streams ...*millracev1.Stream) {
 
 // TestGrowFromOne grows a partition from one copy to three while it takes appends.
 func TestGrowFromOne(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, nil)
 	c.state.Partitions[0].Replicas, c.state.Partitions[0].InSync = []string{"n1"}, []string{"n1"}
 	c.startAll()
@@ -89,6 +90,7 @@ func TestGrowFromOne(t *testing.T) {
 // TestRetention removes old batches by size on all members, lets a view hold it back, and gives a new copy of what is
 // left.
 func TestRetention(t *testing.T) {
+	t.Parallel()
 	low, next := ids.Offset(120), ids.StreamID(7)
 	c := newCluster(t, 3, 1, func(cfg *Config) {
 		cfg.RetentionInterval = 20 * time.Millisecond
@@ -177,6 +179,7 @@ func (n *node) keys(p ids.PartitionID) int {
 }
 
 func TestDroppedStream(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, nil).startAll()
 	n := c.nodes["n1"]
 	c.must(0, 1, batchtest.Native(1, 1, "a"))
@@ -210,6 +213,7 @@ func TestDroppedStream(t *testing.T) {
 
 // TestCorruption damages a batch on a follower: it is found, never served, and copied anew.
 func TestCorruption(t *testing.T) {
+	t.Parallel()
 	t.Run("in the store", func(t *testing.T) { corruption(t, damageStored) })
 	t.Run("in a value file", func(t *testing.T) { corruption(t, damageFile) })
 }
@@ -292,6 +296,7 @@ func corruption(t *testing.T, damage func(*testing.T, *node, []byte)) {
 }
 
 func TestBounds(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) { cfg.AppendWait = 20 * time.Millisecond; cfg.HoldWait = 2 * time.Second })
 	c.startAll()
 	n := c.nodes["n1"]
@@ -329,6 +334,7 @@ func TestBounds(t *testing.T) {
 
 // TestStop: every append is answered when a host ends.
 func TestStop(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	c.isolate("n2", true)
@@ -344,6 +350,7 @@ func TestStop(t *testing.T) {
 // TestDiskError: when the disk fails, appends that wait and those that come get the store's error; reads go on, and after
 // a restart nothing acknowledged is missing.
 func TestDiskError(t *testing.T) {
+	t.Parallel()
 	var broken atomic.Bool
 	c := newCluster(t, 1, 1, nil)
 	c.store = func(_ ids.NodeID, fs vfs.FS) (*storage.Store, error) {
@@ -392,6 +399,7 @@ func TestDiskError(t *testing.T) {
 
 // TestSettled: a primary that has just started doesn't claim to know where the log ends before it has heard the others.
 func TestSettled(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, nil).startAll()
 	for i := range 20 {
 		c.must(0, 1, batchtest.Native(1, uint64(i+1), fmt.Sprint(i)))
@@ -429,6 +437,7 @@ func TestSettled(t *testing.T) {
 // TestDiskThatForgets puts a primary back to an earlier state of its disk: the in-sync follower that has more committed
 // takes over, nothing acknowledged is lost, and the forgetful copy is made anew.
 func TestDiskThatForgets(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, 1, nil).startAll()
 	for i := range 20 {
 		c.must(0, 1, batchtest.Native(7, uint64(i+1), fmt.Sprint("early", i)))
@@ -462,6 +471,7 @@ func TestDiskThatForgets(t *testing.T) {
 // TestHeldReplica puts the disk of a primary that is alone in sync back to an earlier state. The other replica has what it
 // forgot, and keeps it, also over a restart and when it is moved off its node, until an operator chooses.
 func TestHeldReplica(t *testing.T) {
+	t.Parallel()
 	for _, choice := range []string{"the primary", "the held replica"} {
 		t.Run(choice, func(t *testing.T) {
 			c, first, other := forgetAlone(t)
@@ -526,6 +536,7 @@ func forgetAlone(t *testing.T) (c *cluster, first, other *node) {
 // TestMovedOffAndBack takes a replica off its node and puts it there again at once: the link that ends must not take the new
 // one's place.
 func TestMovedOffAndBack(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, 1, nil).startAll()
 	first := c.primary(0)
 	other := c.nodes["n1"]

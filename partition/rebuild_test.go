@@ -82,6 +82,7 @@ func copyLog(from, to *storage.Store, st *internalv1.ClusterState, p ids.Partiti
 
 // TestRebuild brings the logs of three nodes to two others: trimmed ones, with open transactions, and producers that go on.
 func TestRebuild(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 2, patient).startAll()
 	for p := range ids.PartitionID(2) {
 		for i := range 40 {
@@ -173,6 +174,7 @@ func TestRebuild(t *testing.T) {
 
 // TestRebuildRefuses finds batches that were changed, are missing, or belong elsewhere.
 func TestRebuildRefuses(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, patient).startAll()
 	for i := range 3 {
 		c.must(0, 1, batchtest.Native(7, uint64(i+1), fmt.Sprint(i)))

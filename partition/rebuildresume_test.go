@@ -33,6 +33,7 @@ func archiveAfterAppends(t *testing.T, c *cluster, batches int, start ids.Offset
 }
 
 func TestResume(t *testing.T) {
+	t.Parallel()
 	source, other, standby := newCluster(t, 1, 1, patient).startAll(), newCluster(t, 1, 1, patient), newCluster(t, 1, 1, patient)
 	other.state.Partitions[0].Epoch = 5
 	source.must(0, 2, batchtest.Native(0, 0, "keeps the index from being trimmed"))
@@ -79,6 +80,7 @@ func TestResume(t *testing.T) {
 
 // TestResumeWithNewStream checks that a standby keeps the batches of a stream that only the next backup's catalog lists.
 func TestResumeWithNewStream(t *testing.T) {
+	t.Parallel()
 	source, standby := newCluster(t, 1, 1, patient).startAll(), newCluster(t, 1, 1, patient)
 	archives := []*Archive{archiveAfterAppends(t, source, 3, 0), archiveAfterAppends(t, source, 3, 0)}
 	without := proto.CloneOf(standby.state)

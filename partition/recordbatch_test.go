@@ -48,6 +48,7 @@ func reasonOf(err error) string {
 
 // TestKafkaProducers: what a log says to the batches of idempotent producers, one after the other.
 func TestKafkaProducers(t *testing.T) {
+	t.Parallel()
 	const top = 1<<31 - 1
 	steps := []struct {
 		producer int64
@@ -108,6 +109,7 @@ func TestKafkaProducers(t *testing.T) {
 
 // TestNoRoom: when a new producer's first batch finds no room, those behind it wait for it to come again. With patience it gets in.
 func TestNoRoom(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 2, func(cfg *Config) {
 		cfg.AppendWait, cfg.HoldWait, cfg.InFlightBytes = time.Millisecond, time.Minute, 4<<20
 	}).startAll()
@@ -152,6 +154,7 @@ func TestNoRoom(t *testing.T) {
 
 // TestTransactions runs transactions of three producers in one log, over a change of the primary and a restart of all.
 func TestTransactions(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	send := func(producer int64, sequence int32, values ...string) ids.Offset {
 		t.Helper()
@@ -236,6 +239,7 @@ func TestTransactions(t *testing.T) {
 // TestTimestampsAndEpochs finds records by timestamp and the ends of epochs, in a log that Kafka's clients and others write to, and that begins
 // within a batch.
 func TestTimestampsAndEpochs(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, nil).startAll()
 	h := c.nodes["n1"].host
 	at := func(millis int64) string {
@@ -328,6 +332,7 @@ func TestTimestampsAndEpochs(t *testing.T) {
 
 // TestWatch: who waits for records hears of them, and of the end of the primary's reign.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	c.must(0, 1, batchtest.Native(0, 0, "x"))
 	n := c.primary(0)
@@ -354,6 +359,7 @@ func TestWatch(t *testing.T) {
 
 // TestTrimmed: a start that was waited for is on every in-sync disk, whoever leads next.
 func TestTrimmed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 1, patient).startAll()
 	for i := range 5 {
 		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint(i)))

@@ -13,6 +13,7 @@ import (
 
 // TestSummariesFollowTheirBatches checks that summaries are deleted with their batches, and not stored for a log that has changed.
 func TestSummariesFollowTheirBatches(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()
 	n := c.primary(0)
 	for i := range 10 {

@@ -12,6 +12,7 @@ import (
 
 // TestFullTick: while no tick comes, the open one takes only so much of what views read. Who waits gets into the next ones, in turn.
 func TestFullTick(t *testing.T) {
+	t.Parallel()
 	const viewed, other, size = 1, 2, 1000
 	c := newCluster(t, 2, 2, func(cfg *Config) {
 		patient(cfg)

@@ -205,6 +205,7 @@ func answers(t *testing.T, h *Host) (out []any) {
 
 // A log with interleaved transactions gives the same answers before and after its eviction, on every replica and after a restart.
 func TestColdReadsEqualHotReads(t *testing.T) {
+	t.Parallel()
 	c := newTiered(t, 3, nil)
 	rng := rand.New(rand.NewPCG(firstSeed(), 1))
 	sequence, open := map[int64]int32{}, map[int64]bool{}
@@ -247,6 +248,7 @@ func TestColdReadsEqualHotReads(t *testing.T) {
 }
 
 func TestReadsDuringEvictionSkipNothing(t *testing.T) {
+	t.Parallel()
 	c := newTiered(t, 1, nil)
 	c.fill(1)
 	c.evictAll()
@@ -275,6 +277,7 @@ func TestReadsDuringEvictionSkipNothing(t *testing.T) {
 }
 
 func TestSeekByTimeNeedsOneRequest(t *testing.T) {
+	t.Parallel()
 	c := newTiered(t, 1, nil)
 	c.fill(100)
 	middle := time.Now()
@@ -290,6 +293,7 @@ func TestSeekByTimeNeedsOneRequest(t *testing.T) {
 }
 
 func TestNothingWaitsForTheArchive(t *testing.T) {
+	t.Parallel()
 	c := newTiered(t, 1, nil)
 	c.fill(50)
 	c.evictAll()
@@ -318,6 +322,7 @@ func TestNothingWaitsForTheArchive(t *testing.T) {
 }
 
 func TestDamagedSegments(t *testing.T) {
+	t.Parallel()
 	c := newTiered(t, 1, nil)
 	c.fill(150)
 	n := c.primary(0)
@@ -353,6 +358,7 @@ func TestDamagedSegments(t *testing.T) {
 
 // A replica whose disk is nearly full evicts what is uploaded, whatever its role and the local retention, and without reading the archive.
 func TestTightDiskEvictsEarly(t *testing.T) {
+	t.Parallel()
 	free := map[ids.NodeID]*atomic.Uint64{"n1": {}, "n2": {}, "n3": {}}
 	c := newTiered(t, 3, nil, func(c *cluster) {
 		c.store = func(id ids.NodeID, fs vfs.FS) (*storage.Store, error) {
@@ -383,6 +389,7 @@ func TestTightDiskEvictsEarly(t *testing.T) {
 
 // Only the views that keep up hold back eviction.
 func TestLiveViewsHoldBackEviction(t *testing.T) {
+	t.Parallel()
 	var live atomic.Uint64
 	live.Store(100)
 	c := newTiered(t, 1, func(cfg *Config) {
@@ -403,6 +410,7 @@ func TestLiveViewsHoldBackEviction(t *testing.T) {
 }
 
 func TestLearnerCopiesOnlyTheTail(t *testing.T) {
+	t.Parallel()
 	c := newTiered(t, 4, nil)
 	c.must(0, 2, batchtest.Native(0, 0, "holds the start of the index"))
 	c.fill(200)
@@ -426,6 +434,7 @@ func TestLearnerCopiesOnlyTheTail(t *testing.T) {
 }
 
 func TestRetentionOfArchivedRecords(t *testing.T) {
+	t.Parallel()
 	var low atomic.Uint64
 	low.Store(^uint64(0))
 	c := newTiered(t, 3, func(cfg *Config) {
@@ -473,6 +482,9 @@ var manySegments = flag.Int("tiering.segments", 10_000, "the longer segment log 
 
 // The heap of a host does not depend on the length of its segment log.
 func TestSegmentsTakeNoMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures the heap, and has little concurrency")
+	}
 	c, dir := newCluster(t, 1, 1, patient), t.TempDir()
 	c.store = func(ids.NodeID, vfs.FS) (*storage.Store, error) {
 		o := storage.DefaultOptions()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -35,7 +36,12 @@ func (n *node) together(since ids.Tick, keys []uint64, value string, parts ...id
 
 // TestAppendTogetherAfterPowerLoss: what was appended to several partitions at once is in all of them after a crash, or in none, at one tick; and all that was acknowledged is there.
 func TestAppendTogetherAfterPowerLoss(t *testing.T) {
-	const partitions, writers, crashes = 4, 4, 6
+	t.Parallel()
+	const partitions, writers = 4, 4
+	crashes := 6
+	if testing.Short() { // each crash copies the whole disk, which is slow with the race detector
+		crashes = 2
+	}
 	seed := firstSeed()
 	t.Logf("run it again with -sim.base=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
@@ -68,6 +74,7 @@ func TestAppendTogetherAfterPowerLoss(t *testing.T) {
 					value := fmt.Sprintf("%d-%d-%d-%s", round, w, i, strings.Repeat("x", i%3*20_000))
 					res, ok, err := n.together(0, nil, value, 0, 1, 2, 3)
 					if !ok || err != nil {
+						time.Sleep(time.Millisecond) // the node is stopping
 						continue
 					}
 					mu.Lock()
@@ -129,6 +136,7 @@ func TestAppendTogetherAfterPowerLoss(t *testing.T) {
 
 // TestAppendTogetherRefuses: where a key has changed nothing is appended, and where another node has a replica it isn't possible.
 func TestAppendTogetherRefuses(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 2, patient).startAll()
 	n := c.nodes["n1"]
 	var first []replica.AppendResult

@@ -10,6 +10,7 @@ import (
 
 // TestUnclosed: what was acknowledged is told of until its tick closes.
 func TestUnclosed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, 1, patient).startAll()
 	c.must(0, 1, batchtest.Native(0, 0, "a"))
 	h := c.primary(0).host

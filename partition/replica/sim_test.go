@@ -40,24 +40,19 @@ func TestSimulation(t *testing.T) {
 		runSim(t, *simSeed)
 		return
 	}
-	base := firstSeed()
-	rounds := *simRounds
-	if testing.Short() { // for the race detector, which has little to find in one goroutine
-		rounds = min(rounds, 5)
-	}
-	runSims(t, base, rounds)
+	runSims(t, firstSeed(), *simRounds)
 }
 
 // TestTieredSimulation is TestSimulation with an archive.
 func TestTieredSimulation(t *testing.T) {
-	rounds := *simRounds / 2
-	if testing.Short() {
-		rounds = min(rounds, 5)
-	}
-	runSims(t, tieredSeeds+firstSeed()%(tieredSeeds/2), rounds)
+	runSims(t, tieredSeeds+firstSeed()%(tieredSeeds/2), *simRounds/2)
 }
 
 func runSims(t *testing.T, base uint64, rounds int) {
+	t.Parallel()
+	if testing.Short() {
+		rounds = min(rounds, 5)
+	}
 	for i := range rounds {
 		if !t.Run(fmt.Sprint("seed=", base+uint64(i)), func(t *testing.T) { runSim(t, base+uint64(i)) }) {
 			t.Fatalf("run it again with -run TestSimulation -sim.seed=%d", base+uint64(i))
