@@ -78,7 +78,7 @@ var deliberateFaults = []mistakes.Mistake{
 	), Caught: []string{"logs-agree", "own-check", "heals"}},
 	{Name: "a producer's last entries swept", Edits: mistakes.In(
 		"indexsweep.go", "if !h.Idempotent() {", `if !h.Idempotent() || mistake("a producer's last entries swept") {`,
-	), Caught: []string{"producers", "verdict", "once", "one-answer"}},
+	), Caught: []string{"producers", "verdict", "once", "one-answer", "acknowledged"}},
 	{Name: "a transaction stays open after a gap", Edits: mistakes.In(
 		"gap.go", "st.open, st.firstLSN, st.since = nil, 0, 0",
 		`if st.firstLSN, st.since = 0, 0; !mistake("a transaction stays open after a gap") {
@@ -154,7 +154,7 @@ var deliberateFaults = []mistakes.Mistake{
 			t.bound = ids.Tick(binary.LittleEndian.Uint64(v[9:]))
 		}`,
 	), Caught: []string{"one-tick", "closed-ticks", "aborted"}},
-	{Name: "a producer's markers behind the end of what prepared them", Edits: append(mistakes.In(
+	{Name: "a producer's markers behind the end of what prepared them", Seed: 5273, Edits: append(mistakes.In(
 		"commit.go", "	for _, q := range x.markers {\n		r.admit(now, q)\n	}\n	var last",
 		"	if !mistake(\"a producer's markers behind the end of what prepared them\") {\n		for _, q := range x.markers {\n			r.admit(now, q)\n		}\n	}\n	var last",
 	), mistakes.In(
