@@ -397,8 +397,8 @@ func TestDiskError(t *testing.T) {
 	}
 }
 
-// TestSettled: a primary that has just started doesn't claim to know where the log ends before it has heard the others.
-func TestSettled(t *testing.T) {
+// TestEstablished: a primary that has just started doesn't claim to know where the log ends before it has heard the others.
+func TestEstablished(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, 1, nil).startAll()
 	for i := range 20 {

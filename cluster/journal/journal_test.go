@@ -35,7 +35,7 @@ type fakeCluster struct {
 	looks   int // at the log's end since the last failover: the first ones come too early
 	faults  bool
 	trims   int
-	since   ids.Epoch // see partition.LogEnd
+	since   ids.Epoch // see replica.LogEnd
 }
 
 func newFake(seed uint64) *fakeCluster {

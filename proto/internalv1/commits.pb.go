@@ -392,7 +392,7 @@ func (x *CommitBatch) GetKafka() bool {
 	return false
 }
 
-// CommitClaims are partition.Claims.
+// CommitClaims are replica.Claims.
 type CommitClaims struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Since         uint64                 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
@@ -501,7 +501,7 @@ type CommitWritten struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *status.Status         `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	BaseOffset    uint64                 `protobuf:"varint,2,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"`
-	Bound         uint64                 `protobuf:"varint,3,opt,name=bound,proto3" json:"bound,omitempty"` // see partition.AppendResult
+	Bound         uint64                 `protobuf:"varint,3,opt,name=bound,proto3" json:"bound,omitempty"` // see replica.AppendResult
 	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -138,7 +138,7 @@ type MovedRecordsRequest struct {
 	Log       uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
 	Attempt   uint64                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Partition uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"` // the new one
-	// Only keys whose partition.KeyHash is in this range, inclusive.
+	// Only keys whose logformat.KeyHash is in this range, inclusive.
 	FirstHash     uint64 `protobuf:"fixed64,4,opt,name=first_hash,json=firstHash,proto3" json:"first_hash,omitempty"`
 	LastHash      uint64 `protobuf:"fixed64,5,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`
 	Contents      bool   `protobuf:"varint,6,opt,name=contents,proto3" json:"contents,omitempty"` // otherwise the records have only row_key, offset and deleted

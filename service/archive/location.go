@@ -24,7 +24,7 @@ type Opener func(url string) (objstore.Store, error)
 // reopenPause is the least time between two reloads of refused S3 keys.
 const reopenPause = 2 * time.Second
 
-// Location is the archive that the cluster's state names. It implements partition.SegmentStore.
+// Location is the archive that the cluster's state names. It implements tiering.SegmentStore.
 type Location struct {
 	Open Opener
 
@@ -101,7 +101,7 @@ func (l *Location) explain(s objstore.Store, err error) error {
 	return err
 }
 
-// segmentStore adapts a Location to partition.SegmentStore.
+// segmentStore adapts a Location to tiering.SegmentStore.
 type segmentStore struct{ l *Location }
 
 // Segments returns the store for the partitions.

@@ -38,7 +38,7 @@ func claimOf(kind claimKind, object uint64, value []byte) uint64 {
 	return d.Sum64()
 }
 
-// relyOn makes the commit fail with partition.ReasonChanged if the claim has been broken since a closed tick. The claim then holds until the
+// relyOn makes the commit fail with replica.ReasonChanged if the claim has been broken since a closed tick. The claim then holds until the
 // commit.
 func (c *CommitSet) relyOn(claim uint64, since ids.Tick) error {
 	if since == 0 {

@@ -35,7 +35,7 @@ type readSet struct {
 
 type rowRead struct {
 	log uint64
-	key uint64 // the partition.KeyHash of its record
+	key uint64 // the logformat.KeyHash of its record
 }
 
 // trackedReads returns the set that records the next read, or nil if reads are not tracked.
