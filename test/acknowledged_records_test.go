@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // flight is one row of the data, parsed here and not by the code under test.
@@ -142,7 +144,7 @@ func sendLater(t *testing.T, addr, file string, extra ...string) <-chan sendRepo
 	t.Helper()
 	done := make(chan sendReport, 1)
 	go func() {
-		cmd := exec.Command(binary, append([]string{"send", "flights", file, "--addr", addr, "--json"}, extra...)...)
+		cmd := exec.Command(process.Binary(t), append([]string{"send", "flights", file, "--addr", addr, "--json"}, extra...)...)
 		var out, errs bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &out, &errs
 		if err := cmd.Run(); err != nil {

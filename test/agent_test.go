@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // TestAgent: lines of a file are in their stream once, although the agent is killed while it reads and sends them.
@@ -22,7 +24,7 @@ func TestAgent(t *testing.T) {
 	defer log.Close()
 	const rounds, lines = 4, 20_000
 	for round := range rounds {
-		c := exec.Command(binary, "agent", "--addr", s.grpc, "--file", log.Name(), "--data", filepath.Join(dir, "agent"))
+		c := exec.Command(process.Binary(t), "agent", "--addr", s.grpc, "--file", log.Name(), "--data", filepath.Join(dir, "agent"))
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +61,7 @@ func TestAgentWidens(t *testing.T) {
 	if err := os.WriteFile(events, []byte(`{"at":"2026-12-22T10:00:00Z","n":1}`+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := exec.Command(binary, "agent", "--addr", s.grpc, "--file", events, "--format", "json", "--stream", "events", "--data", filepath.Join(dir, "agent"))
+	c := exec.Command(process.Binary(t), "agent", "--addr", s.grpc, "--file", events, "--format", "json", "--stream", "events", "--data", filepath.Join(dir, "agent"))
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/test/chaos/faulty"
+	"github.com/millrace/millrace/test/process"
 )
 
 // stepped is a cluster of three nodes, one of whose clocks is wrong at any time, and what was sent to it.
@@ -58,7 +59,7 @@ func TestClockSteps(t *testing.T) {
 }
 
 func startStepped(t *testing.T) *stepped {
-	program := hastened(t)
+	program := process.FaultyBinary(t)
 	c := &stepped{t: t}
 	var addrs []string
 	for i := range 3 {

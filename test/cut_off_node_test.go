@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // TestCutOff stops two nodes of three while records stream in: the third answers alone, from what was replicated and
@@ -27,7 +29,7 @@ func TestCutOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer feed.Close()
-	send := exec.Command(binary, "send", "s", "--addr", addrs, "--rate", "3000", "--timeout", "120s", "--json")
+	send := exec.Command(process.Binary(t), "send", "s", "--addr", addrs, "--rate", "3000", "--timeout", "120s", "--json")
 	var out, errs lockedBuffer
 	send.Stdin, send.Stdout, send.Stderr = in, &out, &errs
 	send.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

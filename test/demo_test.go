@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // The main job: it checks its own views, says what moved to the fourth node, and leaves nothing behind.
@@ -14,7 +16,7 @@ func TestDemo(t *testing.T) {
 	dir := t.TempDir()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*stepTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, "demo", "--replay", "4s") // over before all has moved to the fourth node
+	cmd := exec.CommandContext(ctx, process.Binary(t), "demo", "--replay", "4s") // over before all has moved to the fourth node
 	cmd.Env = append(os.Environ(), "TMPDIR="+dir)
 	out, err := cmd.CombinedOutput()
 	if err != nil {

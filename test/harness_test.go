@@ -24,31 +24,13 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/test/chaos/faulty"
 	"github.com/millrace/millrace/test/ports"
+	"github.com/millrace/millrace/test/process"
 )
 
 const (
 	startTimeout = 60 * time.Second // of a process, on a busy machine
 	stepTimeout  = 60 * time.Second // of anything else that is waited for
 )
-
-var binary string // the built millrace
-
-func TestMain(m *testing.M) { os.Exit(run(m)) }
-
-func run(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "millrace-test-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "millrace")
-	if out, err := exec.Command("go", "build", "-ldflags=-w", "-tags", "invariants,pebblegozstd", "-o", binary, "../cmd/millrace").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "%v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
-}
 
 // reserve keeps a port until the test ends and returns its address, at which nobody listens and a process can.
 func reserve(t *testing.T) string {
@@ -121,7 +103,7 @@ func (s *server) startLater() {
 	}
 	args := append([]string{"serve", "--data", s.dir, "--name", s.name,
 		"--listen", s.grpc, "--gossip", s.gossip, "--http", s.http, "--pg", s.pg, "--kafka", s.kafka}, s.extra...)
-	s.cmd = exec.Command(cmp.Or(s.program, binary), args...)
+	s.cmd = exec.Command(cmp.Or(s.program, process.Binary(s.t)), args...)
 	s.cmd.Env = append(os.Environ(), s.env...)
 	s.log = &lockedBuffer{}
 	s.cmd.Stderr = s.log
@@ -172,23 +154,11 @@ func (s *server) awaitReady() {
 	}
 }
 
-// hastened returns a program whose clock can be stepped, and that can be told to do soon what takes half a minute otherwise. It is built
-// when the first test needs it.
-func hastened(t *testing.T) string {
-	t.Helper()
-	if err := buildHastened(); err != nil {
-		t.Fatal(err)
-	}
-	return binary + "-hastened"
-}
-
-var buildHastened = sync.OnceValue(func() error { return faulty.Build("..", binary+"-hastened") })
-
 // hasten has the node, from its next start on, look ten times a second for what retention and compaction may remove, and keep old rows for
 // a second.
 func (s *server) hasten() {
 	s.t.Helper()
-	s.program, s.env = hastened(s.t), []string{faulty.Interval + "=100ms", faulty.Retained + "=1s"}
+	s.program, s.env = process.FaultyBinary(s.t), []string{faulty.Interval + "=100ms", faulty.Retained + "=1s"}
 }
 
 // kill is kill -9.
@@ -266,7 +236,7 @@ func cli(t *testing.T, stdin io.Reader, args ...string) result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*stepTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd := exec.CommandContext(ctx, process.Binary(t), args...)
 	cmd.Stdin = stdin
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // viewStates returns the states that SHOW VIEWS gives a view, one for each that has its name.
@@ -157,7 +159,7 @@ type tracker struct {
 func track(t *testing.T, addr, statement string) *tracker {
 	t.Helper()
 	f := &tracker{rows: map[string]int{}, done: make(chan struct{}), news: make(chan struct{}, 1)}
-	f.cmd = exec.Command(binary, "sql", "--addr", addr, "--format", "json", "-c", statement)
+	f.cmd = exec.Command(process.Binary(t), "sql", "--addr", addr, "--format", "json", "-c", statement)
 	f.cmd.Stderr = &f.errs
 	out, err := f.cmd.StdoutPipe()
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -156,7 +157,7 @@ func restoreTwo(t *testing.T, archive string) []*server {
 	}
 	wg.Wait()
 	for _, r := range results {
-		if r.code != 0 || !strings.Contains(r.out, "silenced alerts: busy") {
+		if r.code != 0 || !regexp.MustCompile(`silenced alerts: (cluster, )?busy`).MatchString(r.out) { // the built-in alert may exist by then
 			t.Fatalf("exit %d: %s%s", r.code, r.out, r.err)
 		}
 	}

@@ -17,6 +17,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // readLine is a line of read --json.
@@ -94,7 +96,7 @@ func sendTimeout(t *testing.T, s *server) {
 		t.Fatal(err)
 	}
 	defer feed.Close()
-	cmd := exec.Command(binary, "send", "slow", "--addr", at, "--timeout", "10s") // the first line needs some of it
+	cmd := exec.Command(process.Binary(t), "send", "slow", "--addr", at, "--timeout", "10s") // the first line needs some of it
 	var out, errs lockedBuffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &out, &errs
 	if err := cmd.Start(); err != nil {
@@ -292,7 +294,7 @@ func readOptions(t *testing.T, at string) {
 		}
 	}
 	// --follow goes on with what comes later, and begins at the end with --from end.
-	cmd := exec.Command(binary, "read", "r", "--addr", at, "--from", "end", "--follow", "--limit", "2")
+	cmd := exec.Command(process.Binary(t), "read", "r", "--addr", at, "--from", "end", "--follow", "--limit", "2")
 	out := &lockedBuffer{}
 	cmd.Stdout = out
 	if err := cmd.Start(); err != nil {

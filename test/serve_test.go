@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // httpGet returns the status and the body of an HTTP answer; status 0: nobody answers.
@@ -69,7 +71,7 @@ func TestServe(t *testing.T) {
 // readyLine: a node prints one line once it is ready, and its folder belongs to its cluster.
 func readyLine(t *testing.T, s *server) {
 	dir := filepath.Join(t.TempDir(), "other")
-	cmd := exec.Command(binary, "serve", "--data", dir, "--name", "o", "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	cmd := exec.Command(process.Binary(t), "serve", "--data", dir, "--name", "o", "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -127,7 +129,7 @@ func healthPages(t *testing.T, s *server) {
 // notReadyBefore: a node that looks for its cluster lives, says what it waits for, and prints nothing.
 func notReadyBefore(t *testing.T, s *server) {
 	addr := reserve(t)
-	cmd := exec.Command(binary, "serve", "--data", filepath.Join(t.TempDir(), "w"), "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
+	cmd := exec.Command(process.Binary(t), "serve", "--data", filepath.Join(t.TempDir(), "w"), "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
 		"--http", addr, "--join", reserve(t))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var out lockedBuffer
@@ -157,7 +159,7 @@ func notReadyBefore(t *testing.T, s *server) {
 
 // refusedStarts: a start that can't work ends with one line that names what is wrong.
 func refusedStarts(t *testing.T, s *server) {
-	free := []string{"--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0"}
+	free := []string{"--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--kafka", "127.0.0.1:0"}
 	start := func(args ...string) result {
 		return cli(t, nil, append(append([]string{"serve", "--data", filepath.Join(t.TempDir(), "x")}, free...), args...)...)
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/test/process"
 )
 
 // TestTableCompaction replaces rows again and again, kills the node before and after fronts of the log are removed, and
@@ -81,7 +83,7 @@ func TestVacuumFull(t *testing.T) {
 	s.hasten()
 	s.start()
 	eventuallyWithin(t, 3*time.Minute, func() string {
-		out, err := exec.Command(binary, "read", "people", "--from", "start", "--addr", s.grpc).CombinedOutput()
+		out, err := exec.Command(process.Binary(t), "read", "people", "--from", "start", "--addr", s.grpc).CombinedOutput()
 		if log := string(out); err != nil || strings.Contains(log, "secret") || strings.Count(log, "kept") < 3 {
 			return fmt.Sprintf("%v; the log has\n%s", err, log)
 		}

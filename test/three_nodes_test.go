@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/process"
 )
 
 func TestThreeNodes(t *testing.T) {
@@ -113,7 +114,7 @@ type follower struct {
 func follow(t *testing.T, addrs, view string) *follower {
 	t.Helper()
 	f := &follower{t: t, state: map[string]int64{}, done: make(chan struct{})}
-	f.cmd = exec.Command(binary, "sql", "--addr", addrs, "--format", "json", "-c", "SUBSCRIBE TO "+view)
+	f.cmd = exec.Command(process.Binary(t), "sql", "--addr", addrs, "--format", "json", "-c", "SUBSCRIBE TO "+view)
 	f.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	f.cmd.Stderr = &f.errs
 	out, err := f.cmd.StdoutPipe()

@@ -4,12 +4,11 @@ import (
 	"context"
 	"flag"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/test/chaos/faulty"
 	"github.com/millrace/millrace/test/chaos/load"
+	"github.com/millrace/millrace/test/process"
 )
 
 var seed = flag.Uint64("chaos.seed", 1, "seed of TestChaos; 0: a new one")
@@ -34,12 +33,8 @@ func TestChaos(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes most of a minute")
 	}
-	bin := filepath.Join(t.TempDir(), "millrace")
-	if err := faulty.Build("../..", bin); err != nil {
-		t.Fatal(err)
-	}
 	s := settings{
-		root: "../..", binary: bin, switches: true, duration: 25 * time.Second, nodes: 3, replicas: 3, seed: *seed, spaces: true,
+		root: "../..", binary: process.FaultyBinary(t), switches: true, duration: 25 * time.Second, nodes: 3, replicas: 3, seed: *seed, spaces: true,
 		load: load.DefaultConfig(),
 	}
 	if s.seed == 0 {

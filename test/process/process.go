@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,45 +18,10 @@ import (
 
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/test/ports"
-	"github.com/millrace/millrace/test/systems"
 )
 
 // Timeout bounds every wait. It is generous because CI machines are busy.
 const Timeout = 2 * time.Minute
-
-// Binary returns the path of the binary under test: MILLRACE_BINARY if that is set, and otherwise bin/millrace-test, which it builds.
-// Tests that run with -race get a binary with the race detector, and fail if a node reports a race.
-func Binary(t testing.TB) string {
-	t.Helper()
-	if path := os.Getenv("MILLRACE_BINARY"); path != "" {
-		return path
-	}
-	path, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-var build = sync.OnceValues(func() (string, error) {
-	root, err := systems.Root()
-	if err != nil {
-		return "", err
-	}
-	// The path is fixed so that go build skips linking when the binary is current. The lock serializes the packages of one go test run.
-	// It must not be on go.mod, which the go command locks itself.
-	path, mode, env := filepath.Join(root, "bin", "millrace-test"), "-tags=invariants,pebblegozstd", os.Environ()
-	if raced {
-		// These are the Makefile's settings for -race, so the packages that it has compiled are reused.
-		path, mode, env = path+"-race", "-race", append(env, "CGO_CFLAGS=-O0")
-	}
-	cmd := exec.Command("flock", "test/process", "go", "build", "-ldflags=-s -w", mode, "-o", path, "./cmd/millrace")
-	cmd.Dir, cmd.Env = root, env
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building millrace: %w\n%s", err, out)
-	}
-	return path, nil
-})
 
 // Node is a millrace process. It keeps its addresses and its data directory across restarts.
 type Node struct {

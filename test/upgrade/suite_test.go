@@ -17,7 +17,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/chaos/faulty"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -127,8 +126,7 @@ func (e suiteEdit) apply(t *testing.T, suite string) {
 // adaptSuite makes the suite use the current binary, and makes its assertions ignore wording.
 func adaptSuite(t *testing.T, suite string) {
 	// Some tests use a second binary, which has hooks for its clock.
-	hooked := filepath.Join(t.TempDir(), "millrace")
-	must(t, faulty.Build("../..", hooked))
+	hooked := process.FaultyBinary(t)
 	suiteEdit{"harness_test.go", `faulty.Build("..", binary+"-hastened")`, fmt.Sprintf(`os.Symlink(%q, binary+"-hastened")`, hooked)}.apply(t, suite)
 	for _, e := range suiteEdits {
 		e.apply(t, suite)
