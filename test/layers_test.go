@@ -79,7 +79,7 @@ var siblings = map[string]map[string][]string{
 		"console/upload":  {"pgwire"},
 		"console/backend": {"console", "console/upload", "pgsession"},
 		"httpserver":      {"console", "httpingest", "httpsql", "registry"},
-		"kafka":           {"kafka/consumers", "kafka/group", "kafka/txn"},
+		"kafka":           {"kafka/consumers", "kafka/fetch", "kafka/group", "kafka/txn"},
 		"pgsession":       {"pgwire"},
 		"registry/store":  {"registry"},
 	},
