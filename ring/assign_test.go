@@ -168,7 +168,7 @@ func moves(from, to [][]ids.NodeID) (n int) {
 // addition. Where a node's share is of a size that lets the balance absorb what moves (32 replicas), no single change
 // moves more than 1.25 of it. For smaller shares, where 1.25 leaves room for a handful of replicas or none, single
 // changes exceed it and the mean over all nodes is held to it; the bound on the worst is what was measured
-// (see docs/benchmarks.md).
+// (see DESIGN.md).
 func TestMovement(t *testing.T) {
 	for _, c := range []struct {
 		partitions, replicas int
