@@ -172,3 +172,7 @@ package: # dist/: a .deb, a tarball, a container image and a Helm chart, for thi
 .PHONY: package-test
 package-test: # whether Kubernetes takes the Helm chart
 	$(GO) test -C packaging/charttest .
+
+.PHONY: pictures
+pictures: build # docs/pictures, from the demo's console; needs Chromium
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -v -count=1 -tags pictures,pebblegozstd -run '^TestPictures$$' ./test/browser
