@@ -154,7 +154,7 @@ func TestLayers(t *testing.T) {
 		packages++
 		from := strings.TrimPrefix(p.ImportPath, module)
 		if _, ok := layerOf(from); !ok {
-			t.Errorf("%s is in no layer; add it to the table and to ARCHITECTURE.md", from)
+			t.Errorf("%s is in no layer; add it to the table and to docs/packages.md", from)
 		}
 		for _, i := range p.Imports {
 			if to, ours := strings.CutPrefix(i, module); ours {
