@@ -40,13 +40,15 @@ func TestPictures(t *testing.T) {
 	b.picture("load", ".review")
 
 	b.open("/streams/flights?where=" + url.QueryEscape("delay > 15"))
+	b.scrollTo("Latest records")
 	b.picture("tail", ".rows tbody tr:nth-child(12)")
 
 	b.open("/")
 	time.Sleep(40 * time.Second) // the charts need some history
 	b.picture("overview", "main svg, main canvas")
 
-	b.open("/views/departures")
+	b.open("/views/hub_traffic")
+	b.scrollTo("Dataflow")
 	b.picture("dataflow", "main svg")
 
 	b.open("/lineage")
@@ -74,12 +76,19 @@ func startFlights(t *testing.T) *site {
 	}
 	t.Cleanup(func() { db.Close() })
 	s := &site{url: demo.HTTP(), db: db}
-	s.exec(t, "CREATE TABLE hubs (origin TEXT PRIMARY KEY, city TEXT)",
+	s.exec(t, "ALTER DASHBOARD flights SET (refresh = '10 seconds')", // a busy machine would slow it down, and show a notice
+		"CREATE TABLE hubs (origin TEXT PRIMARY KEY, city TEXT)",
 		"INSERT INTO hubs VALUES ('ATL', 'Atlanta'), ('DFW', 'Dallas'), ('ORD', 'Chicago')",
-		"CREATE MATERIALIZED VIEW hub_routes AS SELECT city, count(*) AS routes FROM routes JOIN hubs USING (origin) GROUP BY city",
+		"CREATE MATERIALIZED VIEW hub_traffic AS SELECT city, sum(flights) AS flights FROM routes JOIN hubs USING (origin) GROUP BY city",
 		"CREATE ALERT gridlock WITH (notify = '') AS SELECT minute FROM late_flights WHERE late > 100",
-		fmt.Sprintf("CREATE SINK route_feed FROM routes WITH (connector = 'webhook', url = '%s')", target.URL))
+		fmt.Sprintf("CREATE SINK hub_feed FROM hub_traffic WITH (connector = 'webhook', url = '%s')", target.URL))
 	return s
+}
+
+// scrollTo scrolls a heading to the top of the window.
+func (b *tab) scrollTo(heading string) {
+	b.t.Helper()
+	b.await(fmt.Sprintf(`(scrollBy(0, [...document.querySelectorAll("h2")].find(h => h.innerText == %q).getBoundingClientRect().top - 24), true)`, heading))
 }
 
 // picture waits for an element, and saves the window as docs/pictures/NAME.png.
