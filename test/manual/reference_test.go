@@ -83,13 +83,46 @@ func subcommands(help string) (names []string) {
 	return names
 }
 
+var loginFlagLine = regexp.MustCompile(`(?m)^ +--(?:user|password-file|token-file|certs|insecure) .*$`)
+
+// withoutFlags removes the given lines from a help text, however they are aligned. It changes nothing unless the text has all of them,
+// because a flag of the same name can mean something else in another command.
+func withoutFlags(help string, flags []string) (string, bool) {
+	lines := strings.Split(help, "\n")
+	for _, flag := range flags {
+		i := slices.IndexFunc(lines, func(line string) bool { return slices.Equal(strings.Fields(line), strings.Fields(flag)) })
+		if i < 0 {
+			return help, false
+		}
+		lines = slices.Delete(lines, i, i+1)
+	}
+	return strings.Join(lines, "\n"), true
+}
+
+// commandSection formats the help of a command, with a link in place of the flags that the manual lists elsewhere.
+func commandSection(name, help string, loginFlags []string) string {
+	note := ""
+	if name == "millrace serve" {
+		help, _, _ = strings.Cut(help, "\n\nFlags:\n")
+		note = "\n[Configuration](configuration.md#settings) lists the flags.\n"
+	} else if rest, found := withoutFlags(help, loginFlags); found {
+		help, note = rest, "\nThe [authentication flags](#authentication-flags) also apply.\n"
+	}
+	return fmt.Sprintf("\n## %s\n\n```text\n%s\n```\n%s", name, help, note)
+}
+
 func TestReferenceCommands(t *testing.T) {
+	loginFlags := loginFlagLine.FindAllString(help(t, "sql"), -1)
+	if len(loginFlags) == 0 {
+		t.Fatal("the authentication flags in millrace sql --help were not recognized")
+	}
 	var index, sections strings.Builder
+	fmt.Fprintf(&sections, "\n## Authentication flags\n\n```text\n%s\n```\n", strings.Join(loginFlags, "\n"))
 	var describe func(command []string)
 	describe = func(command []string) {
 		text, name := help(t, command...), strings.TrimSpace("millrace "+strings.Join(command, " "))
 		fmt.Fprintf(&index, "%s- [%s](#%s)\n", strings.Repeat("  ", len(command)), name, strings.ReplaceAll(name, " ", "-"))
-		fmt.Fprintf(&sections, "\n## %s\n\n```text\n%s\n```\n", name, text)
+		sections.WriteString(commandSection(name, text, loginFlags))
 		for _, sub := range subcommands(text) {
 			describe(slices.Concat(command, []string{sub}))
 		}
