@@ -63,6 +63,9 @@ func (ty Typer) Fold(n *tree.Node, placeholder record.Value) *tree.Node {
 	if tree.Contains(n, func(n *tree.Node) bool { return n.Kind == ExprParameter }) {
 		return tree.Constant(placeholder, n.Pos)
 	}
+	if ty.Analysis == nil { // as in VALUES and DEFAULT
+		return new(tree.Analysis).Simplifier().Of(tree.FoldNegative(n))
+	}
 	return ty.Analysis.Simplifier().Of(tree.FoldNegative(n))
 }
 

@@ -2,6 +2,7 @@ package manual
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -150,6 +151,26 @@ func TestFunctionExamples(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(root, functionsPage), []byte(strings.Join(lines, "\n")), 0o644); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// Expressions outside a query are bound without its context. A function may be refused there, but must not cause an internal error.
+func TestFunctionsOutsideQueries(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, "--partitions", "1")
+	n.SQL("CREATE STREAM results (v text)")
+	_, entries := readReference(t)
+	accepted := 0
+	for _, e := range entries {
+		_, err := n.Try("INSERT INTO results VALUES ((" + e.example + ")::text)")
+		if err == nil {
+			accepted++
+		} else if refusal, ok := errors.AsType[*pgconn.PgError](err); !ok || refusal.Code == "XX000" {
+			t.Errorf("%s: %v", e.example, err)
+		}
+	}
+	if accepted < len(entries)/2 {
+		t.Errorf("only %d of %d examples were accepted", accepted, len(entries))
 	}
 }
 

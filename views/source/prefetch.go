@@ -36,6 +36,7 @@ func (c *chunk) prefetch() bool {
 		return true
 	}
 	f.woken.Store(false)
+	f.retryAt = time.Time{}
 	wake := func() {
 		f.woken.Store(true)
 		s.host.deps.Scheduler.Wake(s)
