@@ -16,7 +16,7 @@ type copyParser struct {
 	options *copyOptions
 }
 
-// optionList is which options were given.
+// copyOptions is which options were given.
 type copyOptions struct {
 	*syntax.Copy
 	given                          map[string]bool

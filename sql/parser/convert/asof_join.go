@@ -90,7 +90,7 @@ func (c *converter) malformedAsof(pos int) error {
 	return c.src.Fail(pos, syntax.StateSyntax, asofUsage, "ASOF JOIN must be an inner or left join to a relation or a subquery, with an ON clause")
 }
 
-// acceptAsof makes the right side of f the subquery.
+// asofJoin makes the right side of f the subquery.
 func (c *converter) asofJoin(f *syntax.FromItem) error {
 	right := f.Right
 	if right.Kind != syntax.FromRelation && right.Kind != syntax.FromSubquery || f.Join != syntax.SyntaxInner && f.Join != syntax.SyntaxLeft || f.On == nil {

@@ -11,7 +11,7 @@ import (
 // readingOptions say how records are read. ALTER ... SET changes them for the records that come after it.
 var readingOptions = []string{"reading", "time_unit", "date_order"}
 
-// setReceiverOptions parses SET (option = value, ...) of ALTER STREAM and ALTER TABLE.
+// setOptions parses SET (option = value, ...) of ALTER STREAM and ALTER TABLE.
 func (p alterParser) setOptions() (syntax.Statement, error) {
 	p.Index++
 	st := &syntax.AlterColumns{Base: p.target.Base, Kind: p.target.Kind, Name: p.target.Name, IfExists: p.target.IfExists}

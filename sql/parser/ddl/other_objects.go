@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/sql/token"
 )
 
-// otherKindAt is a kind of object that PostgreSQL has and Millrace doesn't. CREATE, ALTER and DROP of one are refused by its name, with what to do
+// otherKind is a kind of object that PostgreSQL has and Millrace doesn't. CREATE, ALTER and DROP of one are refused by its name, with what to do
 // instead.
 type otherKind struct {
 	words  string // as they are written, in lower case
