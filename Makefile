@@ -23,28 +23,39 @@ run: build # three nodes, real flights, live views: about a minute
 # Random tests draw the same cases each time; with 0, new ones: RAPID_SEED=0 go test ./ring -rapid.checks=100000
 export RAPID_SEED ?= 1
 
-# Also with the race detector, which makes them ten times as long: with -short. It has nothing to find where all is done in one goroutine, as in the packages
-# below views.
-RACED := ./views ./partition ./coordinator ./node ./cluster/reading ./session/... ./test/scenarios ./client \
+# The concurrent packages also run with the race detector. It makes them ten times slower, so they run with -short.
+RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tiering ./coordinator ./node ./cluster/reading ./session/... ./test/scenarios ./client \
   ./server/console ./server/grpcserver ./server/httpingest ./server/kafka ./server/listener ./server/pgwire ./server/registry \
   ./cluster/commits ./cluster/ingest ./cluster/journal
 
 # Black-box tests whose nodes are the real binary with the race detector. Together they use every protocol, the audit log and alert delivery.
 RACED_BINARY := -run '^Test(RefusalsOfEveryProtocolAreAudited|InsertOnlyRace|RejectedAlertIsReportedAndDeliveredLater)$$' ./test/privileges
 
-TEST := $(GO) test -json -vet=off -parallel 4
+# Tests of clusters mostly wait for ticks and timeouts, so more packages run at once than there are cores.
+JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+TEST := $(GO) test -json -vet=off -p $(JOBS) -parallel 4
 
 # test/summary prints the results and, last, what was skipped. A pipe hides the exit status of go test, so a failure is passed on as an event.
 FAILED := echo '{"Action": "fail", "Package": "go test"}'
 SUMMARY := $(GO) run ./test/summary
 
-# C code is compiled once more for -race, which doesn't look at it: without optimizing, but for what the tests build themselves.
-# ./test takes the longest, and begins first.
+# The binaries are built first, so that no test occupies a job while it waits for them, and no package has to check whether they are current.
+BINARIES := MILLRACE_BINARY=$(CURDIR)/bin/millrace-test MILLRACE_FAULTY_BINARY=$(CURDIR)/bin/millrace-test-faulty
+
+.PHONY: test-binaries
+test-binaries:
+	@MILLRACE_BINARY= MILLRACE_FAULTY_BINARY= $(GO) test -vet=off $(TEST_TAGS) -count=1 -timeout 1h -run '^TestBinaries$$' ./test/process
+
+# The black-box packages take the longest, so they start first. The race detector ignores C code, which is therefore compiled without optimization.
 .PHONY: test
-test: vet # all tests that need only Go, a C compiler and make
-	@{ $(TEST) -timeout 30m $(TEST_TAGS) -skip '^TestDeliberateFaults$$' ./test $$($(GO) list ./... | grep -v '/millrace/test$$') || $(FAILED); \
+test: vet test-binaries # the tests that need only Go, a C compiler and make
+	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^TestDeliberateFaults$$' ./test ./test/browser ./test/... ./... || $(FAILED); \
 	  CGO_CFLAGS=-O0 $(TEST) -timeout 30m -race -short -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"' $(RACED) || $(FAILED); \
 	  CGO_CFLAGS=-O0 $(TEST) -timeout 30m -race -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"' $(RACED_BINARY) || $(FAILED); } | $(SUMMARY)
+
+.PHONY: test-all
+test-all: # everything: the slow tests, more seeds and larger inputs, planted mistakes, the upgrade, and all real servers
+	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test faults test-upgrade test-systems ALL=1
 
 QUICK := ./access ./catalog ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./cluster/ingest ./service/audit ./service/monitor ./service/sinks ./service/sources ./session/...
 
@@ -57,20 +68,20 @@ quick: # within a minute once the build cache is warm: formatting, compilation, 
 SYSTEM_PACKAGES = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func TestSystem' .)))
 
 .PHONY: test-systems
-test-systems: # the tests against real servers, which it installs and starts; ALL=1 adds the slow ones and other versions. See test/systems/README.md
-	@{ MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
+test-systems: test-binaries # the tests against real servers, which it installs and starts; ALL=1 adds the slow ones and other versions. See test/systems/README.md
+	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-upgrade
-test-upgrade: # builds the previous release from git, upgrades a cluster of it under load, and runs its black-box tests against this binary
-	$(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/upgrade
+test-upgrade: test-binaries # builds the previous release from git, upgrades a cluster of it under load, and runs its black-box tests against this binary
+	$(BINARIES) $(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/upgrade
 
 .PHONY: faults
 faults: # after a change of coordinator, partition, views/progress or their simulations: whether these find mistakes that are put in on purpose
-	$(GO) test -vet=off $(TEST_TAGS) -v -run '^TestDeliberateFaults$$' ./coordinator ./partition ./views/progress
+	$(GO) test -vet=off $(TEST_TAGS) -v -run '^TestDeliberateFaults$$' ./coordinator ./partition/replica ./views/progress
 
 .PHONY: simulate-scale
 simulate-scale: # messages, bytes and moves of 50 and 200 simulated nodes with 1,024 partitions; see docs/operations/capacity.md
-	$(GO) test -vet=off $(TEST_TAGS) -count=1 -v -run '^TestScale$$' ./coordinator ./views -scale.full
+	$(GO) test -vet=off $(TEST_TAGS) -count=1 -v -run '^TestScale$$' ./coordinator ./views/exchange -scale.full
 
 DURATION ?= 2m
 NODES ?= 3
@@ -91,11 +102,11 @@ soak: build # whether anything grows on three nodes under a steady load; DURATIO
 .PHONY: vet
 vet: # formatting and vet, with the tests' tags so that packages are compiled once for both
 	@test -z "$$(gofmt -l . | tee /dev/stderr)"
-	$(GO) vet $(TEST_TAGS),upgrade ./...
+	$(GO) vet $(TEST_TAGS),upgrade,pictures ./...
 
 .PHONY: lint
 lint: vet # staticcheck, and the client for other operating systems
-	$(GO) tool staticcheck $(TEST_TAGS),upgrade ./...
+	$(GO) tool staticcheck $(TEST_TAGS),upgrade,pictures ./...
 	GOOS=windows $(GO) build ./client
 	GOOS=darwin $(GO) build ./client
 

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 // traffic is a producer that goes on while a test changes the cluster, and that remembers what was acknowledged.
@@ -46,7 +47,8 @@ func startTraffic(t *testing.T, addrs ...string) *traffic {
 	w := &traffic{t: t, c: c, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
-		ticker := time.NewTicker(2 * time.Millisecond)
+		burst := testsize.Pick[int64](10, 1) // at the same rate, larger batches cost less CPU time
+		ticker := time.NewTicker(time.Duration(burst) * 2 * time.Millisecond)
 		defer ticker.Stop()
 		for ctx.Err() == nil {
 			n := w.sent.Load()
@@ -63,8 +65,9 @@ func startTraffic(t *testing.T, addrs ...string) *traffic {
 				t.Error(err)
 				return
 			}
-			w.sent.Add(1)
-			<-ticker.C
+			if w.sent.Add(1)%burst == 0 {
+				<-ticker.C
+			}
 		}
 		flush, cancel := context.WithTimeout(context.Background(), 2*stepTimeout)
 		defer cancel()

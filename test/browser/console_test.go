@@ -14,6 +14,7 @@ import (
 
 // TestConsole goes through the console in the order in which a cluster fills.
 func TestConsole(t *testing.T) {
+	t.Parallel()
 	browser := browse(t)
 	s := serve(t)
 	axe := axeSource(t)

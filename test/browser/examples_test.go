@@ -58,6 +58,7 @@ func (b exampleTab) clickOn(selector string) {
 var examplePages = map[string]func(exampleTab){"feeds": checkFeedsPage, "sports": checkSportsPage, "stocks": checkStocksPage, "trucks": checkTrucksPage}
 
 func TestExamples(t *testing.T) {
+	t.Parallel()
 	browser := browse(t)
 	axe := axeSource(t)
 	for _, e := range examples.All {

@@ -25,8 +25,12 @@ func Binary(t testing.TB) string {
 }
 
 // FaultyBinary returns the path of a binary with the switches of package faulty, which step its clock, shorten its intervals and make its disk fail.
+// It is MILLRACE_FAULTY_BINARY if that is set, and otherwise bin/millrace-test-faulty, which it builds.
 func FaultyBinary(t testing.TB) string {
 	t.Helper()
+	if path := os.Getenv("MILLRACE_FAULTY_BINARY"); path != "" {
+		return located(t, path, nil)
+	}
 	path, err := buildFaulty()
 	return located(t, path, err)
 }

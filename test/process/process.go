@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/test/chaos/faulty"
 	"github.com/millrace/millrace/test/ports"
 )
 
@@ -68,6 +69,16 @@ func New(t testing.TB, args ...string) *Node {
 func Start(t testing.TB, args ...string) *Node {
 	t.Helper()
 	n := New(t, args...)
+	n.Restart()
+	return n
+}
+
+// StartWithShortIntervals is like Start, but the node checkpoints its views and applies retention ten times a second, and keeps replaced views
+// and old row versions only for seconds. It is for tests that would otherwise wait for these.
+func StartWithShortIntervals(t testing.TB, args ...string) *Node {
+	t.Helper()
+	n := New(t, args...)
+	n.Program, n.Env = FaultyBinary(t), []string{faulty.Interval + "=100ms", faulty.Grace + "=1s", faulty.Retained + "=2s"}
 	n.Restart()
 	return n
 }

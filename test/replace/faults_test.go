@@ -3,7 +3,6 @@ package replace
 import (
 	"fmt"
 	"os/exec"
-	"strings"
 	"sync"
 	"testing"
 
@@ -26,11 +25,11 @@ func TestNodeFailures(t *testing.T) {
 					return fmt.Errorf("a node has not joined yet: %v", node)
 				}
 			}
-			if rows, err := nodes[0].Try("SHOW PROBLEMS"); err != nil || strings.Contains(fmt.Sprint(rows), "replica") {
-				return fmt.Errorf("not all replicas are in sync: %v, %v", rows, err)
-			}
 			return nil
 		})
+		for _, n := range nodes {
+			n.AwaitInSync(3)
+		}
 	}
 	nodes[0].SQL("INSERT INTO scores SELECT mod(g, 100)::text, true FROM generate_series(1, 50000) AS x(g)")
 	for i, n := range nodes {

@@ -10,7 +10,7 @@ import (
 // TestUnchangedDefinition truncates the input before each step, so that a total survives only if the view is not rebuilt.
 func TestUnchangedDefinition(t *testing.T) {
 	t.Parallel()
-	n := process.Start(t, "--partitions", "2")
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
 	const define = "CREATE OR REPLACE MATERIALIZED VIEW tot AS SELECT sum(weigh(n)) AS n FROM valid"
 	n.SQL(`CREATE STREAM ev (n BIGINT); CREATE VIEW valid AS SELECT n FROM ev WHERE n > 0; CREATE FUNCTION weigh(n BIGINT) RETURNS BIGINT RETURN n;
 		%s; CREATE MATERIALIZED VIEW above AS SELECT n > 0 AS kept FROM tot`, define)

@@ -13,6 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -71,6 +72,9 @@ type soak struct {
 }
 
 func TestSoak(t *testing.T) {
+	if *duration == 0 {
+		testsize.Slow(t)
+	}
 	s := &soak{t: t, nodes: startCluster(t)}
 	for range s.nodes {
 		s.series, s.times = append(s.series, map[string]*series{}), append(s.times, nil)

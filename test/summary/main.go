@@ -1,9 +1,10 @@
-// Command summary reads the output of "go test -json". It prints each package's result and the output of failed tests, and ends with the tests that were
-// skipped, grouped by their reason, so that no test is skipped silently. It exits with status 1 if anything failed.
+// Command summary reads the output of "go test -json". It prints each package's result and time, and the output of failed tests. It ends with the slowest
+// packages and tests, and with the reasons why tests were skipped. It exits with status 1 if anything failed.
 package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 // event is a line of the input; see "go doc test2json".
 type event struct {
 	Action, Package, Test, Output string
+	Elapsed                       float64 // seconds
 }
 
 type test struct{ pkg, name string }
@@ -27,7 +29,14 @@ type summary struct {
 	passed  map[test]bool
 	skipped map[test]string // with the reason
 	failed  []string
+	slow    []event // the packages and top-level tests that took at least slowSeconds
 }
+
+// The summary lists up to maxSlow packages, and as many tests, that took at least slowSeconds.
+const (
+	slowSeconds = 10
+	maxSlow     = 10
+)
 
 // location is the prefix that package testing gives to a message.
 var location = regexp.MustCompile(`^\s*\S+\.go:\d+: `)
@@ -59,6 +68,9 @@ func summarize(in io.Reader, out io.Writer) bool {
 
 func (s *summary) add(e event) {
 	t := test{e.Package, e.Test}
+	if e.Elapsed >= slowSeconds && !strings.Contains(e.Test, "/") {
+		s.slow = append(s.slow, e)
+	}
 	switch {
 	case e.Action == "build-output":
 		fmt.Fprint(s.out, e.Output)
@@ -118,6 +130,8 @@ func (s *summary) print() {
 		byReason[reason] = append(byReason[reason], t.name)
 	}
 	fmt.Fprintln(s.out)
+	s.printSlowest("packages", func(e event) bool { return e.Test == "" })
+	s.printSlowest("tests", func(e event) bool { return e.Test != "" })
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
 		names := byReason[reason]
 		fmt.Fprintf(s.out, "skipped %d (such as %s): %s\n", len(names), slices.Min(names), reason)
@@ -126,4 +140,16 @@ func (s *summary) print() {
 		fmt.Fprintln(s.out, "failed:", name)
 	}
 	fmt.Fprintf(s.out, "%d passed, %d failed, %d skipped\n", len(s.passed), len(s.failed), len(s.skipped))
+}
+
+func (s *summary) printSlowest(kind string, include func(event) bool) {
+	slow := slices.DeleteFunc(slices.Clone(s.slow), func(e event) bool { return !include(e) })
+	if len(slow) == 0 {
+		return
+	}
+	slices.SortFunc(slow, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
+	fmt.Fprintf(s.out, "slowest %s:\n", kind)
+	for _, e := range slow[:min(len(slow), maxSlow)] {
+		fmt.Fprintf(s.out, "%5.0f s  %s\n", e.Elapsed, strings.TrimSpace(e.Package+" "+e.Test))
+	}
 }

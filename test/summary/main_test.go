@@ -20,11 +20,18 @@ func TestSummarize(t *testing.T) {
 {"Action":"output","Package":"q","Test":"TestD","Output":" server.go:9: log\n"}
 {"Action":"fail","Package":"q","Test":"TestD"}
 `
+	const slow = `{"Action":"pass","Package":"p","Test":"TestA","Elapsed":11}
+{"Action":"pass","Package":"p","Test":"TestB/part","Elapsed":19}
+{"Action":"pass","Package":"p","Test":"TestB","Elapsed":20}
+{"Action":"pass","Package":"p","Elapsed":31}
+{"Action":"pass","Package":"q","Elapsed":1}
+`
 	for _, c := range []struct {
 		in, want string
 		ok       bool
 	}{
 		{passes, "\nskipped 1 (such as TestB): run make other\n1 passed, 0 failed, 1 skipped\n", true},
+		{slow, "\nslowest packages:\n   31 s  p\nslowest tests:\n   20 s  p TestB\n   11 s  p TestA\n3 passed, 0 failed, 0 skipped\n", true},
 		{passes + hangs, "panic: test timed out\n\nskipped 1 (such as TestB): run make other\nfailed: q\n1 passed, 1 failed, 1 skipped\n", false},
 		{fails, " d_test.go:7: wrong sum\n server.go:9: log\n\nfailed: q TestD\n    d_test.go:7: wrong sum\n0 passed, 1 failed, 0 skipped\n", false},
 		{"go: no such package\n", "go: no such package\n\n0 passed, 0 failed, 0 skipped\n", false},

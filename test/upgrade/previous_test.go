@@ -5,6 +5,7 @@ package upgrade
 import (
 	"cmp"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -19,6 +20,9 @@ func checkout(t *testing.T) string {
 	t.Helper()
 	root, err := systems.Root()
 	must(t, err)
+	if err := exec.Command("git", "-C", root, "cat-file", "-e", previous+"^{commit}").Run(); err != nil {
+		t.Skipf("needs the git history with commit %s: %v", previous, err)
+	}
 	dir, archive := t.TempDir(), filepath.Join(t.TempDir(), "source.tar.gz")
 	run(t, "git", "-C", root, "archive", "--output", archive, previous)
 	unpack(t, archive, dir)

@@ -16,12 +16,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/version"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -36,7 +33,7 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, n := range nodes {
 		n.Restart()
 	}
-	awaitInSync(t, nodes[0], 3)
+	nodes[0].AwaitInSync(3)
 	execute(t, nodes[0], featureSetup...)
 	execute(t, nodes[0],
 		"CREATE STREAM appended (id bigint, k text) WITH (key = 'id')",
@@ -52,7 +49,7 @@ func TestRollingUpgrade(t *testing.T) {
 		n.Stop()
 		n.Program = program
 		n.Restart()
-		awaitInSync(t, n, 3)
+		n.AwaitInSync(3)
 		w.awaitProgress()
 	}
 
@@ -73,7 +70,7 @@ func TestRollingUpgrade(t *testing.T) {
 		return nil
 	})
 	nodes[2].Restart()
-	awaitInSync(t, nodes[2], 3)
+	nodes[2].AwaitInSync(3)
 
 	replace(nodes[2], process.Binary(t))
 	execute(t, nodes[2], newFeatures...)
@@ -127,7 +124,7 @@ func TestPreviousFeaturesInMixedCluster(t *testing.T) {
 	for _, n := range nodes {
 		n.Restart()
 	}
-	awaitInSync(t, nodes[0], 3)
+	nodes[0].AwaitInSync(3)
 	expect := func(name string) {
 		t.Helper()
 		for _, n := range nodes[1:] {
@@ -274,25 +271,4 @@ func (w *workload) wantPerKey() string {
 		rows = append(rows, []any{fmt.Sprint("k", k), counts[k], sums[k]})
 	}
 	return fmt.Sprint(rows)
-}
-
-func describe(t *testing.T, n *process.Node) (*millracev1.DescribeResponse, error) {
-	conn, err := grpc.NewClient(n.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return millracev1.NewClusterClient(conn).Describe(t.Context(), &millracev1.DescribeRequest{})
-}
-
-// awaitInSync waits until every partition has count replicas in sync and none is moving, as the manual tells an operator to.
-func awaitInSync(t *testing.T, n *process.Node, count int) {
-	t.Helper()
-	process.Eventually(t, func() error {
-		status, err := describe(t, n)
-		if err == nil && (len(status.Moves) > 0 || slices.ContainsFunc(status.Partitions, func(p *millracev1.Partition) bool { return len(p.InSync) < count })) {
-			return fmt.Errorf("the cluster is not in sync: %v", status)
-		}
-		return err
-	})
 }

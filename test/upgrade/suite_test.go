@@ -153,7 +153,7 @@ func adaptSuite(t *testing.T, suite string) {
 // runSuite runs the tests that match a pattern. It returns the output of each failed test by its name, followed by the source positions that it reported.
 // The positions keep an expected failure from hiding another one in the same test.
 func runSuite(t *testing.T, suite, pattern string) map[string]string {
-	cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "./suite.test", "-test.v=test2json", "-test.timeout=1h", "-test.parallel=2",
+	cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "./suite.test", "-test.v=test2json", "-test.timeout=1h", "-test.parallel=6",
 		"-test.run="+pattern, "-test.skip="+sourceTests, "-rewrite")
 	cmd.Dir, cmd.Env = suite, append(os.Environ(), "MILLRACE_BINARY="+process.Binary(t))
 	out, runErr := cmd.Output()

@@ -46,7 +46,7 @@ func load(t *testing.T, size int) []*process.Node {
 		}
 		n.Restart()
 	}
-	awaitInSync(t, nodes[0], size)
+	nodes[0].AwaitInSync(size)
 	execute(t, nodes[0], script(t, *release, "setup.sql")...)
 	if *release != releases[0] {
 		writeKafka(t, nodes[0])

@@ -35,6 +35,9 @@ const Retained = "MILLRACE_CHAOS_RETAINED"
 // Patience is the environment variable with how long a replica that doesn't get on keeps logs from being truncated; 10m otherwise.
 const Patience = "MILLRACE_CHAOS_PATIENCE"
 
+// Grace is the environment variable with how long a replaced view is kept; 20s otherwise.
+const Grace = "MILLRACE_CHAOS_GRACE"
+
 // Set turns a switch; the process sees it within some 20 ms.
 func Set(control, name, value string) error {
 	tmp := filepath.Join(control, name+".new")
@@ -56,6 +59,7 @@ func Clear(control, name string) error {
 type change struct{ file, from, to string }
 
 var changes = []change{
+	{"service/replacer/replacer.go", "> replaceGrace", "> switches.Grace(replaceGrace)"},
 	{"storage/options.go", "vfs.Default,", "switches.Disk(vfs.Default),"},
 	{"coordinator/attach.go", "time.Now().UnixMicro()", "switches.Micros(time.Now())"},
 	{"coordinator/leader.go", "time.Now().UnixMicro()", "switches.Micros(time.Now())"},
