@@ -259,13 +259,14 @@ func (f *forward) receive(stream millracev1.Ingest_AppendStreamClient) error {
 	}
 }
 
-// stranded removes and returns the jobs whose partition has moved away from the stream's node.
+// stranded removes and returns the jobs whose partition has moved away from the stream's node. After a handover, that node is still in sync and
+// answers them itself, so their outcome does not become unknown.
 func (f *forward) stranded(c *catalogcache.Snapshot) []appendJob {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var out []appendJob
 	for id, job := range f.pending {
-		if primary, ok := c.Primary(job.at); !ok || primary != f.node {
+		if _, ok := c.Primary(job.at); !ok || !slices.Contains(c.State.Partitions[job.at].InSync, string(f.node)) {
 			out = append(out, job)
 			delete(f.pending, id)
 		}
