@@ -44,14 +44,18 @@ func (rd *Reader) unchangedLayout(ctx context.Context, table *sql.Object) *readi
 	case tx.isolation == Serializable || tx.compound != nil || tx.changes.undoing:
 		return nil
 	case tx.tick == 0:
-		return rd.withOwnWrites(rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen()))
+		return rd.withOwnWrites(table, rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen()))
 	default:
-		return rd.withOwnWrites(rd.engine.gateway.AsNow(ctx, table, tx.tick, tx.mustSee))
+		return rd.withOwnWrites(table, rd.engine.gateway.AsNow(ctx, table, tx.tick, tx.mustSee))
 	}
 }
 
-// withOwnWrites adds the transaction's changes to a layout.
-func (rd *Reader) withOwnWrites(l *reading.Layout) *reading.Layout {
+// withOwnWrites adds the transaction's changes to a layout. It returns nil if they were made before the table's rows were rebuilt, because the read
+// would miss them. The ordinary path then reports the conflict.
+func (rd *Reader) withOwnWrites(table *sql.Object, l *reading.Layout) *reading.Layout {
+	if rd.tc.tx.changes.checkSameRows(rd.catalog.Snapshot().Views[ids.StreamID(table.ID)]) != nil {
+		return nil
+	}
 	if own := rd.tc.tx.visible(); l != nil && own != nil {
 		l.Own = own
 	}
@@ -67,7 +71,7 @@ func (rd *Reader) pinnedLayout(ctx context.Context, table *sql.Object) *reading.
 	if r := rd.tc.trackedReads(); l != nil && r != nil {
 		l.Reads = r
 	}
-	return rd.withOwnWrites(l)
+	return rd.withOwnWrites(table, l)
 }
 
 // singleRowLayout returns the layout for a query of one row by primary key, or nil if the ordinary path is required. now allows an already closed

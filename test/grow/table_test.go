@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -140,6 +141,34 @@ func TestWidenTableUnderStatements(t *testing.T) {
 	subscriber.awaitRows(c.SQL("SELECT * FROM t"))
 	c.SQL("ALTER TABLE t SET (partitions = 12)") // a repetition changes nothing
 	check()
+}
+
+// A transaction's first statement may be planned before the rebuilt rows are swapped in, and run after that. The second must not miss its change.
+func TestOwnWritesAcrossWidening(t *testing.T) {
+	t.Parallel()
+	const sessions = 8
+	c, ctx := startCluster(t, 1, 2), context.Background()
+	for round := range testsize.Pick(8, 40) {
+		table := fmt.Sprint("t", round)
+		c.SQL("CREATE TABLE %s (id bigint PRIMARY KEY, n bigint) WITH (partitions = 1); INSERT INTO %[1]s SELECT i, 0 FROM generate_series(0, %d) i", table, sessions)
+		var workers []*worker
+		for id := range sessions {
+			// The first condition is no key lookup, so the statement waits for a tick.
+			transfer := fmt.Sprintf("BEGIN; UPDATE %s SET n = n - 1 WHERE abs(id) = %d; UPDATE %[1]s SET n = n + 1 WHERE id = %[2]d; COMMIT", table, id)
+			workers = append(workers, startWorker(t, c.Node, func(conn *pgx.Conn) error {
+				_, err := conn.Exec(ctx, transfer)
+				if stateOf(err) == "40001" {
+					_, err = conn.Exec(ctx, "ROLLBACK")
+				}
+				return err
+			}))
+		}
+		c.SQL("ALTER TABLE %s SET (partitions = 2)", table)
+		for _, w := range workers {
+			w.stop()
+		}
+		c.expect("SELECT * FROM "+table+" WHERE n <> 0", "[]")
+	}
 }
 
 // changeRow inserts, increments or deletes a row that only this session changes, and reads it back.
