@@ -32,7 +32,7 @@ RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tier
 RACED_BINARY := -run '^Test(RefusalsOfEveryProtocolAreAudited|InsertOnlyRace|RejectedAlertIsReportedAndDeliveredLater)$$' ./test/privileges
 
 # Tests of clusters mostly wait for ticks and timeouts, so more packages run at once than there are cores.
-JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 TEST := $(GO) test -json -vet=off -p $(JOBS) -parallel 4
 
 # test/summary prints the results and, last, what was skipped. A pipe hides the exit status of go test, so a failure is passed on as an event.

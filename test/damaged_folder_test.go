@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 // damage is one way to spoil a stopped node's folder.
@@ -88,6 +90,7 @@ var damages = []damage{
 // TestDamagedFolder spoils a node's folder in many ways while the others go on. The node either heals, or refuses to
 // start with one line that says why and what to do, and is then replaced under its name; nothing acknowledged is lost.
 func TestDamagedFolder(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	servers := cluster(t, 3)
 	w := startTraffic(t, addresses(servers...)...)

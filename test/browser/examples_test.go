@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/millrace/millrace/examples"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -58,6 +59,7 @@ func (b exampleTab) clickOn(selector string) {
 var examplePages = map[string]func(exampleTab){"feeds": checkFeedsPage, "sports": checkSportsPage, "stocks": checkStocksPage, "trucks": checkTrucksPage}
 
 func TestExamples(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	browser := browse(t)
 	axe := axeSource(t)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -156,6 +157,7 @@ func (s *shop) advance() {
 // Views keep their answers while a loaded cluster grows, widens everything, loses a node meanwhile, and gains another. Their subscribers and sinks
 // receive every change once.
 func TestAnswersAcrossGrowth(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	s, rng := startShop(t), rand.New(rand.NewPCG(systems.Seed(t), 0))
 	victim := s.nodes[rng.IntN(len(s.nodes))]

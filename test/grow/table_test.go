@@ -265,6 +265,7 @@ func TestWidenTableWithOpenTransaction(t *testing.T) {
 
 // A widening whose statement has timed out completes after a kill, and in a cluster that is restored from a backup of that time.
 func TestInterruptedTableWidening(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	c, archive, restored := startCluster(t, 1, 2), t.TempDir(), process.New(t)
 	c.SQL("CREATE TABLE t (id bigint PRIMARY KEY, n bigint); INSERT INTO t SELECT generate_series(1, 100000), 1")

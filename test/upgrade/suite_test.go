@@ -17,6 +17,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -24,6 +25,9 @@ var suiteFilter = flag.String("suite", ".", "run only these tests of the previou
 
 // sourceTests are the tests of the previous suite that examine its source instead of a binary.
 const sourceTests = "^(TestLayers|TestCommentNames|TestGeneratedCodeIsFresh)$"
+
+// slowTests are the tests of the previous suite that only make test-all runs.
+const slowTests = "^(TestDamagedFolder|TestNexmark)$"
 
 // TestPreviousSuite runs the previous release's black-box tests, with that release's client, against the current binary. Each difference must be
 // listed with its justification in the release's differences.txt. Messages may be reworded, so their text is not compared.
@@ -154,7 +158,7 @@ func adaptSuite(t *testing.T, suite string) {
 // The positions keep an expected failure from hiding another one in the same test.
 func runSuite(t *testing.T, suite, pattern string) map[string]string {
 	cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "./suite.test", "-test.v=test2json", "-test.timeout=1h", "-test.parallel=6",
-		"-test.run="+pattern, "-test.skip="+sourceTests, "-rewrite")
+		"-test.run="+pattern, "-test.skip="+sourceTests+testsize.Pick("|"+slowTests, ""), "-rewrite")
 	cmd.Dir, cmd.Env = suite, append(os.Environ(), "MILLRACE_BINARY="+process.Binary(t))
 	out, runErr := cmd.Output()
 	output, failures, passed, running := map[string]string{}, map[string]string{}, 0, 0
