@@ -240,7 +240,7 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 	defer house.Stop()
 	durable := rt.chores.Every(rt.cfg.DurableInterval)
 	defer durable.Stop()
-	last := time.Now()
+	last, served := time.Now(), uint64(0) // served counts calls of ReleaseLogs
 	for turn := 1; ; {
 		select {
 		case <-ctx.Done():
@@ -249,8 +249,12 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			now := time.Now()
 			rt.pacer.adjust(now.Sub(last))
 			last = now
+			// A target that received no rows rarely stores its positions, and holds the logs until then.
+			requests := rt.durability.requests.Load()
+			refresh := turn%32 == 0 || requests != served
+			served = requests
 			for _, t := range rt.all.Load().targets {
-				if err := t.house(now, turn%32 == 0); err != nil {
+				if err := t.house(now, refresh); err != nil {
 					rt.failView(t.view, err)
 				}
 			}
