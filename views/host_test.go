@@ -105,6 +105,7 @@ func runWithHost(t *testing.T, st *internalv1.ClusterState, m *model, views []te
 	}
 	hc := partition.DefaultConfig()
 	hc.Node, hc.Coordinator = "n0", alone{}
+	hc.HoldWait, hc.CommitTimeout = wait, wait // appendAll does not retry
 	noPeers := peersFunc(func(ids.NodeID) (grpc.ClientConnInterface, error) { return nil, errors.New("no peers") })
 	host, err := partition.NewHost(hc, logStore, noPeers, quiet())
 	if err != nil {

@@ -92,9 +92,8 @@ func TestRelay(t *testing.T) {
 		t.Fatalf("before the upgrade, %d streams ask for direct reports", direct)
 	}
 	c.raiseVersion()
+	// No tick closes meanwhile, because nodes bypass a relay that is slow to report one.
 	eventually(t, "all nodes use the relay", func() bool {
-		c.closeTick(c.tick+1000, rng.Perm(nodes))
-		c.check(100, v, m, c.tick)
 		direct, relayed := asked.count()
 		return direct == nodes-1 && relayed == nodes-1
 	})
