@@ -55,6 +55,21 @@ var siblings = map[string]map[string][]string{
 		"stats":        {"catalogcache", "deadletters", "peers", "reading"},
 		"truncate":     {"catalogcache", "peers"},
 	},
+	"partition": {
+		".":          {"compaction", "logformat", "replica", "tiering"},
+		"compaction": {"logformat", "replica"},
+		"replica":    {"logformat"},
+		"tiering":    {"logformat", "replica"},
+	},
+	"views": {
+		".":           {"closedticks", "exchange", "graph", "memory", "progress", "scheduler", "shipping", "shuffle", "source", "store"},
+		"closedticks": {"progress"},
+		"exchange":    {"closedticks", "graph", "progress", "shuffle", "source"},
+		"graph":       {"closedticks", "progress", "store"},
+		"shipping":    {"closedticks", "graph", "progress"},
+		"shuffle":     {"progress"},
+		"source":      {"closedticks", "graph", "memory", "progress", "scheduler", "shuffle", "store"},
+	},
 	"service": {
 		"alerts":     {"notify", "trace"},
 		"audit":      {"auth", "sources"},
