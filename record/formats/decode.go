@@ -31,7 +31,7 @@ type DeadFunc func(offset ids.Offset, key []byte, hasKey bool, value []byte, err
 // carries the highest event time along; it is not for concurrent use.
 type Decoder struct {
 	// MaxEventTime is the highest event time, in microseconds since the Unix epoch, of the decodable records so far; NULLs don't count.
-	// HasEventTime tells whether there was one. Both are kept for every stream with a watermark, whichever columns are
+	// HasEventTime reports whether there was one. Both are kept for every stream with a watermark, whichever columns are
 	// asked for, and may be set to resume in the middle of a log.
 	MaxEventTime int64
 	HasEventTime bool
@@ -274,7 +274,7 @@ func (d *Decoder) Schema() record.Schema { return d.schema }
 // Decode appends the records of a batch, raw being its uncompressed Records or the body of a batch from Kafka's clients, to out, which has the columns
 // of Schema. Markers of transactions hold no records.
 // A record of which any declared column doesn't decode is dead, whichever columns are asked for, so that every query agrees on which
-// records there are: dead, if not nil, is told of it, and it is skipped. Its offset is used up.
+// records there are: dead, if not nil, is called for it, and it is skipped. Its offset is used up.
 // Records that are read by another of the stream's schemas have that one's columns; see schemas.
 // A stream that reads the records of another one has a single schema for all of them.
 // The error, fault.Corrupted, says that raw itself holds no records; out then has what came before. It is fault.Unavailable for

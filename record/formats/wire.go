@@ -77,8 +77,8 @@ type Iter struct {
 // NewIter returns an iterator before the first record of raw, which must be uncompressed.
 func NewIter(raw []byte) Iter { return Iter{rest: raw, size: len(raw)} }
 
-// Next moves to the next record and tells whether there is one. It returns false at the end and at the first byte
-// that isn't valid; Err tells which.
+// Next moves to the next record and reports whether there is one. It returns false at the end and at the first byte
+// that isn't valid; Err distinguishes the two.
 func (it *Iter) Next() bool {
 	// Most records are a short value without a key, so that the two tags and the two lengths are a byte each.
 	if b := it.rest; len(b) >= 4 && b[0] == tagRecordsRecord && b[1] < 0x80 && b[2] == tagRecordValue && int(b[3]) == int(b[1])-2 {

@@ -16,7 +16,7 @@ import (
 // jsonSyntax is how records are read: RFC 8259 and UTF-8 to the letter (no escaped lone surrogates either), nesting up
 // to jsontext's bound of 10,000. Of members with one name, which RFC 8259 leaves open, the last one wins.
 //
-// jsontext says what is malformed, and where; what is well formed has mostly gone through json_scan.go before.
+// jsontext says what is malformed, and where; what is well formed has mostly gone through scan.go before.
 // Why not fastjson: it lets invalid UTF-8 and, without its Validate, control characters and numbers such as 01 and 1e pass.
 var jsonSyntax = jsontext.AllowDuplicateNames(true)
 
