@@ -46,16 +46,21 @@ BINARIES := MILLRACE_BINARY=$(CURDIR)/bin/millrace-test MILLRACE_FAULTY_BINARY=$
 test-binaries:
 	@MILLRACE_BINARY= MILLRACE_FAULTY_BINARY= $(GO) test -vet=off $(TEST_TAGS) -count=1 -timeout 1h -run '^TestBinaries$$' ./test/process
 
-# The black-box packages take the longest, so they start first. The race detector ignores C code, which is therefore compiled without optimization.
+# The packages that take the longest start first.
 .PHONY: test
 test: vet test-binaries # the tests that need only Go, a C compiler and make
-	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^TestDeliberateFaults$$' ./test ./test/browser ./test/... ./... || $(FAILED); \
-	  CGO_CFLAGS=-O0 $(TEST) -timeout 30m -race -short -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"' $(RACED) || $(FAILED); \
-	  CGO_CFLAGS=-O0 $(TEST) -timeout 30m -race -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"' $(RACED_BINARY) || $(FAILED); } | $(SUMMARY)
+	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^TestDeliberateFaults$$' ./test ./test/browser ./test/... ./views ./storage ./node ./... || $(FAILED); } | $(SUMMARY)
+
+# The race detector ignores C code, which is therefore compiled without optimization.
+RACE := CGO_CFLAGS=-O0 GORACE=atexit_sleep_ms=0 $(TEST) -timeout 30m -race -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"'
+
+.PHONY: test-race
+test-race: # the concurrent packages with the race detector, for which everything is compiled a second time
+	@{ $(RACE) -short $(RACED) || $(FAILED); $(RACE) $(RACED_BINARY) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-all
 test-all: # everything: the slow tests, more seeds and larger inputs, planted mistakes, the upgrade, and all real servers
-	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test faults test-upgrade test-systems ALL=1
+	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test test-race faults test-upgrade test-systems ALL=1
 
 QUICK := ./access ./catalog ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./cluster/ingest ./service/audit ./service/monitor ./service/sinks ./service/sources ./session/...
 
@@ -65,7 +70,8 @@ quick: # within a minute once the build cache is warm: formatting, compilation, 
 	$(GO) build $(TEST_TAGS) -o /dev/null ./node ./connect/all ./agent ./backup/...
 	@{ $(TEST) $(TEST_TAGS) -short $(QUICK) || $(FAILED); } | $(SUMMARY)
 
-SYSTEM_PACKAGES = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func TestSystem' .)))
+# The packages that take the longest start first.
+SYSTEM_PACKAGES = ./test/tools ./connect/postgres ./test/brokers $(sort $(dir $(shell grep -rl --include='*_test.go' '^func TestSystem' .)))
 
 .PHONY: test-systems
 test-systems: test-binaries # the tests against real servers, which it installs and starts; ALL=1 adds the slow ones and other versions. See test/systems/README.md

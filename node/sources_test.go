@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -347,6 +348,7 @@ func tellOdd(ctx context.Context, to connect.Intake) error {
 }
 
 func oddRecords(t *testing.T, n *inProcess) {
+	testsize.SlowWithRace(t)
 	for _, c := range []struct {
 		format, columns, options string
 		there, dead              int

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
@@ -31,6 +32,7 @@ func (n *node) indexEntries(t *testing.T) (count int) {
 // TestIndexBesideSmallTable checks that one old batch does not keep the index entries of later, removed batches: on the replicas,
 // on a learner that was away meanwhile, and in a backup.
 func TestIndexBesideSmallTable(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	const batches, few = 300, 20
 	c := newCluster(t, 3, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()

@@ -25,6 +25,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
@@ -205,6 +206,7 @@ func answers(t *testing.T, h *Host) (out []any) {
 
 // A log with interleaved transactions gives the same answers before and after its eviction, on every replica and after a restart.
 func TestColdReadsEqualHotReads(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	c := newTiered(t, 3, nil)
 	rng := rand.New(rand.NewPCG(firstSeed(), 1))

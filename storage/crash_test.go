@@ -15,11 +15,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 var (
 	seedFlag  = flag.Uint64("seed", 1, "seed of the random tests; 0: a new one")
-	crashRuns = flag.Int("crashes", 40, "crashes per random test")
+	crashRuns = flag.Int("crashes", testsize.Pick(16, 40), "crashes per random test")
 )
 
 // seeded returns a generator whose seed the test prints when it fails.

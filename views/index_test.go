@@ -101,7 +101,7 @@ func testIndexes(t *testing.T, seed uint64) {
 		c.createView(id, v, false)
 	}
 	first := c.tick
-	c.fill(rng, 30, 40)
+	c.fill(rng, roundsOf(30), 40)
 	col := map[ids.StreamID]int{}
 	for id, v := range views {
 		for i, f := range v.plan.Output {

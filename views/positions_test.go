@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -95,6 +96,7 @@ func TestBytesPerFlush(t *testing.T) {
 
 // TestWideRandom is TestRandom with enough partitions for interim progress records, and enough nodes for a relay.
 func TestWideRandom(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	for _, seed := range seedsOf(1, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -139,6 +141,7 @@ func TestWideRandom(t *testing.T) {
 
 // TestInterimLowWater: logs are released only up to the stored positions, and ReleaseLogs brings those up to date.
 func TestInterimLowWater(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	const partitions = 8 * fewSources
 	c := newTestCluster(t, 2, partitions, func(cfg *Config) {

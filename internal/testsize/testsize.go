@@ -24,3 +24,11 @@ func Slow(t testing.TB) {
 		t.Skip("slow; run make test-all")
 	}
 }
+
+// SlowWithRace is Slow for the run with the race detector (make test-race), which passes -short. It is for tests that process much data.
+func SlowWithRace(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		Slow(t)
+	}
+}

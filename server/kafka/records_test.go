@@ -73,7 +73,8 @@ func TestCompressions(t *testing.T) {
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := k.dial(t, kgo.DefaultProduceTopic(name), kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+			p := k.dial(t, kgo.DefaultProduceTopic(name), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(50*time.Millisecond),
+				kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 			if err := p.ProduceSync(t.Context(), sent()...).FirstErr(); err != nil {
 				t.Fatal(err)
 			}

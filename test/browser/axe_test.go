@@ -45,7 +45,7 @@ func (b *tab) accessible(axe string) {
 			b.t.Fatal(err)
 		}
 		for _, f := range found {
-			b.t.Errorf("%s, %s: %s", js[string](b, "location.pathname"), theme, f)
+			b.t.Errorf("%s, %s: %s", js[string](b, "location.pathname + location.search"), theme, f)
 		}
 	}
 }

@@ -39,18 +39,16 @@ func TestConsole(t *testing.T) {
 		`{"at":"yesterday?","page":1}`, `{"at":"2026-01-01T12:00:03Z","page":"`+strings.Repeat("long ", 2000)+`","ms":1}`)
 
 	t.Run("screens", func(t *testing.T) {
+		b := s.tab(t, browser) // each further tab would start a process and compile axe-core again
 		for _, screen := range []struct{ path, has string }{
 			{"/", "Records appended"}, {"/streams", "clicks"}, {"/streams/clicks", "/help"}, {"/streams/clicks/dead", "yesterday?"},
 			{"/streams/pages", "No records yet"}, {"/cluster", "Partitions"}, {"/cluster?drain=n1", "to confirm"},
 			{"/views", "traffic"}, {"/views/traffic", "Aggregate by page"}, {"/sql", "Explain"}, {"/sql?q=SELECT+*+FROM+traffic", "/help"},
 			{"/sql?q=SELECT+nothing", "Go to line"}, {"/alerts", "lerts"}, {"/find?q=c", "clicks"}, {"/find?q=nothing", "No matches for"},
 		} {
-			t.Run(screen.path, func(t *testing.T) {
-				b := s.tab(t, browser)
-				b.open(screen.path)
-				b.shows(screen.has)
-				b.accessible(axe)
-			})
+			b.open(screen.path)
+			b.shows(screen.has)
+			b.accessible(axe)
 		}
 	})
 	t.Run("a worksheet", func(t *testing.T) { s.worksheet(t, browser) })
