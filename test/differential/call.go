@@ -52,6 +52,9 @@ var truncParts = []string{"second", "minute", "hour", "day", "month", "year", "w
 
 var regexps = []string{"a", "^a", "c$", "[a-c]+", "(a)(b)?", "b.?d?", "l+", ","}
 
+// regexpFlags excludes the flag b, which is not supported.
+var regexpFlags = []string{"", "i"}
+
 // fixed is the arguments, by function and position, that are taken from a list instead of an expression: others would fail.
 var fixed = map[string]map[int][]string{
 	"chr": {0: {"65", "98", "233"}}, "repeat": {1: {"0", "1", "3"}}, "lpad": {1: {"0", "2", "5"}}, "rpad": {1: {"0", "2", "5"}},
@@ -66,9 +69,10 @@ var fixed = map[string]map[int][]string{
 	"make_interval":  {0: {"0", "1"}, 1: {"0", "1", "-1"}, 2: {"0", "1"}, 3: {"0", "2"}, 4: {"0", "5"}, 5: {"0", "-7"}, 6: {"0", "1.5"}},
 	"asin":           {0: {"0", "0.5", "1", "-1"}}, "acos": {0: {"0", "0.5", "1", "-1"}}, "exp": {0: {"0", "1", "-1", "2"}},
 	"power":           {1: {"0", "1", "2", "3"}},
-	"regexp_match_op": {1: regexps}, "regexp_imatch_op": {1: regexps}, "regexp_like": {1: regexps, 2: {"", "i"}}, "regexp_count": {1: regexps},
-	"regexp_substr": {1: regexps}, "regexp_match": {1: regexps}, "regexp_split_to_array": {1: regexps},
-	"regexp_replace": {1: regexps, 2: {"", "X", `[\1]`, `\&`}, 3: {"", "g", "i"}},
+	"regexp_match_op": {1: regexps}, "regexp_imatch_op": {1: regexps}, "regexp_like": {1: regexps, 2: regexpFlags}, "regexp_count": {1: regexps, 3: regexpFlags},
+	"regexp_substr": {1: regexps, 4: regexpFlags}, "regexp_match": {1: regexps, 2: regexpFlags}, "regexp_split_to_array": {1: regexps, 2: regexpFlags},
+	"regexp_instr":   {5: regexpFlags},
+	"regexp_replace": {1: regexps, 2: {"", "X", `[\1]`, `\&`}, 3: {"", "g", "i"}, 5: regexpFlags},
 	"like":           {1: {"", "%", "a%", "%b", "%o%", "_b", "a_c"}}, "ilike": {1: {"", "%", "A%", "%B", "_B", "h%"}},
 	"json_get": {1: {"a", "b", "0", "1", "-1"}}, "json_get_text": {1: {"a", "b", "0", "1", "2"}}, "json_exists": {1: {"a", "b", "x"}},
 	"json_get_path": {1: {"{a}", "{a,b}", "{0}", "{}"}}, "json_get_path_text": {1: {"{a}", "{a,b}", "{c,0}"}},
