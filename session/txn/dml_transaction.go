@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 )
@@ -96,6 +97,8 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 			if reading.NotAsNow(err) || reading.Elsewhere(err) || err == nil && !confirmed {
 				continue
 			}
+		case reading.Elsewhere(err) && !reading.IsReplaced(err) && retry.Pause(ctx, retry.Soon) == nil:
+			continue // a partition moved after the read had returned rows
 		case picks && !fault.Retryable(err) && !confirmed:
 			// COMMIT does not validate a result such as "no row matches", so it must come from a tick that includes all earlier writes.
 			if err := c.wr.reader.CatchUp(ctx); err != nil {
