@@ -1,6 +1,7 @@
 package test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -27,10 +28,12 @@ func TestLargeBetweenNodes(t *testing.T) {
 		CREATE MATERIALIZED VIEW one AS SELECT length(k) AS n, max(repeat(k, 9000000)) AS a, max(repeat(k, 9000001)) AS b FROM seeds GROUP BY n`)
 	x, y := keysApart(t, servers)
 
+	subscribed, cancel := context.WithTimeout(t.Context(), 5*stepTimeout) // the subscriptions span all steps
+	defer cancel()
 	subs := make([]millracev1.Sql_SubscribeClient, len(servers)) // from before there is anything
 	for i, s := range servers {
 		var err error
-		if subs[i], err = millracev1.NewSqlClient(plainConn(t, s.grpc)).Subscribe(callContext(t), &millracev1.SubscribeRequest{View: "many"}); err != nil {
+		if subs[i], err = millracev1.NewSqlClient(plainConn(t, s.grpc)).Subscribe(subscribed, &millracev1.SubscribeRequest{View: "many"}); err != nil {
 			t.Fatal(err)
 		}
 	}
