@@ -34,8 +34,8 @@ func (s *simulation) judge(before, after *internalv1.ClusterState, cmd *internal
 		s.judgePartition(before, after, p, cmd, index)
 	}
 	s.judgeShape(after)
-	s.judgeWidths(before, after, cmd)
 	s.judgeObjects(before, after)
+	s.judgeWidths(before, after, cmd)
 	s.judgeAlerts(after)
 	s.judgeConnectors(after)
 }

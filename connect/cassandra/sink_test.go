@@ -187,11 +187,11 @@ func TestSystemCheck(t *testing.T) {
 		wrong   string
 	}{
 		{"t", record.Schema{id, n}, []int{0}, ""},
-		{"none", record.Schema{id, n}, []int{0}, `does not exist` + ks + `.none; create it in Cassandra: CREATE TABLE "` + ks + `"."none" ("id" bigint, "n" bigint, PRIMARY KEY ("id"))`},
+		{"none", record.Schema{id, n}, []int{0}, ks + `.none does not exist; create it in Cassandra: CREATE TABLE "` + ks + `"."none" ("id" bigint, "n" bigint, PRIMARY KEY ("id"))`},
 		{"t", record.Schema{id, {Name: "x", Type: record.Text}}, []int{0}, `has no column "x"; add it in Cassandra: ALTER TABLE "` + ks + `"."t" ADD "x" text`},
 		{"t", record.Schema{id, {Name: "n", Type: record.Text}}, []int{0}, `which cannot store text`},
 		{"t", record.Schema{id, n}, nil, `write key = 'id'`},
-		{"t", record.Schema{id, n}, []int{1}, `it is n; if these columns identify a row, write key = 'id'`},
+		{"t", record.Schema{id, n}, []int{1}, `the sink's key is n; if these columns identify a row, write key = 'id'`},
 		{"t", record.Schema{n}, nil, `do not have all of these columns`},
 		{"used", record.Schema{id, n}, []int{0}, `set replace = true`},
 	} {

@@ -200,7 +200,7 @@ func TestSystemLostLog(t *testing.T) {
 func TestSystemFailover(t *testing.T) {
 	mainlyOn(t, "mariadb", func(t *testing.T, f flavor) {
 		primary := newUpstream(t, f.start(t))
-		gtids := f.script == "mariadb" || strings.Contains(fmt.Sprint(f.env), withGTIDs)
+		gtids := f.script == "mariadb" || primary.query("SELECT @@gtid_mode")[0][0] == "ON" // the default depends on the version
 		f.env = append(slices.Clone(f.env), "OPTIONS=--server-id=2")
 		if f.script == "mariadb" {
 			f.env[len(f.env)-1] += " --log-slave-updates"
