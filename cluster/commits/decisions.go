@@ -53,7 +53,9 @@ func (d *Decisions) Decide(id uint64, want *Decision, begun, now ids.Tick) (out 
 	if want.Tick != 0 && now > begun+longest {
 		return &Decision{}, false, false // it may have been aborted, and that been forgotten
 	}
-	want.DecidedTick = uint64(now)
+	if want.Tick == 0 { // a commit keeps its Origin
+		want.DecidedTick = uint64(now)
+	}
 	d.of[id] = &entry{writing: true}
 	return want, true, false
 }

@@ -51,16 +51,16 @@ func (s *Server) endsLog(ctx context.Context) (ids.StreamID, error) {
 	return id, err
 }
 
-// PrepareEnds prepares partitions for the end of a producer's transaction in their logs, under an id of the caller's. It may count from the returned tick on; newest
-// is one that was known before. Partitions that hear nothing of the end ask for it: see EndTransaction.
+// PrepareEnds prepares partitions for the end of a producer's transaction in their logs, under an id of the caller's. It may count from the returned tick on.
+// Partitions that hear nothing of the end ask for it: see EndTransaction.
 //
 // Errors that can't be retried: a user's stream has the name of the internal one. Else nothing is prepared any more soon.
-func (s *Server) PrepareEnds(ctx context.Context, id uint64, logs Ends) (tick, newest ids.Tick, err error) {
+func (s *Server) PrepareEnds(ctx context.Context, id uint64, logs Ends) (ids.Tick, error) {
 	log, err := s.endsLog(ctx)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
-	t, newest := &attempt{srv: s, id: id, partitions: map[ids.PartitionID]ids.Epoch{}}, s.Newest()
+	t := &attempt{srv: s, id: id, partitions: map[ids.PartitionID]ids.Epoch{}}
 	var all []piece
 	for p, streams := range logs {
 		msg := &internalv1.CommitBatch{Partition: uint32(p), Log: uint64(log), Batch: emptyBatch(p), Prepares: true}
@@ -70,12 +70,12 @@ func (s *Server) PrepareEnds(ctx context.Context, id uint64, logs Ends) (tick, n
 		all, t.bases = append(all, piece{len(all), 0, msg}), append(t.bases, make([]ids.Offset, 1))
 	}
 	if err = t.write(ctx, all); err == nil {
-		return t.tick, newest, nil
+		return t.tick, nil
 	}
 	s.tasks.Go(func() {
 		s.end(&internalv1.CommitEndRequest{Transaction: id, Partitions: partitionsOf(logs)}, endWithin)
 	})
-	return 0, 0, fault.Wrap(fault.Unavailable, err, "not all partitions could be prepared")
+	return 0, fault.Wrap(fault.Unavailable, err, "not all partitions could be prepared")
 }
 
 func partitionsOf(logs Ends) (out []*internalv1.CommitPartition) {

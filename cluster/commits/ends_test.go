@@ -21,7 +21,7 @@ func TestLateNode(t *testing.T) {
 			return &internalv1.CommandResult{Index: 6}, nil
 		},
 	})
-	if _, _, err := s.PrepareEnds(ctx, 2, Ends{0: {1}, 1: {1}}); !fault.Retryable(err) {
+	if _, err := s.PrepareEnds(ctx, 2, Ends{0: {1}, 1: {1}}); !fault.Retryable(err) {
 		t.Errorf("a producer's transaction: %v", err)
 	}
 	if _, err := s.Commit(ctx, 0, []Write{{Log: 1}, {Partition: 1, Log: 1}}); !fault.Retryable(err) {
@@ -45,7 +45,7 @@ func TestEndsRefused(t *testing.T) {
 			Newest:  func() ids.Tick { return 1 },
 			Propose: func(context.Context, *internalv1.Command) (*internalv1.CommandResult, error) { return nil, c.err },
 		})
-		_, _, err := s.PrepareEnds(t.Context(), 2, Ends{0: {1}, 1: {1}})
+		_, err := s.PrepareEnds(t.Context(), 2, Ends{0: {1}, 1: {1}})
 		if err == nil || fault.Retryable(err) != c.again {
 			t.Errorf("%s: %v, want one that can be retried: %v", what, err, c.again)
 		}

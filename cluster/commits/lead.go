@@ -36,7 +36,7 @@ func (l *lead) Apply(e journal.Entry) {
 			l.srv.Log.Error("could not read a transaction's commit decision", "transaction", id, "error", err)
 		}
 	}
-	if at := l.srv.State().GetRestoredTick(); d.GetDecidedTick() <= at && d.GetTick() > at {
+	if AfterBackup(l.srv.State(), d.GetDecidedTick(), d.GetTick()) {
 		d.Tick, d.Partitions = 0, nil // what the backup has of it may be a part
 	}
 	l.ids.Load(id, d)
@@ -70,7 +70,7 @@ func (s *Server) Decide(ctx context.Context, req *internalv1.CommitDecideRequest
 		return nil, err
 	}
 	l := at.State(keyPrefix).(*lead)
-	want := &Decision{Tick: req.Tick, Partitions: req.Partitions}
+	want := &Decision{Tick: req.Tick, Partitions: req.Partitions, DecidedTick: Origin(s.State())}
 	for {
 		l.mu.Lock()
 		if l.lost {

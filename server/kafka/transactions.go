@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -80,7 +81,7 @@ func (l *transactionLead) Apply(e journal.Entry) {
 		l.ids.Load(id, nil)
 		return
 	}
-	if restored := l.srv.State().GetRestoredTick(); t.At.GetNewest() <= restored && t.At.GetTick() > restored {
+	if commits.AfterBackup(l.srv.State(), t.At.GetNewest(), t.At.GetTick()) {
 		t.At = nil // the backup ends before it: not all logs know that they are prepared
 	}
 	l.ids.Load(id, t)

@@ -20,7 +20,7 @@ import (
 
 // Ends prepares partitions; commits.Server has it.
 type Ends interface {
-	PrepareEnds(ctx context.Context, id uint64, logs commits.Ends) (tick, newest ids.Tick, err error)
+	PrepareEnds(ctx context.Context, id uint64, logs commits.Ends) (ids.Tick, error)
 }
 
 const (
@@ -65,14 +65,14 @@ func (l *transactionLead) prepare(logs commits.Ends, within time.Duration) (*int
 	l.mu.Lock()
 	l.ends[id] = nil
 	l.mu.Unlock()
-	tick, newest, err := l.srv.Ends.PrepareEnds(ctx, id, logs)
+	tick, err := l.srv.Ends.PrepareEnds(ctx, id, logs)
 	if err != nil {
 		l.mu.Lock()
 		delete(l.ends, id)
 		l.mu.Unlock()
 		return nil, err
 	}
-	return &internalv1.TransactionTick{Prepared: id, Tick: uint64(tick), Newest: uint64(newest)}, nil
+	return &internalv1.TransactionTick{Prepared: id, Tick: uint64(tick), Newest: commits.Origin(l.srv.State())}, nil
 }
 
 // schedule sees to it that a transaction has its tick before anybody is told of it. False: the state that has it is on its way, and who writes that tells them.
