@@ -121,7 +121,11 @@ func TestOverload(t *testing.T) {
 			return ""
 		})
 		eventuallyWithin(t, 3*stepTimeout, func() string { // another session: its tick may be from before
-			if got := fmt.Sprint(one(t, s.grpc, "SELECT count(*) AS n FROM light")["n"]); got != strconv.Itoa(n+1) {
+			r := session(t, s.grpc, "SELECT count(*) AS n FROM light")
+			if r.code != 0 { // the overloaded node may be slower than the client's connect timeout
+				return r.err
+			}
+			if got := fmt.Sprint(rows(t, r.out)[0]["n"]); got != strconv.Itoa(n+1) {
 				return fmt.Sprintf("%s records of the light stream, not %d", got, n+1)
 			}
 			return ""
