@@ -169,7 +169,8 @@ func (s *Source) Stop(reason string) {
 	}
 }
 
-// wakeAt makes the source run at a time. Called with mu held.
+// wakeAt makes the source run at a time, or earlier if its only alarm is set already. A run that comes too early must therefore call wakeAt again.
+// Called with mu held.
 func (s *Source) wakeAt(at time.Time) {
 	if now := time.Now(); s.alarm != nil && s.rings.After(now) && !s.rings.After(at) {
 		return // it rings before
@@ -190,6 +191,9 @@ func (s *Source) Run() bool {
 	s.mu.Lock()
 	now := time.Now()
 	if s.stopped || now.Before(s.until) {
+		if !s.stopped {
+			s.wakeAt(s.until)
+		}
 		s.mu.Unlock()
 		return false
 	}
