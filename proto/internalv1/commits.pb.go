@@ -691,7 +691,7 @@ type CommitDecision struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tick          uint64                 `protobuf:"varint,1,opt,name=tick,proto3" json:"tick,omitempty"`                                  // from which on it counts; 0: it is aborted
 	Partitions    []*CommitPartition     `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`                       // that are to be told
-	DecidedTick   uint64                 `protobuf:"varint,3,opt,name=decided_tick,json=decidedTick,proto3" json:"decided_tick,omitempty"` // the newest when that was decided
+	DecidedTick   uint64                 `protobuf:"varint,3,opt,name=decided_tick,json=decidedTick,proto3" json:"decided_tick,omitempty"` // for an abort, the newest tick then; for a commit, see commits.Origin
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -326,7 +326,7 @@ type TransactionTick struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prepared      uint64                 `protobuf:"varint,1,opt,name=prepared,proto3" json:"prepared,omitempty"` // that one's id
 	Tick          uint64                 `protobuf:"varint,2,opt,name=tick,proto3" json:"tick,omitempty"`
-	Newest        uint64                 `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"` // tick that the coordinator had heard of then
+	Newest        uint64                 `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"` // see commits.Origin
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
