@@ -331,7 +331,7 @@ func (gw Gateway) firstTry(ctx context.Context, p *plan.Plan, l *Layout, emit fu
 	try, cancel := context.WithTimeout(ctx, catalogcache.StaleGrace)
 	defer cancel()
 	err := gw.queryOnce(try, p, l, emit)
-	if err != nil && try.Err() != nil && ctx.Err() == nil {
+	if err != nil && (try.Err() != nil || fault.KindOf(err) == fault.Deadline) && ctx.Err() == nil { // gRPC may report the deadline before try does
 		return fault.New(fault.Unavailable, "a node is not responding: %v", err) // whatever it was, Query looks where the partitions are
 	}
 	return err
