@@ -26,7 +26,7 @@ func TestQueriesSkipArchivedBlocks(t *testing.T) {
 		{"SELECT id FROM events ORDER BY _offset DESC, id DESC LIMIT 1", fmt.Sprint(r.records - 1), 4},
 		{fmt.Sprintf("SELECT id FROM events WHERE _offset = %d AND _partition = 0", id/2), fmt.Sprint(id), 6},
 		{fmt.Sprintf("SELECT id FROM events WHERE _time = '%s' AND id = %d", row[0], id), fmt.Sprint(id), 6},
-		{fmt.Sprintf("SELECT id FROM events WHERE _timestamp = '%s' AND id = %d", row[1], id), fmt.Sprint(id), mib / 4},
+		{fmt.Sprintf("SELECT id FROM events WHERE _timestamp = '%s' AND id = %d", row[1], id), fmt.Sprint(id), 8 + 8}, // the producer can give 8 MiB of records one timestamp
 	} {
 		before := r.s3.RangedBytes.Load()
 		r.await(c.query, "[["+c.want+"]]")
