@@ -141,6 +141,7 @@ func (a *Archive) cut(p *archived, t ids.Tick) error {
 		return err
 	}
 	defer batches.Close()
+	incomplete := map[ids.StreamID]bool{}
 	for ok := it.First(); ok; ok = it.Next() {
 		h, _, err := logformat.DecodeIndex(it.Value())
 		if err != nil {
@@ -157,7 +158,10 @@ func (a *Archive) cut(p *archived, t ids.Tick) error {
 		if err != nil {
 			return err
 		}
-		p.later.apply(changes)
+		if e.Gone {
+			incomplete[h.Stream] = true
+		}
+		p.later.apply(slices.DeleteFunc(changes, func(m logformat.Mutation) bool { return describesCopy(p.id, m.Key) }))
 	}
 	if err := it.Error(); err != nil {
 		return err
@@ -168,6 +172,9 @@ func (a *Archive) cut(p *archived, t ids.Tick) error {
 	}
 	p.end, p.hist, p.endBytes, p.liveBytes = index.Last, index.Terms, index.Bytes, index.LiveBytes
 	p.streams = r.StreamExtents()
+	for i := range p.streams {
+		p.streams[i].Incomplete = incomplete[p.streams[i].Stream]
+	}
 	return nil
 }
 
@@ -421,13 +428,19 @@ func skipEntries(it *storage.Iter, ok bool, p ids.PartitionID) (bool, error) {
 			ok = it.SeekGE(logformat.IndexKey(p, ^logformat.LSN(0)))
 		} else if s, _, isSummary := logformat.ParseSummaryKey(it.Key()); isSummary {
 			ok = it.SeekGE(logformat.SummaryKey(p, s+1, 0, 0))
-		} else if _, isPin := logformat.ParseLSNKey(it.Key(), logformat.KeyPin); isPin || bytes.Equal(it.Key(), logformat.GarbageKey(p)) {
+		} else if describesCopy(p, it.Key()) {
 			ok = it.Next()
 		} else {
 			return true, nil
 		}
 	}
 	return false, it.Error()
+}
+
+// describesCopy reports whether a key describes one replica's copy of the log, and would be wrong for a restored one.
+func describesCopy(p ids.PartitionID, key []byte) bool {
+	_, isPin := logformat.ParseLSNKey(key, logformat.KeyPin)
+	return isPin || bytes.Equal(key, logformat.GarbageKey(p))
 }
 
 // overlay is what entries change of what a snapshot has beside entries and index.

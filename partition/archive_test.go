@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
 )
 
 // TestArchive restores a log with a trimmed beginning, producers and transactions, while more comes, and looks whether all is as it was when the tick closed.
@@ -88,6 +90,63 @@ func TestArchive(t *testing.T) {
 	}
 	if res := restored.must(0, 1, batchtest.Native(9, 1, "a producer that came late")); res.Duplicate {
 		t.Errorf("a producer that wasn't there: %+v", res)
+	}
+}
+
+// TestArchiveDuringTrim removes a batch between the archive's two snapshots, which changes the record of index garbage.
+func TestArchiveDuringTrim(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()
+	n := c.nodes["n1"]
+	c.upgrade()
+	c.must(0, 1, batchtest.Native(0, 0, "kept"))
+	appendAndTrim := func() replica.AppendResult {
+		res := c.must(0, 2, batchtest.Native(0, 0, "removed"))
+		if _, err := n.host.TrimTo(t.Context(), 0, 2, res.BaseOffset+1); err != nil {
+			t.Fatal(err)
+		}
+		return c.must(0, 1, batchtest.Native(0, 0, "kept"))
+	}
+	var garbage []byte
+	eventually(t, "a sweep has stored its record", func() bool {
+		appendAndTrim()
+		value, closer, err := n.host.store.Get(logformat.GarbageKey(0))
+		if err == nil {
+			garbage = slices.Clone(value)
+			closer.Close()
+		}
+		return err == nil
+	})
+	archive := takeArchive(t, n)
+	defer archive.Close()
+	tick := appendAndTrim().Tick
+	eventually(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
+	if err := archive.Cut(tick); err != nil {
+		t.Fatal(err)
+	}
+	if s := archive.Streams(0); s[0].Incomplete || !s[1].Incomplete {
+		t.Errorf("only the second stream is incomplete: %+v", s)
+	}
+	err := archive.Facts(0, func(chunk []byte) error {
+		return storage.DecodeChunk(chunk, func(key, _ []byte) error {
+			if describesCopy(0, key) {
+				t.Errorf("the archive has the key %x", key)
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// The backups of 0.3.0 have the key.
+	r, err := NewRebuild(n.host.store, c.state, 0, n.id, 1, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if err := r.fact(logformat.GarbageKey(0), garbage); err != nil || r.batch.Count() > 0 {
+		t.Errorf("a restore must ignore the key: %v", err)
 	}
 }
 

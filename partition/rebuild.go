@@ -66,6 +66,9 @@ func (b *Rebuild) fact(key, value []byte) error {
 		b.known = true
 		return b.old.Decode(value)
 	}
+	if describesCopy(b.p, key) { // a backup of 0.3.0 has one if a stream was dropped or truncated while it began
+		return nil
+	}
 	stream := ids.StreamID(0) // of no stream
 	if s, ok := logformat.ParseStreamKey(key); ok {
 		var f logformat.StreamState

@@ -51,6 +51,8 @@ type StreamExtent struct {
 	Start, End ids.Offset
 	Since      ids.StreamID // see Replica.LogSince
 	Evicted    bool         // some of the offsets are only in tiered storage
+	// Incomplete is set by a backup if batches up to its tick were removed before it could hold them.
+	Incomplete bool
 }
 
 // StreamExtents returns the offsets of all streams, including uncommitted ones, ordered by stream.
@@ -61,7 +63,7 @@ func (r *Replica) StreamExtents() []StreamExtent {
 			continue
 		}
 		st, start := r.streams[s], r.LogStart(s)
-		out = append(out, StreamExtent{s, start, st.next, r.LogSince(s), start < st.start})
+		out = append(out, StreamExtent{Stream: s, Start: start, End: st.next, Since: r.LogSince(s), Evicted: start < st.start})
 	}
 	return out
 }
