@@ -33,8 +33,8 @@
 //     since when, the terms of each epoch, open and ended transactions, and producers' records, which know nothing of what came after T: a batch that is sent
 //     again after a restore is a repeat exactly if the restored log has it. The replica's own state is among them: epoch and members in it are those of the old cluster.
 //   - Consumer groups, their offsets, Kafka's transactions and the positions of sources are records of internal streams, and lie in the logs.
-//   - State is all keys that a view has in the partition in the state store, its earlier stages and marks too, in chunks of storage.Export. Only views have it
-//     that read, or read through other views, a log whose beginning retention or compaction has removed since the view was made. Each lane is as of a tick of its own, none above T, and
+//   - State is all keys that a view has in the partition in the state store, its earlier stages and marks too, in chunks of storage.Export. Only the views
+//     that the logs cannot reproduce have it, and the views connected to them. Each lane is as of a tick of its own, none above T, and
 //     the logs reach back to what it has read. All other views are computed from the logs.
 //
 // BackupManifest.objects has the number of rows, and a digest of them, of each table and view at T.

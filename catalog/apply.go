@@ -105,6 +105,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		Secrets: st.Secrets, Connections: st.Connections, Sinks: st.Sinks, Access: st.Access, Changes: st.Changes,
 		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks, Functions: st.Functions,
 		Archive: st.Archive, Dashboards: st.Dashboards, OriginalPartitions: st.OriginalPartitions, Growths: st.Growths,
+		LostTicks: st.LostTicks,
 	}
 }
 
@@ -292,6 +293,7 @@ func (a *application) reserveTicks(r *internalv1.ReserveTicks) error {
 		return fault.New(fault.Stale, "ticks up to %d are already reserved, but %d was requested", a.st.TickCeiling, r.Ceiling)
 	}
 	a.st.TickCeiling = r.Ceiling
+	a.endLostTicks(r.Ceiling)
 	a.changed = true
 	return nil
 }

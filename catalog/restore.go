@@ -40,6 +40,8 @@ type Restored struct {
 	Peers []string     // gossip addresses
 	// FirstUnknown is the first object ID that the backup's catalog had not assigned yet. State skips these IDs.
 	FirstUnknown ids.StreamID
+	// StaleNumbers reports that identity columns and sequences may be behind the stored rows; see ContinueNumbers.
+	StaleNumbers bool
 }
 
 // Broker and producer IDs skip ahead by these amounts, past any that the old cluster assigned after the backup.
@@ -58,7 +60,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	if err := r.check(st); err != nil {
 		return nil, err
 	}
-	out := &Restored{State: st, Peers: slices.Clone(r.Peers), FirstUnknown: ids.StreamID(st.NextObjectId)}
+	out := &Restored{State: st, Peers: slices.Clone(r.Peers), FirstUnknown: ids.StreamID(st.NextObjectId), StaleNumbers: st.Version <= release03}
 	// Kafka topic IDs are derived from the cluster ID, and consumer groups would lose their offsets if they changed.
 	if st.LastBroker > 0 && st.TopicsClusterId == "" {
 		st.TopicsClusterId = st.ClusterId
@@ -80,7 +82,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	if st.NextProducerId > 0 {
 		st.NextProducerId += producerGap
 	}
-	st.TickCeiling = max(st.TickCeiling, uint64(r.At))
+	loseTicksAfter(st, r.At)
 	if st.Access != nil {
 		st.Access.Secret = nil // invalidates everything that the old cluster signed
 	}

@@ -1,11 +1,14 @@
 package catalog
 
 import (
+	"math"
 	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -123,6 +126,43 @@ func TestRestoredPlacement(t *testing.T) {
 	for _, p := range got.State.Partitions {
 		if len(p.Replicas) != 2 || !slices.Contains(p.Replicas, string(got.Nodes[2])) {
 			t.Errorf("partition %d is not in both zones: %v", p.Id, p.Replicas)
+		}
+	}
+}
+
+func TestLostTicksAreBounded(t *testing.T) {
+	st := &internalv1.ClusterState{ClusterId: "c"}
+	for i := range uint64(maxLostTicks + 1) { // each restore loses the ticks from 100i+1 through 100i+50
+		loseTicksAfter(st, ids.Tick(100*i))
+		if err := CheckNotLost(st, ids.Tick(100*i+1)); !fault.Retryable(err) {
+			t.Fatalf("before the first reservation: %v", err)
+		}
+		next, _, err := Try(st, &internalv1.Command{Op: &internalv1.Command_ReserveTicks{ReserveTicks: &internalv1.ReserveTicks{Ceiling: 100*i + 50}}})
+		if err != nil || next.Index == st.Index || !AwaitsFirstTick(st) {
+			t.Fatalf("the first reservation must yield a new state with a new index: %v", err)
+		}
+		st = next
+	}
+	for tick, lost := range map[ids.Tick]bool{0: false, 1: true, 75: true, 150: true, 151: false, 200: false, 201: true, 100*maxLostTicks + 50: true, 100*maxLostTicks + 51: false} {
+		if err := CheckNotLost(st, tick); (err != nil) != lost || len(st.LostTicks) != maxLostTicks {
+			t.Errorf("tick %d, with %d ranges: %v", tick, len(st.LostTicks), err)
+		}
+	}
+}
+
+func TestContinuePast(t *testing.T) {
+	for _, tt := range []struct {
+		next, increment int64
+		used            NumberRange
+		want            int64
+		exhausted       bool
+	}{
+		{10, 5, NumberRange{1, 9}, 10, false}, {10, 5, NumberRange{1, 10}, 15, false}, {10, 5, NumberRange{1, 22}, 25, false},
+		{-1, -2, NumberRange{-7, 50}, -9, false}, {10, 5, NumberRange{1, math.MaxInt64}, 100, true},
+	} {
+		q := &internalv1.SequenceDef{Next: tt.next, Increment: tt.increment, Min: -100, Max: 100}
+		if continuePast(q, tt.used); q.Next != tt.want || q.Exhausted != tt.exhausted {
+			t.Errorf("%+v: %v", tt, q)
 		}
 	}
 }

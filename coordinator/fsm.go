@@ -19,6 +19,8 @@ type fsm struct {
 	state atomic.Pointer[internalv1.ClusterState]
 	// lenientBelow is the highest catalog.LenientBelow of the states since the start, including those of the log's replay.
 	lenientBelow atomic.Uint64
+	// changedAt is the index of the last entry that changed the state. It is stored after the state, and a snapshot leaves it as it is.
+	changedAt atomic.Uint64
 
 	mu     sync.Mutex
 	broken error         // an entry couldn't be decoded: nothing after it may be applied
@@ -46,8 +48,11 @@ func (f *fsm) Apply(l *raft.Log) any {
 	if err != nil {
 		return applied{err: f.stop(fault.Wrap(fault.KindOf(err), err, "entry %d of the Raft log cannot be applied; stopping the node", l.Index))}
 	}
-	st, res, err := catalog.Apply(f.state.Load(), l.Index, cmd)
-	f.publish(st)
+	old := f.state.Load()
+	st, res, err := catalog.Apply(old, l.Index, cmd)
+	if f.publish(st); st != old {
+		f.changedAt.Store(l.Index)
+	}
 	return applied{result: res, err: err}
 }
 

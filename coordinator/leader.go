@@ -166,6 +166,9 @@ func (c *Coordinator) firstCommand(ctx context.Context) error {
 		if err := c.afterForcedMajority(ctx, stamp); err != nil {
 			return err
 		}
+		if err := c.afterRestore(ctx, stamp); err != nil {
+			return err
+		}
 		// A single node is upgraded before it serves its first statement. After a failure, the duty loop tries again.
 		if err := c.raiseVersion(ctx); err != nil {
 			c.log.Info("could not raise the cluster version; retrying", "error", err)

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -303,9 +304,24 @@ func (c *Coordinator) NewestTick(ctx context.Context) (ids.Tick, error) {
 	return ids.Tick(resp.GetTick()), err
 }
 
+// LatestState returns a state with every command that was committed before the call. That includes the reservations of numbers, which do not raise
+// the state's index and are therefore not delivered to subscribers.
+func (c *Coordinator) LatestState(ctx context.Context) (*internalv1.ClusterState, error) {
+	resp, err := c.barrier(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for c.fsm.changedAt.Load() < resp.LogIndex { // after a snapshot, this waits for the next reservation of ticks
+		if retry.Pause(ctx, time.Millisecond) != nil {
+			return nil, ctxError(ctx, "waiting for this node to apply entry %d", resp.LogIndex)
+		}
+	}
+	return c.State(), nil
+}
+
 func (c *Coordinator) barrier(ctx context.Context) (*internalv1.BarrierResponse, error) {
 	if l := c.lead.Load(); l != nil {
-		resp := &internalv1.BarrierResponse{Index: c.State().Index, Tick: uint64(l.issued())}
+		resp := &internalv1.BarrierResponse{Index: c.State().Index, Tick: uint64(l.issued()), LogIndex: c.fsm.changedAt.Load()}
 		if err := c.answer(c.raft.VerifyLeader()); err != nil {
 			return nil, fault.Wrap(fault.NotPrimary, err, "leadership was lost").WithReason(ReasonNotLeader).WithRetryAfter(retryStep)
 		}

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"context"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -66,3 +67,17 @@ func EraseRestored(store *storage.Store) error {
 
 // restoredTerm is Raft's term of the snapshot that a restored cluster begins with.
 const restoredTerm = 1
+
+// afterRestore skips the ticks that the old cluster may have issued since the backup. Its ticks can be a window ahead of the clock, and so can
+// those of another cluster that was restored from the same backup.
+func (c *Coordinator) afterRestore(ctx context.Context, stamp func(*internalv1.Command) *internalv1.Command) error {
+	st := c.State()
+	if !catalog.AwaitsFirstTick(st) {
+		return nil
+	}
+	skip := &internalv1.ReserveTicks{}
+	cmd := stamp(&internalv1.Command{Op: &internalv1.Command_ReserveTicks{ReserveTicks: skip}})
+	skip.Ceiling = max(cmd.TimeUs+uint64(c.cfg.Ticks.Window.Microseconds()), st.TickCeiling+1)
+	_, err := c.commit(ctx, cmd)
+	return err
+}

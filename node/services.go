@@ -39,7 +39,7 @@ func (n *Node) composeServices() {
 	n.replacer = replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})
 	n.eventTimes = eventtimes.New(eventtimes.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.gateway, Log: n.log})
 	n.backups = backups.New(backups.Deps{
-		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Audit: n.gate, Peers: n.peers, Coord: n.coord,
+		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Audit: n.gate, Peers: n.peers, Coord: n.coord, Kafka: n.servers.kafka,
 		Logs: n.host, Views: n.runtime, Gateway: n.gateway, LogStore: n.stores.log, StateStore: n.stores.state,
 	})
 	n.activity = &activity.Cluster{Tracker: activity.NewTracker(), Applied: &n.applied, Peers: n.peers}

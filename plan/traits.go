@@ -19,12 +19,13 @@ type kind struct {
 	marks     trait // looks at the watermark or the horizon
 	gathers   bool  // keeps all rows of a tick until it ends
 	timed     bool  // may put out rows because time has passed
+	history   bool  // its output depends on the order of arrival, even without marks or time
 }
 
 var kinds = map[OpKind]kind{
 	OpScan:         {stateless: always, linear: always, appends: func(op *Op) bool { return op.Scan != nil && op.Scan.Kind == ScanStream }},
 	OpInput:        {relays: always, linear: always, appends: always},
-	OpDeduplicate:  {least: 1, most: 1, appends: keepsFirst, gathers: true},
+	OpDeduplicate:  {least: 1, most: 1, appends: keepsFirst, gathers: true, history: true},
 	OpRetain:       {least: 1, most: 1, marks: always, gathers: true, timed: true},
 	OpValues:       {linear: always, appends: always},
 	OpSeries:       {appends: always, timed: true},
@@ -34,8 +35,8 @@ var kinds = map[OpKind]kind{
 	OpExpand:       {least: 1, most: 1, stateless: always, relays: always, linear: always, appends: always},
 	OpTumble:       {least: 1, most: 1, stateless: always, linear: always, appends: always},
 	OpHop:          {least: 1, most: 1, stateless: always, linear: always, appends: always},
-	OpDropLate:     {least: 1, most: 1, stateless: always, linear: always, appends: always},
-	OpLate:         {least: 1, most: 1, stateless: always, linear: always, appends: always},
+	OpDropLate:     {least: 1, most: 1, stateless: always, linear: always, appends: always, history: true},
+	OpLate:         {least: 1, most: 1, stateless: always, linear: always, appends: always, history: true},
 	OpUnion:        {least: 1, stateless: always, appends: always},
 	OpAggregate:    {least: 1, most: 1, stateless: partial, relays: partial, marks: aggregateMarks},
 	OpDistinct:     {least: 1, most: 1, appends: func(op *Op) bool { return !op.HasTTL() }, gathers: true},
@@ -44,7 +45,7 @@ var kinds = map[OpKind]kind{
 	OpReached:      {least: 1, most: 1, timed: true, gathers: true},
 	OpSession:      {least: 1, most: 1, marks: always, gathers: true},
 	OpJoin:         {least: 2, most: 2, appends: joinAppends, marks: func(op *Op) bool { return op.Join.LeftExpire != nil || op.Join.RightExpire != nil }, gathers: true},
-	OpTemporalJoin: {least: 2, most: 2, appends: always, marks: func(op *Op) bool { return op.TemporalJoin.Expire != nil || op.TemporalJoin.LeftTime >= 0 }, gathers: true},
+	OpTemporalJoin: {least: 2, most: 2, appends: always, marks: func(op *Op) bool { return op.TemporalJoin.Expire != nil || op.TemporalJoin.LeftTime >= 0 }, gathers: true, history: true},
 	OpAsOfJoin:     {least: 2, most: 2, gathers: true},
 	OpMatch:        {least: 1, most: 1, appends: always, marks: always, gathers: true},
 	OpSetOp:        {least: 2, most: 2, gathers: true},
@@ -124,6 +125,19 @@ func (p *Plan) AppendOnly() []bool {
 		out[len(out)-1] = !p.RetainsChanges()
 	}
 	return out
+}
+
+// DependsOnHistory reports whether the output can depend on when or in which order the input rows arrived, or on rows that were retracted since.
+func (p *Plan) DependsOnHistory() bool {
+	for i := range p.Stages {
+		for j := range p.Stages[i].Ops {
+			op := &p.Stages[i].Ops[j]
+			if kinds[op.Kind].history || op.UsesMarks() || op.Timed() {
+				return true
+			}
+		}
+	}
+	return p.Retention > 0
 }
 
 // ReadsSystem tells whether an ad-hoc query reads PostgreSQL's catalog, or calls functions of it.

@@ -117,6 +117,9 @@ func setMinTick(s *Session, v string) (string, error) {
 	if err != nil {
 		return "", result.BadSetting("min_tick", v, "a tick, such as the one that an append returns, or 0")
 	}
+	if err := s.catalog.CheckNotLost(ids.Tick(t)); err != nil {
+		return "", err
+	}
 	s.reader.MinTick = ids.Tick(t)
 	return v, nil
 }

@@ -93,6 +93,9 @@ func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*S
 func (sub *Subscription) run(ctx context.Context, to fanout.Subscriber) error {
 	ctx = LimitMemory(ctx, sub.srv, sub.auth.Login)
 	start := sub.start
+	if err := sub.srv.catalog.CheckNotLost(start.After, start.AsOf); err != nil {
+		return err
+	}
 	sub.start.Snapshot = nil // a subscription outlives the need for this plan
 	if sub.query != nil {
 		return sub.srv.cfg.Fanout.Subscribe(ctx, sub.query, start, sub.allowed, to)

@@ -62,6 +62,8 @@ type Result struct {
 	Seconds    float64   `json:"seconds"`
 	// Suspended lists the streams whose retention is suspended.
 	Suspended []Suspended `json:"retention_suspended"`
+	// Catalog is the state with which the cluster starts.
+	Catalog *internalv1.ClusterState `json:"-"`
 }
 
 // Suspended is a stream whose retention is suspended.
@@ -98,7 +100,10 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	res := r.describe(plan)
 	r.finish = true
 	progress.Total.Add(r.size())
-	if res.Archive != "" {
+	if r.cluster.StaleNumbers && !plan.Compare {
+		err = r.continueNumbers(ctx)
+	}
+	if err == nil && res.Archive != "" {
 		err = r.adoptArchive(ctx, plan.Archive, r.mine)
 	}
 	if err == nil {
@@ -195,7 +200,7 @@ func (r *run) describe(plan Plan) *Result {
 	m, st := r.manifest, r.cluster.State
 	res := &Result{
 		Backup: m.Id, At: time.UnixMicro(int64(m.Tick)).UTC(), Cluster: st.ClusterId, OldCluster: m.ClusterId, Node: plan.Node, Of: plan.Of, Partitions: len(r.mine),
-		Archive: st.Archive.GetUrl(), Paused: []string{}, Silenced: []string{}, Receivers: []string{}, Suspended: []Suspended{},
+		Archive: st.Archive.GetUrl(), Paused: []string{}, Silenced: []string{}, Receivers: []string{}, Suspended: []Suspended{}, Catalog: st,
 	}
 	for _, receiver := range st.Receivers {
 		res.Receivers = append(res.Receivers, receiver.Name)

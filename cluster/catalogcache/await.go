@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -210,6 +211,17 @@ func (a *Applied) CheckSeenTick(seen ids.Tick) error {
 			return fault.New(fault.Unavailable, "this node has not received a tick from the cluster's leader yet; retry, or use another node").WithReason(ReasonTooStale)
 		}
 		return fault.New(fault.Invalid, "tick %d was never issued; it is more than a minute in the future", seen).WithReason("TICK_IN_FUTURE")
+	}
+	return nil
+}
+
+// CheckNotLost refuses ticks that a restore has lost. A client that names one has seen changes that this cluster does not have.
+func (a *Applied) CheckNotLost(ticks ...ids.Tick) error {
+	st := a.Current.Load().State
+	for _, t := range ticks {
+		if err := catalog.CheckNotLost(st, t); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -457,6 +457,7 @@ type HoldRequest struct {
 	//	*HoldRequest_Keep
 	//	*HoldRequest_Take
 	//	*HoldRequest_Cut
+	//	*HoldRequest_PauseTransactions
 	Step          isHoldRequest_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -533,6 +534,15 @@ func (x *HoldRequest) GetCut() *ArchiveCut {
 	return nil
 }
 
+func (x *HoldRequest) GetPauseTransactions() bool {
+	if x != nil {
+		if x, ok := x.Step.(*HoldRequest_PauseTransactions); ok {
+			return x.PauseTransactions
+		}
+	}
+	return false
+}
+
 type isHoldRequest_Step interface {
 	isHoldRequest_Step()
 }
@@ -549,11 +559,18 @@ type HoldRequest_Cut struct {
 	Cut *ArchiveCut `protobuf:"bytes,4,opt,name=cut,proto3,oneof"`
 }
 
+type HoldRequest_PauseTransactions struct {
+	// True pauses Kafka's transaction coordinators before `take`, and false resumes them after `cut`. It needs cluster version 18.
+	PauseTransactions bool `protobuf:"varint,5,opt,name=pause_transactions,json=pauseTransactions,proto3,oneof"`
+}
+
 func (*HoldRequest_Keep) isHoldRequest_Step() {}
 
 func (*HoldRequest_Take) isHoldRequest_Step() {}
 
 func (*HoldRequest_Cut) isHoldRequest_Step() {}
+
+func (*HoldRequest_PauseTransactions) isHoldRequest_Step() {}
 
 type ArchiveCut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1032,8 +1049,9 @@ type ArchivedStream struct {
 	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	Start         uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
 	End           uint64                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
-	Since         uint64                 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`      // where start isn't 0: objects of a lower id may have seen earlier ones
-	Evicted       bool                   `protobuf:"varint,10,opt,name=evicted,proto3" json:"evicted,omitempty"` // some of the offsets are only in tiered storage
+	Since         uint64                 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`            // where start isn't 0: objects of a lower id may have seen earlier ones
+	Evicted       bool                   `protobuf:"varint,10,opt,name=evicted,proto3" json:"evicted,omitempty"`       // some of the offsets are only in tiered storage
+	Incomplete    bool                   `protobuf:"varint,11,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // batches up to the tick were removed before the log was cut
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1099,6 +1117,13 @@ func (x *ArchivedStream) GetSince() uint64 {
 func (x *ArchivedStream) GetEvicted() bool {
 	if x != nil {
 		return x.Evicted
+	}
+	return false
+}
+
+func (x *ArchivedStream) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
 	}
 	return false
 }
@@ -1479,12 +1504,13 @@ const file_millrace_internal_v1_archive_proto_rawDesc = "" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04rows\x18\x04 \x01(\x04R\x04rows\x12\x16\n" +
 	"\x06digest\x18\x05 \x01(\fR\x06digest\x12\x10\n" +
-	"\x03why\x18\x06 \x01(\tR\x03why\"\x87\x01\n" +
+	"\x03why\x18\x06 \x01(\tR\x03why\"\xb8\x01\n" +
 	"\vHoldRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x04keep\x18\x02 \x01(\bH\x00R\x04keep\x12\x14\n" +
 	"\x04take\x18\x03 \x01(\bH\x00R\x04take\x124\n" +
-	"\x03cut\x18\x04 \x01(\v2 .millrace.internal.v1.ArchiveCutH\x00R\x03cutB\x06\n" +
+	"\x03cut\x18\x04 \x01(\v2 .millrace.internal.v1.ArchiveCutH\x00R\x03cut\x12/\n" +
+	"\x12pause_transactions\x18\x05 \x01(\bH\x00R\x11pauseTransactionsB\x06\n" +
 	"\x04step\"W\n" +
 	"\n" +
 	"ArchiveCut\x12\x12\n" +
@@ -1532,14 +1558,17 @@ const file_millrace_internal_v1_archive_proto_rawDesc = "" +
 	"\astreams\x18\x06 \x03(\v2$.millrace.internal.v1.ArchivedStreamR\astreams\x12\"\n" +
 	"\n" +
 	"live_bytes\x18\a \x01(\x04H\x00R\tliveBytes\x88\x01\x01B\r\n" +
-	"\v_live_bytes\"\x80\x01\n" +
+	"\v_live_bytes\"\xa0\x01\n" +
 	"\x0eArchivedStream\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x04R\x05since\x12\x18\n" +
 	"\aevicted\x18\n" +
-	" \x01(\bR\aevicted\"\x9a\x01\n" +
+	" \x01(\bR\aevicted\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\v \x01(\bR\n" +
+	"incomplete\"\x9a\x01\n" +
 	"\x12ArchiveReadRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x12\n" +
@@ -1653,6 +1682,7 @@ func file_millrace_internal_v1_archive_proto_init() {
 		(*HoldRequest_Keep)(nil),
 		(*HoldRequest_Take)(nil),
 		(*HoldRequest_Cut)(nil),
+		(*HoldRequest_PauseTransactions)(nil),
 	}
 	file_millrace_internal_v1_archive_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}

@@ -201,8 +201,9 @@ type Transaction struct {
 	TimeoutMs     int64                   `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	StartedMs     int64                   `protobuf:"varint,9,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"` // since the Unix epoch; 0: not ongoing
 	UpdatedMs     int64                   `protobuf:"varint,10,opt,name=updated_ms,json=updatedMs,proto3" json:"updated_ms,omitempty"`
-	Owner         uint64                  `protobuf:"varint,11,opt,name=owner,proto3" json:"owner,omitempty"` // role that used the id first; 0: nobody's
-	At            *TransactionTick        `protobuf:"bytes,12,opt,name=at,proto3" json:"at,omitempty"`        // of one that commits: unset, each log has a tick of its own
+	Owner         uint64                  `protobuf:"varint,11,opt,name=owner,proto3" json:"owner,omitempty"`                             // role that used the id first; 0: nobody's
+	At            *TransactionTick        `protobuf:"bytes,12,opt,name=at,proto3" json:"at,omitempty"`                                    // of one that commits: unset, each log has a tick of its own
+	RestoredAt    uint64                  `protobuf:"varint,13,opt,name=restored_at,json=restoredAt,proto3" json:"restored_at,omitempty"` // the tick of the backup from which the cluster that wrote this state was restored; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -319,6 +320,13 @@ func (x *Transaction) GetAt() *TransactionTick {
 		return x.At
 	}
 	return nil
+}
+
+func (x *Transaction) GetRestoredAt() uint64 {
+	if x != nil {
+		return x.RestoredAt
+	}
+	return 0
 }
 
 // TransactionTick is from where on a committed transaction counts in all its logs. They are prepared for it by a transaction of the cluster's own.
@@ -796,7 +804,7 @@ const file_millrace_internal_v1_transactions_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\"L\n" +
 	"\x14TransactionPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\x04R\x06stream\"\xc1\x04\n" +
+	"\x06stream\x18\x02 \x01(\x04R\x06stream\"\xe2\x04\n" +
 	"\vTransaction\x12E\n" +
 	"\bproducer\x18\x01 \x01(\v2).millrace.internal.v1.TransactionProducerR\bproducer\x12A\n" +
 	"\x06former\x18\x02 \x01(\v2).millrace.internal.v1.TransactionProducerR\x06former\x12?\n" +
@@ -815,7 +823,9 @@ const file_millrace_internal_v1_transactions_proto_rawDesc = "" +
 	"updated_ms\x18\n" +
 	" \x01(\x03R\tupdatedMs\x12\x14\n" +
 	"\x05owner\x18\v \x01(\x04R\x05owner\x125\n" +
-	"\x02at\x18\f \x01(\v2%.millrace.internal.v1.TransactionTickR\x02at\"Y\n" +
+	"\x02at\x18\f \x01(\v2%.millrace.internal.v1.TransactionTickR\x02at\x12\x1f\n" +
+	"\vrestored_at\x18\r \x01(\x04R\n" +
+	"restoredAt\"Y\n" +
 	"\x0fTransactionTick\x12\x1a\n" +
 	"\bprepared\x18\x01 \x01(\x04R\bprepared\x12\x12\n" +
 	"\x04tick\x18\x02 \x01(\x04R\x04tick\x12\x16\n" +

@@ -131,6 +131,7 @@ type Server struct {
 
 	journal         *journal.Journal // of what is coordinated here
 	producerIDs     producerIDs
+	pauses          transactionPauses
 	members         memberships
 	asking          sync.Map // question: those that are being asked
 	offsets         txn.Offsets

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/cluster/commits"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -81,10 +81,7 @@ func (l *transactionLead) Apply(e journal.Entry) {
 		l.ids.Load(id, nil)
 		return
 	}
-	if commits.AfterBackup(l.srv.State(), t.At.GetNewest(), t.At.GetTick()) {
-		t.At = nil // the backup ends before it: not all logs know that they are prepared
-	}
-	l.ids.Load(id, t)
+	l.ids.Load(id, afterRestore(l.srv.State(), t))
 }
 
 // Loaded implements journal.State: it goes on with what the coordinator before has decided.
@@ -147,6 +144,10 @@ func (l *transactionLead) ask(ctx context.Context, id string, is access.Identity
 			return txn.Answer{Err: kerr.TransactionalIDAuthorizationFailed}
 		}
 		a, changed := ask(l.srv.Logs.Time(), spare), l.changed
+		if a.Write != nil && l.srv.pauses.active() {
+			l.ids.Written(id, nil, false)
+			a = txn.Answer{Err: kerr.ConcurrentTransactions}
+		}
 		written := make(chan error, 1)
 		if a.Write != nil {
 			a.Write.Owner = owner
@@ -179,6 +180,7 @@ func (l *transactionLead) ask(ctx context.Context, id string, is access.Identity
 // write makes an id's state durable (nil: that it is forgotten), and then takes the next step. The lock is held; done is called without. A transaction that
 // commits to several logs has them prepared first, which takes no longer than to tell them twice.
 func (l *transactionLead) write(id string, t *txn.Transaction, done func(error)) {
+	l.srv.pauses.noteWrite()
 	logs := l.srv.severalLogs(t)
 	if logs == nil {
 		l.append(id, t, done)
@@ -198,6 +200,7 @@ func (l *transactionLead) append(id string, t *txn.Transaction, done func(error)
 	entry := journal.Entry{Key: append([]byte{transactionPrefix}, id...)}
 	var err error
 	if t != nil {
+		t.RestoredAt = uint64(catalog.RestoredAt(l.srv.State()))
 		entry.Value, err = proto.Marshal(t)
 	}
 	end := func(err error) {
@@ -268,6 +271,9 @@ func (s *Server) keepTransactions(ctx context.Context) {
 func (l *transactionLead) expire(now time.Time, forget bool) (open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.srv.pauses.active() {
+		return l.ids.Open()
+	}
 	ignore := func(error) {} // tried again at the next time
 	for id, a := range l.ids.Expire(now) {
 		l.srv.lines.Do(func() {

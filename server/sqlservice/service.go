@@ -160,6 +160,9 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 	if err != nil {
 		return err
 	}
+	if err := s.Catalog.CheckNotLost(after); err != nil {
+		return err
+	}
 	out := &subscribeOutput{stream: stream}
 	out.schema, out.shown = view.Columns.Shown()
 	return s.Follower.Subscribe(ctx, view, after, 0, max(seen, s.Catalog.CreatedTick(view)), out)

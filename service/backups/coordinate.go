@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -24,6 +25,9 @@ import (
 const (
 	// beginTimeout is how long a backup may wait for a tick and for a working primary in every partition.
 	beginTimeout = time.Minute
+	// exactNumbersTimeout is how long a backup begins again because a sequence was set meanwhile. A client may do that all the time, so the backup
+	// then stores the value that was set.
+	exactNumbersTimeout = 2 * time.Second
 	// maxBackupFiles bounds the existing log files that a client may list, across all partitions.
 	maxBackupFiles = 1 << 20
 )
@@ -69,13 +73,13 @@ func (s *Service) begin(ctx context.Context, req *millracev1.BeginBackupRequest)
 	if err != nil {
 		return nil, err
 	}
-	until := time.Now().Add(beginTimeout)
+	began := time.Now()
 	return retry.Call(ctx, retry.Promptly, func(int) (*backup, bool, error) {
-		b, err := s.try(ctx, have)
+		b, err := s.try(ctx, have, time.Since(began) < exactNumbersTimeout)
 		if err == nil && req.Continuous {
 			b.continueSeries(req.Checkpoint)
 		}
-		if err == nil || !fault.Retryable(err) || time.Now().After(until) {
+		if err == nil || !fault.Retryable(err) || time.Since(began) > beginTimeout {
 			return b, false, err
 		}
 		s.Log.Debug("cannot begin a backup; retrying", "error", err)
@@ -100,7 +104,7 @@ func archivedLogs(req *millracev1.BeginBackupRequest) ([]*internalv1.ArchiveHave
 }
 
 // try makes one attempt to begin a backup with the current primaries.
-func (s *Service) try(ctx context.Context, have []*internalv1.ArchiveHave) (b *backup, err error) {
+func (s *Service) try(ctx context.Context, have []*internalv1.ArchiveHave, exactNumbers bool) (b *backup, err error) {
 	b = &backup{svc: s, id: rand.Text(), places: map[uint32]*backupPart{}}
 	defer func() {
 		if err != nil {
@@ -115,6 +119,10 @@ func (s *Service) try(ctx context.Context, have []*internalv1.ArchiveHave) (b *b
 	}
 	// All nodes pin their logs before any takes a snapshot, so the logs always reach back to every node's view state.
 	if _, err := b.all(steps, &internalv1.HoldRequest{Id: b.id, Step: &internalv1.HoldRequest_Keep{Keep: true}}); err != nil {
+		return b, err
+	}
+	before := s.Applied.Snapshot().State
+	if err := b.pauseTransactions(steps, before, true); err != nil {
 		return b, err
 	}
 	if b.taken, err = b.all(steps, &internalv1.HoldRequest{Id: b.id, Step: &internalv1.HoldRequest_Take{Take: true}}); err != nil {
@@ -138,12 +146,67 @@ func (s *Service) try(ctx context.Context, have []*internalv1.ArchiveHave) (b *b
 	if err != nil {
 		return b, err
 	}
+	if err := b.pauseTransactions(steps, before, false); err != nil {
+		return b, err
+	}
 	for _, c := range cuts {
 		b.logs = append(b.logs, c.Logs...)
 	}
 	slices.SortFunc(b.logs, func(x, y *internalv1.ArchivedLog) int { return cmp.Compare(x.Partition, y.Partition) })
-	b.views = viewsWithoutLogs(b.state, b.logs)
-	return b, nil
+	if err := checkUndisturbed(before, b.state, b.logs); err != nil {
+		return b, err
+	}
+	b.views = viewsWithState(b.state, b.logs)
+	return b, b.addReservations(steps, exactNumbers)
+}
+
+// pauseTransactions pauses or resumes Kafka's transaction coordinators on all nodes. Partitions pass the tick at different moments, so the cut
+// could otherwise have a transaction's decision without its batches, or its batches without the coordinator's record of them.
+func (b *backup) pauseTransactions(ctx context.Context, st *internalv1.ClusterState, pause bool) error {
+	if !catalog.Upgraded(st) {
+		return nil
+	}
+	_, err := b.all(ctx, &internalv1.HoldRequest{Id: b.id, Step: &internalv1.HoldRequest_PauseTransactions{PauseTransactions: pause}})
+	return err
+}
+
+// checkUndisturbed returns a retryable error if a concurrent change has left the snapshots without something that existed at the tick. before is a
+// state from before the snapshots, and st is the state at the tick.
+func checkUndisturbed(before, st *internalv1.ClusterState, logs []*internalv1.ArchivedLog) error {
+	readers := logReaders(st)
+	for _, l := range logs {
+		for _, s := range l.Streams {
+			if s.Incomplete && len(readers[s.Stream]) > 0 {
+				return fault.New(fault.Unavailable, "a stream or table was dropped or truncated while the backup began; retry")
+			}
+		}
+	}
+	inputs := make(map[uint64][]uint64, len(before.Views))
+	for _, v := range before.Views {
+		inputs[v.Id] = v.DependsOn
+	}
+	for _, v := range st.Views {
+		// The snapshot of the view may be older than the first tick of its new input.
+		if old, existed := inputs[v.Id]; existed && !slices.Equal(old, v.DependsOn) {
+			return fault.New(fault.Unavailable, "an input of %q was widened while the backup began; retry", v.Name)
+		}
+	}
+	return nil
+}
+
+// addReservations updates the counters in the backup's state. It must follow the cut, because the records of the tick may have numbers that were
+// reserved after the tick was issued.
+func (b *backup) addReservations(ctx context.Context, exact bool) error {
+	latest, err := b.svc.Coord.LatestState(ctx)
+	if err != nil {
+		return err
+	}
+	st, changed := catalog.WithReservations(b.state, latest)
+	if changed && exact {
+		return fault.New(fault.Unavailable, "a sequence was set or dropped while the backup began; retry")
+	}
+	b.state = st
+	return nil
 }
 
 // join connects to every node that has a primary. ctx lasts for the whole backup.
@@ -214,48 +277,6 @@ func (b *backup) end() {
 			_ = p.hold.CloseSend() // a broken stream has ended already
 		}
 	}
-}
-
-// viewsWithoutLogs returns the views that cannot be recomputed, because retention has removed records that they have read or because they read
-// such a view.
-func viewsWithoutLogs(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog) []uint64 {
-	const unknown = ^uint64(0)
-	trimmed := map[uint64]uint64{} // by stream: objects with a lower ID have read records that are gone
-	readers := logReaders(st)
-	for _, l := range logs {
-		for _, s := range l.Streams {
-			for _, stream := range readers[s.Stream] {
-				if s.Evicted { // a restore must not replay the archive
-					trimmed[stream] = unknown
-				} else if s.Start > 0 {
-					trimmed[stream] = max(trimmed[stream], cmp.Or(s.Since, unknown))
-				}
-			}
-		}
-	}
-	reads := map[uint64][]uint64{}
-	for _, v := range st.Views {
-		reads[v.Id] = append(slices.Clone(v.DependsOn), v.Table)
-	}
-	for _, v := range st.PlainViews {
-		reads[v.Id] = v.DependsOn
-	}
-	lacks := map[uint64]bool{}
-	var look func(view, object uint64, depth int) bool
-	look = func(view, object uint64, depth int) bool {
-		if lacks[object] || trimmed[object] > view {
-			return true
-		}
-		return depth < len(reads) && slices.ContainsFunc(reads[object], func(o uint64) bool { return o != 0 && look(view, o, depth+1) })
-	}
-	var out []uint64
-	for _, v := range st.Views {
-		if slices.ContainsFunc(reads[v.Id], func(o uint64) bool { return o != 0 && look(v.Id, o, 0) }) {
-			lacks[v.Id] = true
-			out = append(out, v.Id)
-		}
-	}
-	return out
 }
 
 // describe returns the response for the client.

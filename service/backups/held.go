@@ -37,7 +37,8 @@ const (
 type heldBackup struct {
 	svc     *Service
 	id      string
-	release func() // unpins the logs; nil once it has been called
+	release func()       // unpins the logs; nil once it has been called
+	resume  func() error // resumes the Kafka transactions; nil unless they are paused
 
 	mu    sync.RWMutex // held for reading by read, and for writing by the steps, which never overlap
 	logs  *partition.Archive
@@ -68,6 +69,7 @@ func (b *heldBackup) end() {
 	delete(b.svc.held, b.id)
 	b.svc.heldMu.Unlock()
 	b.unpinLogs()
+	_ = b.resumeTransactions() // the attempt has failed if they are still paused
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ended = true
@@ -90,6 +92,14 @@ func (b *heldBackup) unpinLogs() {
 	}
 }
 
+func (b *heldBackup) resumeTransactions() error {
+	resume := b.resume
+	if b.resume = nil; resume == nil {
+		return nil
+	}
+	return resume()
+}
+
 // step performs one step of a backup; see internalv1.ArchivesServer.Hold.
 func (b *heldBackup) step(ctx context.Context, req *internalv1.HoldRequest) (*internalv1.HoldResponse, error) {
 	switch step := req.Step.(type) {
@@ -99,6 +109,12 @@ func (b *heldBackup) step(ctx context.Context, req *internalv1.HoldRequest) (*in
 		return b.take()
 	case *internalv1.HoldRequest_Cut:
 		return b.cut(ctx, step.Cut)
+	case *internalv1.HoldRequest_PauseTransactions:
+		err := b.resumeTransactions()
+		if step.PauseTransactions {
+			b.resume, err = b.svc.Kafka.PauseTransactions(ctx)
+		}
+		return &internalv1.HoldResponse{}, err
 	}
 	return nil, fault.New(fault.Unsupported, "this node does not support a backup step that a newer node requested; upgrade this node")
 }
@@ -144,6 +160,7 @@ func (b *heldBackup) cut(ctx context.Context, c *internalv1.ArchiveCut) (*intern
 		return nil, fault.New(fault.Invalid, "the backup's snapshot has not been taken")
 	}
 	tick := ids.Tick(c.Tick)
+	b.svc.Applied.WantTick() // the next tick closes this one, and Kafka transactions wait until then
 	err := b.svc.Applied.Await(ctx, func(*catalogcache.Snapshot) (bool, error) { return b.logs.Closed(tick) })
 	if err == nil {
 		b.mu.Lock()
@@ -181,7 +198,9 @@ func (b *heldBackup) cut(ctx context.Context, c *internalv1.ArchiveCut) (*intern
 
 func archivedStreams(dst []*internalv1.ArchivedStream, of []replica.StreamExtent) []*internalv1.ArchivedStream {
 	for _, s := range of {
-		dst = append(dst, &internalv1.ArchivedStream{Stream: uint64(s.Stream), Start: uint64(s.Start), End: uint64(s.End), Since: uint64(s.Since), Evicted: s.Evicted})
+		dst = append(dst, &internalv1.ArchivedStream{
+			Stream: uint64(s.Stream), Start: uint64(s.Start), End: uint64(s.End), Since: uint64(s.Since), Evicted: s.Evicted, Incomplete: s.Incomplete,
+		})
 	}
 	return dst
 }

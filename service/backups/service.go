@@ -23,9 +23,17 @@ import (
 	"github.com/millrace/millrace/views"
 )
 
-// Ticks reports the newest tick that this node has received, and when it arrived.
-type Ticks interface {
+// Coordinator is what a backup needs of package coordinator.
+type Coordinator interface {
+	// LastTick returns the newest tick that this node has received, and when it arrived.
 	LastTick() (ids.Tick, time.Time)
+	// LatestState returns a state with all commands that were committed before the call, including reservations.
+	LatestState(context.Context) (*internalv1.ClusterState, error)
+}
+
+// Transactions pauses the coordinators of Kafka transactions on this node. resume fails if they had to continue earlier.
+type Transactions interface {
+	PauseTransactions(context.Context) (resume func() error, err error)
 }
 
 // Auditor records an administrative action of the client of ctx.
@@ -42,7 +50,8 @@ type Deps struct {
 	Audit   Auditor
 
 	Peers      *peers.Pool
-	Coord      Ticks
+	Coord      Coordinator
+	Kafka      Transactions
 	Logs       *partition.Host
 	Views      *views.Runtime
 	Gateway    reading.Gateway

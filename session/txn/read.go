@@ -113,6 +113,9 @@ func (rd *Reader) chooseTick(ctx context.Context, inputs []reading.Input, needsT
 	past, newest := len(inputs) > 0, ids.Tick(0)
 	for _, in := range inputs {
 		past, newest = past && in.AsOf > 0, max(newest, in.AsOf)
+		if err := rd.catalog.CheckNotLost(in.AsOf); err != nil {
+			return nil, err
+		}
 	}
 	if err := rd.catalog.CheckSeenTick(newest); err != nil {
 		return nil, err

@@ -209,6 +209,29 @@ func fence(t *Transaction, to *Producer) *Transaction {
 	return next
 }
 
+// Abandon returns the state in which an ongoing or committing transaction is aborted. It returns any other state unchanged.
+func Abandon(t *Transaction) *Transaction {
+	switch t.Status {
+	case ongoing:
+		who := producerOf(t.Producer)
+		return fence(t, &who)
+	case committing:
+		t = proto.CloneOf(t)
+		t.Status, t.At = aborting, nil
+	}
+	return t
+}
+
+// Busy reports whether a state is being written, or the participants of a transaction are being notified of its end.
+func (c *Coordinator) Busy() bool {
+	for _, e := range c.ids {
+		if e.writing || Decided(e.now) {
+			return true
+		}
+	}
+	return false
+}
+
 // check finds an id for a request of its producer.
 func (c *Coordinator) check(id string, who Producer) (*entry, *kerr.Error) {
 	e := c.ids[id]
