@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -30,6 +31,9 @@ func ExtractRelation(encoded []byte, name string) ([]byte, error) {
 		if wanted.Log != 0 && s.Stream.Id == wanted.Log {
 			keep = append(keep, s.Stream.Topic.GetLanes()...)
 		}
+		if wanted.Avro != nil && s.Stream.Name == internaltable.Registry { // it has the schemas of the records that nothing has read yet
+			keep = append(keep, s.Stream.Id)
+		}
 	}
 	for _, s := range old.Streams {
 		if slices.Contains(keep, s.Stream.Id) {
@@ -39,7 +43,7 @@ func ExtractRelation(encoded []byte, name string) ([]byte, error) {
 		}
 	}
 	for _, v := range old.Views {
-		if v.Table == wanted.Id {
+		if v.Table != 0 && slices.Contains(keep, v.Table) {
 			key := addedKey(old.Streams[i])
 			v.Indexes = slices.DeleteFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Id != key.GetIndex() })
 			st.Views = append(st.Views, v)

@@ -21,8 +21,10 @@ type Record struct {
 	Key       []byte    // nil: none
 	Value     []byte
 	Error     string // of a dead letter: why it doesn't decode
+	Schema    uint32 // the index in the stream's Schemas of the one that decodes the record
 
 	// What only records of Kafka's clients have; their Value may be nil, which is null.
+	Kafka     bool // a Kafka client has produced the record
 	Headers   []Header
 	Timestamp time.Time // as the producer gave it; zero: it gave none
 }
@@ -36,6 +38,7 @@ type Header struct {
 func recordOf(r *millracev1.ReadRecord) Record {
 	out := Record{
 		Partition: r.Partition, Offset: r.Offset, Tick: r.Tick, Time: time.UnixMicro(r.TimeUs).UTC(), Key: r.Key, Value: r.Value, Error: r.Error,
+		Schema: r.Schema, Kafka: r.Kafka,
 	}
 	if r.Value == nil && !r.NullValue {
 		out.Value = []byte{}

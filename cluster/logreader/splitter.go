@@ -105,7 +105,7 @@ func (s *splitter) kafka(b *internalv1.RecordsResponse, from uint64, out *respon
 		if offset < from || s.dead != nil && !isDead {
 			continue
 		}
-		r := &millracev1.ReadRecord{Offset: offset, Value: bytes.Clone(it.Value), NullValue: it.Value == nil, Key: bytes.Clone(it.Key), Error: why}
+		r := &millracev1.ReadRecord{Offset: offset, Value: bytes.Clone(it.Value), NullValue: it.Value == nil, Key: bytes.Clone(it.Key), Error: why, Kafka: true}
 		if it.Timestamp >= 0 && it.Timestamp <= math.MaxInt64/1000 {
 			r.TimestampUs = proto.Int64(it.Timestamp * 1000)
 		}
@@ -144,7 +144,7 @@ type responses struct {
 }
 
 func (a *responses) add(r *millracev1.ReadRecord) error {
-	r.Partition, r.Tick, r.TimeUs = a.s.part, a.b.Tick, a.b.TimeUs
+	r.Partition, r.Tick, r.TimeUs, r.Schema = a.s.part, a.b.Tick, a.b.TimeUs, a.b.Schema
 	a.resp.Records = append(a.resp.Records, r)
 	for _, h := range r.Headers {
 		a.size += len(h.Name) + len(h.Value) + 16

@@ -51,7 +51,7 @@ start the nodes. The exit status of --follow is 1 if it is interrupted while it 
 
 With --only, the command restores a single stream or table into a running cluster, under the name
 given by --as. Existing objects are not changed. The records are appended again in the order of each
-partition, so they get new offsets and arrival times.`,
+key, so they get new offsets and arrival times. The copy gets its name only when it is complete.`,
 		Example: `  millrace restore s3://bucket/prod --data ./data
   millrace restore s3://bucket/prod --data /var/lib/millrace --node 2 --of 3 --peers db1:7071,db2:7071,db3:7071
   millrace restore s3://bucket/prod --data ./standby --follow

@@ -226,11 +226,13 @@ type ReadRecord struct {
 	TimeUs    int64                  `protobuf:"varint,4,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // append time, microseconds since the Unix epoch
 	Key       []byte                 `protobuf:"bytes,5,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	Value     []byte                 `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
-	Error     string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"` // of a dead letter
+	Error     string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`     // of a dead letter
+	Schema    uint32                 `protobuf:"varint,11,opt,name=schema,proto3" json:"schema,omitempty"` // the index in Stream.schemas of the schema that decodes the record
 	// What only records of Kafka's clients have.
 	Headers       []*Header `protobuf:"bytes,8,rep,name=headers,proto3" json:"headers,omitempty"`
 	TimestampUs   *int64    `protobuf:"varint,9,opt,name=timestamp_us,json=timestampUs,proto3,oneof" json:"timestamp_us,omitempty"` // as the producer gave it, microseconds since the Unix epoch
 	NullValue     bool      `protobuf:"varint,10,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`            // the value isn't empty but null
+	Kafka         bool      `protobuf:"varint,12,opt,name=kafka,proto3" json:"kafka,omitempty"`                                     // a Kafka client has produced the record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -314,6 +316,13 @@ func (x *ReadRecord) GetError() string {
 	return ""
 }
 
+func (x *ReadRecord) GetSchema() uint32 {
+	if x != nil {
+		return x.Schema
+	}
+	return 0
+}
+
 func (x *ReadRecord) GetHeaders() []*Header {
 	if x != nil {
 		return x.Headers
@@ -331,6 +340,13 @@ func (x *ReadRecord) GetTimestampUs() int64 {
 func (x *ReadRecord) GetNullValue() bool {
 	if x != nil {
 		return x.NullValue
+	}
+	return false
+}
+
+func (x *ReadRecord) GetKafka() bool {
+	if x != nil {
+		return x.Kafka
 	}
 	return false
 }
@@ -408,7 +424,7 @@ const file_millrace_v1_log_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\"A\n" +
 	"\fReadResponse\x121\n" +
-	"\arecords\x18\x01 \x03(\v2\x17.millrace.v1.ReadRecordR\arecords\"\xc1\x02\n" +
+	"\arecords\x18\x01 \x03(\v2\x17.millrace.v1.ReadRecordR\arecords\"\xef\x02\n" +
 	"\n" +
 	"ReadRecord\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
@@ -417,12 +433,14 @@ const file_millrace_v1_log_proto_rawDesc = "" +
 	"\atime_us\x18\x04 \x01(\x03R\x06timeUs\x12\x15\n" +
 	"\x03key\x18\x05 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x14\n" +
 	"\x05value\x18\x06 \x01(\fR\x05value\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\x12-\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12\x16\n" +
+	"\x06schema\x18\v \x01(\rR\x06schema\x12-\n" +
 	"\aheaders\x18\b \x03(\v2\x13.millrace.v1.HeaderR\aheaders\x12&\n" +
 	"\ftimestamp_us\x18\t \x01(\x03H\x01R\vtimestampUs\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"null_value\x18\n" +
-	" \x01(\bR\tnullValueB\x06\n" +
+	" \x01(\bR\tnullValue\x12\x14\n" +
+	"\x05kafka\x18\f \x01(\bR\x05kafkaB\x06\n" +
 	"\x04_keyB\x0f\n" +
 	"\r_timestamp_us\"A\n" +
 	"\x06Header\x12\x12\n" +

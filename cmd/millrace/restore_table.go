@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/deparse"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// identity is an identity or serial column of the table, with its counter in the backup.
+type identity struct {
+	column  int
+	counter *internalv1.SequenceDef
+}
+
+// identities omits the hidden key of a table without a primary key, because the copy numbers its rows again.
+func (c *objectCopy) identities() (out []identity) {
+	log := c.catalog.Streams[ids.StreamID(c.object.Stream.Id)]
+	for i, column := range c.object.Stream.Columns {
+		if column.Identity == millracev1.Identity_IDENTITY_UNSPECIFIED || column.Name == syntax.RowColumn {
+			continue
+		}
+		counter := c.catalog.SequenceByID(c.catalog.NumbersOf(log.Stream.Id, column.Name))
+		if counter == nil { // the table itself has it
+			counter = &internalv1.SequenceDef{Start: catalogcache.FirstNumber(log), Next: log.NextNumber, Increment: 1, Min: 1, Max: math.MaxInt64}
+		}
+		out = append(out, identity{i, counter})
+	}
+	return out
+}
+
+// withIdentityOptions adds the options of the identity columns to the table's definition, which does not show them.
+func (c *objectCopy) withIdentityOptions(definition string) string {
+	s := c.object.Stream
+	for _, id := range c.identities() {
+		q, column := id.counter, s.Columns[id.column]
+		options := fmt.Sprintf("START WITH %d", q.Start)
+		if q.Id != 0 {
+			options += fmt.Sprintf(" INCREMENT BY %d MINVALUE %d MAXVALUE %d", q.Increment, q.Min, q.Max)
+		}
+		if q.Cycle {
+			options += " CYCLE"
+		}
+		if line := "\n  " + deparse.ColumnDefinition(s, column, c.object.Columns[id.column]); column.Identity != millracev1.Identity_IDENTITY_SERIAL {
+			definition = strings.Replace(definition, line, line+" ("+options+")", 1)
+		}
+	}
+	return definition
+}
+
+// continueIdentities makes each identity column of the copy continue where the original's did, and after the values that its rows have.
+func (c *objectCopy) continueIdentities(ctx context.Context) error {
+	for _, id := range c.identities() {
+		q, column := id.counter, c.object.Stream.Columns[id.column].Name
+		aggregate, reached := "max", ">="
+		if q.Increment < 0 {
+			aggregate, reached = "min", "<="
+		}
+		last, err := queryText(ctx, c.from, fmt.Sprintf("SELECT %s(%s) FROM %s WHERE %[2]s %[4]s %d AND %[2]s BETWEEN %[6]d AND %d",
+			aggregate, quoted(column), quoted(c.object.Name), reached, q.Next, q.Min, q.Max))
+		if err != nil {
+			return err
+		}
+		value, taken := last, true
+		if last == "" || q.Cycle {
+			value, taken = strconv.FormatInt(q.Next, 10), q.Exhausted
+		}
+		sequence, err := queryText(ctx, c.to, fmt.Sprintf("SELECT pg_get_serial_sequence(%s, %s)", literal(quoted(c.temp)), literal(column)))
+		if err != nil {
+			return err
+		}
+		if _, err := queryText(ctx, c.to, fmt.Sprintf("SELECT setval(%s, %s, %t)", literal(sequence), value, taken)); err != nil {
+			return err
+		}
+		// A counter of the table itself is no sequence, and follows the table's name. A sequence keeps its name if the final one is taken.
+		_, err = c.to.Exec(ctx, fmt.Sprintf("ALTER SEQUENCE IF EXISTS %s RENAME TO %s", sequence, quoted(syntax.OwnedName(c.finalName(), column, "seq"))))
+		if err != nil && fault.KindOf(err) != fault.Exists {
+			return err
+		}
+	}
+	return nil
+}
+
+// rowsAtOnce is how many rows one INSERT has.
+const rowsAtOnce = 500
+
+// copyRows inserts all rows of the table into the copy.
+func (c *objectCopy) copyRows(ctx context.Context) (n int64, err error) {
+	var columns []string
+	for _, c := range c.object.Stream.Columns {
+		if c.Generated == "" && c.Name != syntax.RowColumn { // others are computed, and numbered, anew
+			columns = append(columns, quoted(c.Name))
+		}
+	}
+	list := strings.Join(columns, ", ")
+	rows, err := c.from.Query(ctx, fmt.Sprintf("SELECT %s FROM %s", list, quoted(c.object.Name)))
+	if err != nil {
+		return 0, err
+	}
+	defer rows.Close()
+	into := fmt.Sprintf("INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE VALUES ", quoted(c.temp), list)
+	var tuples []string
+	flush := func() error {
+		if len(tuples) == 0 {
+			return nil
+		}
+		_, err := c.to.Exec(ctx, into+strings.Join(tuples, ", "))
+		n += int64(len(tuples))
+		tuples = tuples[:0]
+		return err
+	}
+	for rows.Next() {
+		values := make([]string, len(columns))
+		for i, v := range rows.Values() {
+			values[i] = "NULL"
+			if !v.Null {
+				values[i] = literal(string(record.AppendTextValue(nil, v)))
+			}
+		}
+		if tuples = append(tuples, "("+strings.Join(values, ", ")+")"); len(tuples) == rowsAtOnce {
+			if err := flush(); err != nil {
+				return n, err
+			}
+		}
+	}
+	return n, errors.Join(rows.Err(), flush())
+}
+
+// literal writes a text so that any type can be read from it.
+func literal(text string) string {
+	text = strings.ReplaceAll(text, "'", "''")
+	if strings.Contains(text, `\`) {
+		return "E'" + strings.ReplaceAll(text, `\`, `\\`) + "'"
+	}
+	return "'" + text + "'"
+}
