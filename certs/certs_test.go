@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/network"
 )
 
 // newFolder makes a folder of certificates for a host.
@@ -462,7 +463,7 @@ func TestDialer(t *testing.T) {
 		{Require, Off, ""}, {Require, Prefer, "tls"}, {Require, Require, "tls"},
 	} {
 		t.Run(test.from.String()+" to "+test.to.String(), func(t *testing.T) {
-			d := NewDialer(of[test.from], test.from, time.Minute, slog.New(slog.DiscardHandler))
+			d := NewDialer(network.System{}, of[test.from], test.from, time.Minute, slog.New(slog.DiscardHandler))
 			addr := serve(t, of[test.to], test.to)
 			for range 2 { // the second time it may remember
 				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

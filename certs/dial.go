@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/silence"
+	"github.com/millrace/millrace/internal/network"
 )
 
 const (
@@ -23,6 +23,7 @@ const (
 
 // Dialer connects a node to its peers, with TLS as its mode says. All methods may be called at once.
 type Dialer struct {
+	net   network.Network
 	store *Store
 	mode  Mode
 	log   *slog.Logger
@@ -36,8 +37,8 @@ type Dialer struct {
 }
 
 // NewDialer returns a dialer. A connection that gets no confirmation for the limit is given up.
-func NewDialer(store *Store, mode Mode, limit time.Duration, log *slog.Logger) *Dialer {
-	return &Dialer{store: store, mode: mode, silence: limit, log: log, plain: map[string]time.Time{}, told: map[string]bool{}}
+func NewDialer(through network.Network, store *Store, mode Mode, limit time.Duration, log *slog.Logger) *Dialer {
+	return &Dialer{net: through, store: store, mode: mode, silence: limit, log: log, plain: map[string]time.Time{}, told: map[string]bool{}}
 }
 
 // Fallbacks counts the connections that were made in plaintext because the other side took no TLS.
@@ -72,7 +73,7 @@ func (d *Dialer) Dial(ctx context.Context, addr, protocol string) (net.Conn, err
 }
 
 func (d *Dialer) tcp(ctx context.Context, addr string) (net.Conn, error) {
-	return (&net.Dialer{Control: silence.Control(d.silence)}).DialContext(ctx, "tcp", addr)
+	return d.net.Dial(ctx, addr, d.silence)
 }
 
 func (d *Dialer) isPlain(addr string) bool {

@@ -31,7 +31,7 @@ func (c *Coordinator) nodeReport() *internalv1.NodeReport {
 	blocked := load.Waiting || c.awaited()
 	r := &internalv1.NodeReport{
 		Node: string(c.id.node), Incarnation: c.incarnation, AppliedIndex: c.State().Index, RaftIndex: c.raft.LastIndex(),
-		WallUs: uint64(time.Now().UnixMicro()), Appends: load.Appends, PendingAppends: load.PendingAppends,
+		WallUs: uint64(time.Now().Add(c.cfg.WallOffset).UnixMicro()), Appends: load.Appends, PendingAppends: load.PendingAppends,
 		PendingBytes: load.PendingBytes, CommitUs: uint64(load.CommitTime.Microseconds()), TicksBehind: load.TicksBehind,
 		RequestTick: c.request.Swap(false), Stopping: c.stopping.Load(), Waiting: blocked || load.Subscribed, Asks: !blocked, DiskShort: load.DiskShort, Detail: load.Detail, Appended: load.Appended,
 		AppendBytes: load.AppendBytes,

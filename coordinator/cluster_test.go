@@ -25,6 +25,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
+	"github.com/millrace/millrace/internal/network"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/ports"
@@ -302,7 +303,7 @@ func (n *testNode) start(join ...*testNode) *testNode {
 	cfg := DefaultConfig()
 	cfg.Name, cfg.GRPC, cfg.HTTP = n.name, n.mux.Addr().String(), ""
 	cfg.Stream = muxSide{n.mux, n.mux.raft}
-	if cfg.Gossip, err = ListenGossip(gossipAt); err != nil {
+	if cfg.Gossip, err = ListenGossip(network.System{}, gossipAt); err != nil {
 		n.t.Fatal(err)
 	}
 	n.gossipAt = cfg.Gossip.Addr()

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/network"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -50,6 +51,9 @@ type Config struct {
 	// Check tells whether every node could act upon the definitions that st has and was hasn't, before the command that leads from one
 	// to the other is proposed: once that is in Raft's log, each node has to. Nil: it could.
 	Check func(was, st *internalv1.ClusterState) error
+
+	// WallOffset is added to this node's wall clock, to simulate skew.
+	WallOffset time.Duration
 
 	Raft      RaftConfig
 	Ticks     TickConfig
@@ -135,7 +139,7 @@ func DefaultConfig() Config {
 	return Config{
 		Weight: 1, GRPC: "127.0.0.1:7070", HTTP: "127.0.0.1:7080",
 		Partitions: 8, Replicas: 3,
-		Dial: dialInsecure, Knock: knockTCP,
+		Dial: dialInsecure, Knock: KnockOn(network.System{}),
 		Raft: RaftConfig{
 			Heartbeat: 750 * time.Millisecond, Rest: 280 * time.Millisecond, Election: 750 * time.Millisecond, Lease: 750 * time.Millisecond,
 			Commit: 2 * time.Second, SnapshotInterval: 5 * time.Second, SnapshotThreshold: 256, TrailingLogs: 1024,
@@ -222,10 +226,13 @@ func dialInsecure(addr string) (*grpc.ClientConn, error) {
 		}))
 }
 
-func knockTCP(ctx context.Context, addr string) error {
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return err
+// KnockOn returns a Config.Knock that uses a network.
+func KnockOn(n network.Network) func(ctx context.Context, addr string) error {
+	return func(ctx context.Context, addr string) error {
+		c, err := n.Dial(ctx, addr, 0)
+		if err != nil {
+			return err
+		}
+		return c.Close()
 	}
-	return c.Close()
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+
+	"github.com/millrace/millrace/internal/network"
 )
 
 func startTestGossip(t *testing.T, node, process string, started int64) *gossip {
@@ -20,7 +22,7 @@ func startTestGossip(t *testing.T, node, process string, started int64) *gossip 
 // startLoggedGossip is startTestGossip where what the library logs goes through named.
 func startLoggedGossip(t *testing.T, node, process string, started int64, log *slog.Logger, named func(string) string) *gossip {
 	t.Helper()
-	sockets, err := ListenGossip("127.0.0.1:0")
+	sockets, err := ListenGossip(network.System{}, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

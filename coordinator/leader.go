@@ -156,7 +156,7 @@ func (c *Coordinator) formerLeader() (ids.NodeID, time.Time) {
 // firstCommand makes the cluster when Raft has just been bootstrapped, and leaps when a majority was forced.
 func (c *Coordinator) firstCommand(ctx context.Context) error {
 	stamp := func(cmd *internalv1.Command) *internalv1.Command {
-		cmd.Version, cmd.TimeUs = min(catalog.CommandVersion(c.State(), cmd), c.advertisedVersion()), uint64(time.Now().UnixMicro())
+		cmd.Version, cmd.TimeUs = min(catalog.CommandVersion(c.State(), cmd), c.advertisedVersion()), uint64(time.Now().Add(c.cfg.WallOffset).UnixMicro())
 		return cmd
 	}
 	if c.State().ClusterId != "" {
@@ -506,7 +506,7 @@ func smoothSkew(estimate, measured int64, known bool) int64 {
 // three tell theirs, so that one which is wrong or steps, the leader's own included, doesn't matter. l.mu is held.
 func (l *leadership) wall(now time.Time) uint64 {
 	steady := l.clock.at(now)
-	own := now.UnixMicro() - steady
+	own := now.Add(l.c.cfg.WallOffset).UnixMicro() - steady
 	skews := make([]int64, 0, 8)
 	skews = append(skews, own)
 	for id, n := range l.loads {

@@ -6,13 +6,15 @@ import (
 
 	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/network"
 )
 
 // GossipSockets is the port that gossip uses, TCP and UDP, taken before the coordinator runs so that a port in use is
 // told at once and a free one has its number.
 type GossipSockets struct {
-	tcp        *net.TCPListener
-	udp        *net.UDPConn
+	net        network.Network
+	tcp        net.Listener
+	udp        net.PacketConn
 	advertised net.IP // nil: where it listens
 	certs      *certs.Store
 	mode       certs.Mode
@@ -21,8 +23,7 @@ type GossipSockets struct {
 }
 
 const (
-	portTries = 10      // a free port is free on TCP; its UDP side may not be
-	udpBuffer = 1 << 20 // of the kernel, bytes
+	portTries = 10 // a free port is free on TCP; its UDP side may not be
 	maxPacket = 65536
 	// maxStrangeStreams bounds the streams of whoever hasn't shown a node's certificate: each may make this node read 20 MiB.
 	maxStrangeStreams = 16
@@ -31,13 +32,13 @@ const (
 )
 
 // ListenGossip takes HOST:PORT; port 0 takes a free one. Unavailable: it can't be had.
-func ListenGossip(addr string) (*GossipSockets, error) {
+func ListenGossip(on network.Network, addr string) (*GossipSockets, error) {
 	_, port, err := splitAddress(addr)
 	if err != nil {
 		return nil, err
 	}
 	for try := 1; ; try++ {
-		s, err := listenGossip(addr)
+		s, err := listenGossip(on, addr)
 		if err == nil {
 			return s, nil
 		}
@@ -47,20 +48,17 @@ func ListenGossip(addr string) (*GossipSockets, error) {
 	}
 }
 
-func listenGossip(addr string) (*GossipSockets, error) {
-	ln, err := net.Listen("tcp", addr)
+func listenGossip(on network.Network, addr string) (*GossipSockets, error) {
+	tcp, err := on.Listen(addr)
 	if err != nil {
 		return nil, err
 	}
-	tcp := ln.(*net.TCPListener)
-	at := tcp.Addr().(*net.TCPAddr)
-	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: at.IP, Port: at.Port, Zone: at.Zone})
+	udp, err := on.ListenPacket(tcp.Addr().String())
 	if err != nil {
 		_ = tcp.Close()
 		return nil, err
 	}
-	_ = udp.SetReadBuffer(udpBuffer) // a smaller one loses packets under load, which gossip bears
-	return &GossipSockets{tcp: tcp, udp: udp}, nil
+	return &GossipSockets{net: on, tcp: tcp, udp: udp}, nil
 }
 
 // Secure has gossip take and make connections as mode says. Call it before the coordinator runs.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/network"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -19,7 +20,7 @@ func TestTLSAdvice(t *testing.T) {
 		return dir
 	}
 	start := func(name, dir string) *gossip {
-		sockets, err := ListenGossip("127.0.0.1:0")
+		sockets, err := ListenGossip(network.System{}, "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +31,7 @@ func TestTLSAdvice(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		sockets.Secure(store, mode, certs.NewDialer(store, mode, 0, testLogger(name)))
+		sockets.Secure(store, mode, certs.NewDialer(network.System{}, store, mode, 0, testLogger(name)))
 		g, err := startGossip(sockets, "1", &internalv1.GossipMeta{ClusterId: "c", NodeId: name, Name: name}, testLogger(name), strings.TrimSpace, func() {})
 		if err != nil {
 			t.Fatal(err)

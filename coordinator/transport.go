@@ -117,7 +117,7 @@ func (t *gossipTransport) refuse(from net.Addr, what string) {
 
 func (t *gossipTransport) acceptStreams() {
 	for {
-		conn, err := t.s.tcp.AcceptTCP()
+		conn, err := t.s.tcp.Accept()
 		if err != nil {
 			if t.pause() {
 				continue
@@ -130,7 +130,7 @@ func (t *gossipTransport) acceptStreams() {
 
 // greet gives memberlist a stream once it is known whose it is. Of strangers' streams, which are all those in plaintext, some are served at once
 // and others wait, no longer than their sender does.
-func (t *gossipTransport) greet(tcp *net.TCPConn) {
+func (t *gossipTransport) greet(tcp net.Conn) {
 	conn, first, err := t.arrivals.Greet(tcp)
 	if err != nil {
 		if first == certs.RecordHeader { // a handshake that failed
@@ -235,11 +235,11 @@ func (t *gossipTransport) PacketCh() <-chan *memberlist.Packet { return t.packet
 
 // DialTimeout implements memberlist.Transport.
 func (t *gossipTransport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	if t.s.dialer == nil {
-		return net.DialTimeout("tcp", addr, timeout)
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	if t.s.dialer == nil {
+		return t.s.net.Dial(ctx, addr, 0)
+	}
 	return t.s.dialer.Dial(ctx, addr, certs.ProtocolGossip)
 }
 

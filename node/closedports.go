@@ -56,7 +56,7 @@ func openClosed(cfg Config, reserve uint64, log *slog.Logger) *closedPorts {
 		c.g.Go(p.shared.Run)
 		c.g.Go(func() error { return c.grpc.Serve(p.shared.GRPC) })
 	}
-	if socket, err := listener.Listen(cfg.HTTP); err == nil {
+	if socket, err := cfg.Env.network().Listen(cfg.HTTP); err == nil {
 		c.http = &http.Server{Handler: httpserver.RequireTLS(p.mode, closedPages(cfg.DataDir, reserve)), ReadHeaderTimeout: 5 * time.Second, MaxHeaderBytes: 64 << 10}
 		c.g.Go(func() error { return c.http.Serve(listener.Web(socket, p.certs, c.scope)) })
 	}

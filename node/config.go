@@ -21,6 +21,7 @@ import (
 // Config is a node's settings. DefaultConfig sets all of them except DataDir.
 type Config struct {
 	DataDir string // directory of the two stores; created if missing
+	Env     Env    // the network, the file system and the clock
 
 	Listen string // HOST:PORT of gRPC, for clients and peers, and of Raft; port 0 picks a free one
 	Gossip string // HOST:PORT of gossip

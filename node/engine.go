@@ -93,6 +93,7 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 	cfg.Join, cfg.Partitions, cfg.Replicas = n.cfg.Join, n.cfg.Partitions, n.cfg.Replicas
 	cfg.Moves.CopiesPerNode, cfg.Moves.QuickCopies = n.cfg.CopiesPerNode, max(cfg.Moves.QuickCopies, n.cfg.CopiesPerNode)
 	cfg.Gossip, cfg.Stream = n.ports.gossip, n.ports.shared.Raft
+	cfg.Knock, cfg.WallOffset = coordinator.KnockOn(n.cfg.Env.network()), n.cfg.Env.WallOffset
 	cfg.Dial = func(addr string) (*grpc.ClientConn, error) {
 		return peers.Dial(n.ports.dialer, addr, n.cfg.MaxMessageBytes, peers.WindowBytes)
 	}
@@ -140,7 +141,7 @@ func (n *Node) name() string {
 
 func (n *Node) newHost() (*partition.Host, error) {
 	cfg := partition.DefaultConfig()
-	cfg.Node, cfg.Coordinator = n.id, n.coord
+	cfg.Node, cfg.Coordinator, cfg.Now = n.id, n.coord, n.cfg.Env.now
 	cfg.InFlightBytes, cfg.PartitionBytes = n.cfg.InFlightBytes, min(cfg.PartitionBytes, n.cfg.InFlightBytes)
 	cfg.CacheBytes, cfg.CompactMemory = n.budget.Batches, min(cfg.CompactMemory, n.budget.Batches)
 	cfg.GroupBytes, cfg.CopyWindow = int(min(int64(cfg.GroupBytes), n.budget.InFlight)), min(cfg.CopyWindow, n.budget.Backlog)
@@ -275,7 +276,7 @@ func (n *Node) vital(log ids.StreamID) bool {
 // issued with a wrong clock would stay ahead for long.
 func (n *Node) now() time.Time {
 	if !n.applied.HasPeers() {
-		return time.Now()
+		return n.cfg.Env.now()
 	}
 	return n.host.Time()
 }

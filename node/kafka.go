@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/rowguard"
@@ -45,7 +43,7 @@ func (n *Node) composeKafka() (err error) {
 			return n.coord.Propose(ctx, cmd)
 		},
 		Disk: func() (total, free uint64, err error) {
-			u, err := vfs.Default.GetDiskUsage(n.cfg.DataDir)
+			u, err := n.stores.fs.GetDiskUsage(n.cfg.DataDir)
 			return u.TotalBytes, u.AvailBytes, err
 		},
 	})

@@ -180,7 +180,7 @@ func (n *Node) open() error {
 	if err := n.ports.open(n.cfg, n.log); err != nil {
 		return err
 	}
-	n.stores = stores{dir: n.cfg.DataDir, logger: n.log}
+	n.stores = stores{fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log}
 	if err := n.stores.open(n.budget, n.cfg.DiskReserve, n.metrics.Synced); err != nil {
 		return err
 	}

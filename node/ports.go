@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/network"
 	"github.com/millrace/millrace/server/listener"
 )
 
@@ -34,13 +35,13 @@ func (p *ports) open(cfg Config, log *slog.Logger) (err error) {
 	if err := p.openShared(cfg); err != nil {
 		return err
 	}
-	if p.http, err = listener.Listen(cfg.HTTP); err != nil {
+	if p.http, err = cfg.Env.network().Listen(cfg.HTTP); err != nil {
 		return fault.Wrap(fault.Invalid, err, "--http %s", cfg.HTTP)
 	}
-	if p.pg, err = listenOrYield("--pg", cfg.PG, DefaultPG, log); err != nil {
+	if p.pg, err = listenOrYield(cfg.Env.network(), "--pg", cfg.PG, DefaultPG, log); err != nil {
 		return err
 	}
-	p.kafka, err = listenOrYield("--kafka", cfg.Kafka, DefaultKafka, log)
+	p.kafka, err = listenOrYield(cfg.Env.network(), "--kafka", cfg.Kafka, DefaultKafka, log)
 	return err
 }
 
@@ -51,12 +52,12 @@ func (p *ports) openCerts(cfg Config, log *slog.Logger) (err error) {
 			return fault.Wrap(fault.Invalid, err, "--certs")
 		}
 	}
-	p.dialer = certs.NewDialer(p.certs, p.mode, peers.KeepaliveTimeout, log.With("part", "certs"))
+	p.dialer = certs.NewDialer(cfg.Env.network(), p.certs, p.mode, peers.KeepaliveTimeout, log.With("part", "certs"))
 	return nil
 }
 
 func (p *ports) openShared(cfg Config) error {
-	tcp, err := listener.Listen(cfg.Listen)
+	tcp, err := cfg.Env.network().Listen(cfg.Listen)
 	if err != nil {
 		return fault.Wrap(fault.Invalid, err, "--listen %s", cfg.Listen)
 	}
@@ -66,7 +67,7 @@ func (p *ports) openShared(cfg Config) error {
 
 // openGossip binds the gossip port, which the coordinator takes over.
 func (p *ports) openGossip(ctx context.Context, cfg Config) (err error) {
-	if p.gossip, err = coordinator.ListenGossip(cfg.Gossip); err != nil {
+	if p.gossip, err = coordinator.ListenGossip(cfg.Env.network(), cfg.Gossip); err != nil {
 		return fault.Wrap(fault.Invalid, err, "--gossip %s", cfg.Gossip)
 	}
 	if err := p.checkReach(ctx, cfg); err != nil {
@@ -112,17 +113,17 @@ func (p *ports) close() error {
 
 // listenOrYield listens on the address given by a flag. Without the flag it uses the standard address or, if that is in use, a free port, so that several
 // nodes on one machine need no flags.
-func listenOrYield(flag, given, standard string, log *slog.Logger) (net.Listener, error) {
+func listenOrYield(on network.Network, flag, given, standard string, log *slog.Logger) (net.Listener, error) {
 	address := given
 	var taken error
 	if given == "" {
-		l, err := listener.Listen(standard)
+		l, err := on.Listen(standard)
 		if err == nil {
 			return l, nil
 		}
 		address, taken = "127.0.0.1:0", err
 	}
-	l, err := listener.Listen(address)
+	l, err := on.Listen(address)
 	if err != nil {
 		return nil, fault.Wrap(fault.Invalid, err, "%s %s", flag, address)
 	}

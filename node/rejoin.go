@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 
 	"github.com/millrace/millrace/coordinator"
@@ -22,7 +21,7 @@ func (n *Node) prepareRejoin(cfg *Config) error {
 		return nil
 	}
 	n.log.Warn("this node's data directory was empty, but an existing cluster has a member at this address; joining that cluster", "dir", cfg.DataDir, "join", join)
-	if err := errors.Join(os.RemoveAll(n.stores.stateDir()), os.RemoveAll(filepath.Join(cfg.DataDir, "log"))); err != nil {
+	if err := errors.Join(n.stores.fs.RemoveAll(n.stores.stateDir()), n.stores.fs.RemoveAll(filepath.Join(cfg.DataDir, "log"))); err != nil {
 		return fault.Wrap(fault.Unavailable, err, "cannot empty the data directory %s", cfg.DataDir)
 	}
 	cfg.Join = []string{join}

@@ -5,9 +5,10 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
@@ -16,6 +17,7 @@ import (
 
 // stores are the two stores in a node's data directory.
 type stores struct {
+	fs     vfs.FS
 	dir    string
 	logger *slog.Logger
 	log    *storage.Store // the logs of the partitions and of Raft
@@ -27,18 +29,18 @@ func (s *stores) stateDir() string { return filepath.Join(s.dir, "state") }
 // open opens both stores. A corrupted log store is an error, because the remedy is the operator's choice. A corrupted state store is
 // recreated, because it can be recomputed from the logs.
 func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) error {
-	if _, err := os.Stat(filepath.Join(s.dir, storage.RestoreDir, storage.StandbyFile)); err == nil {
+	if _, err := s.fs.Stat(filepath.Join(s.dir, storage.RestoreDir, storage.StandbyFile)); err == nil {
 		return fault.New(fault.Conflict, "the data directory %s is an unfinished standby; to fail over, stop millrace restore --follow, and run the same "+
 			"command with --backup ID --live instead of --follow (millrace backup list shows the IDs)", s.dir)
 	}
-	if _, err := os.Stat(filepath.Join(s.dir, storage.RestoreDir)); err == nil {
+	if _, err := s.fs.Stat(filepath.Join(s.dir, storage.RestoreDir)); err == nil {
 		return fault.New(fault.Conflict, "a restore of the data directory %s is in progress or was interrupted; run millrace restore again", s.dir)
 	}
-	if err := lostLog(s.dir); err != nil {
+	if err := lostLog(s.fs, s.dir); err != nil {
 		return err
 	}
 	options := storage.DefaultOptions()
-	options.Logger = s.logger
+	options.FS, options.Logger = s.fs, s.logger
 	options.OnSync = synced
 	options.CacheBytes, options.MemTableBytes = budget.BlockCache/4, int(budget.Tables/tablesInMemory)
 	options.HighWaterBytes, options.ReserveBytes = uint64(reserve), uint64(reserve/2)
@@ -55,11 +57,11 @@ func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) 
 
 // lostLog rejects a data directory that has view state but no log. The node would otherwise start empty, perhaps as a new cluster, while its
 // records are on a disk that is not mounted.
-func lostLog(dir string) error {
-	if log, err := os.ReadDir(filepath.Join(dir, "log")); err != nil && !errors.Is(err, fs.ErrNotExist) || len(log) > 0 {
+func lostLog(disk vfs.FS, dir string) error {
+	if log, err := disk.List(filepath.Join(dir, "log")); err != nil && !errors.Is(err, fs.ErrNotExist) || len(log) > 0 {
 		return nil // opening the store reports any error
 	}
-	if state, err := os.ReadDir(filepath.Join(dir, "state")); err != nil || len(state) == 0 {
+	if state, err := disk.List(filepath.Join(dir, "state")); err != nil || len(state) == 0 {
 		return nil
 	}
 	return fault.New(fault.Corrupted, "the data directory %[1]s has view state but no log. If the log is on a separate disk, mount it. If it is lost and the cluster has other "+
@@ -87,7 +89,7 @@ func (s *stores) openState(options storage.Options) error {
 		why += " (" + err.Error() + ")"
 	}
 	s.logger.Warn("this node's view state " + why + "; it is recomputed from the logs")
-	if err := os.RemoveAll(s.stateDir()); err != nil {
+	if err := s.fs.RemoveAll(s.stateDir()); err != nil {
 		return fault.Wrap(fault.Unavailable, err, "cannot remove the view state, which %s", why)
 	}
 	s.state, err = storage.OpenState(s.stateDir(), options)
@@ -133,7 +135,7 @@ func (s *stores) close() error {
 		damaged := sick != nil && fault.KindOf(sick) == fault.Corrupted
 		err := s.state.Close()
 		if damaged {
-			err = os.RemoveAll(s.stateDir())
+			err = s.fs.RemoveAll(s.stateDir())
 		}
 		errs = append(errs, err)
 	}

@@ -14,16 +14,6 @@ import (
 	"github.com/millrace/millrace/certs"
 )
 
-// clientKeepalive detects within half a minute that a client has vanished, for example because its machine lost power or a firewall dropped
-// the connection.
-var clientKeepalive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}
-
-// Listen binds a TCP port for clients.
-func Listen(addr string) (net.Listener, error) {
-	l := net.ListenConfig{KeepAliveConfig: clientKeepalive}
-	return l.Listen(context.Background(), "tcp", addr)
-}
-
 // raftGreeting is the first byte of a Raft connection. HTTP/2, and so gRPC, begins with 'P'.
 const raftGreeting = 0x4D
 

@@ -15,6 +15,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/network"
 )
 
 // One port serves gRPC and Raft; a connection over the limit is closed at once.
@@ -23,7 +24,7 @@ func TestSharedListener(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := NewShared(tcp, 2, Security{}, certs.NewDialer(nil, certs.Off, 0, slog.New(slog.DiscardHandler)))
+	l := NewShared(tcp, 2, Security{}, certs.NewDialer(network.System{}, nil, certs.Off, 0, slog.New(slog.DiscardHandler)))
 	ran := make(chan error, 1)
 	go func() { ran <- l.Run() }()
 	s := grpc.NewServer()

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/internal/network"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/version"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -65,6 +66,7 @@ type Deps struct {
 	Follower reading.Follower
 	Clock    Clock
 	Now      func() time.Time // the time by which silences expire
+	Network  network.Network  // reaches the receivers
 	Chores   *chores.Clock
 	Metrics  Observer
 	Tracer   Tracer
@@ -108,7 +110,7 @@ type laneTask struct {
 
 // New returns a Service that delivers nothing until Run is called.
 func New(d Deps) *Service {
-	return &Service{Deps: d, client: notify.NewClient("Millrace/" + version.Number), wake: make(chan struct{}, 1), alerts: map[string]*alertTask{}}
+	return &Service{Deps: d, client: notify.NewClient(d.Network, "Millrace/"+version.Number), wake: make(chan struct{}, 1), alerts: map[string]*alertTask{}}
 }
 
 // Configure signals a new catalog. It does not block.

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/millrace/millrace/internal/network"
 )
 
 // Outcome is what became of a request.
@@ -53,15 +55,19 @@ const (
 )
 
 // NewClient makes a client. agent is what it calls itself.
-func NewClient(agent string) *Client {
-	dialer := &net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second}
+func NewClient(through network.Network, agent string) *Client {
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		return through.Dial(ctx, addr, 0)
+	}
 	return &Client{
 		agent: agent, room: make(chan struct{}, postsAtOnce),
 		http: &http.Client{
 			// Who is told was named by a superuser. Whoever answers there must not send the message on to another address.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 			Transport: &http.Transport{
-				Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, ForceAttemptHTTP2: true,
+				Proxy: http.ProxyFromEnvironment, DialContext: dial, ForceAttemptHTTP2: true,
 				TLSHandshakeTimeout: 5 * time.Second, MaxIdleConnsPerHost: 2, MaxConnsPerHost: 8, IdleConnTimeout: 90 * time.Second,
 				MaxResponseHeaderBytes: 64 << 10,
 			},

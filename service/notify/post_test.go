@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/network"
 )
 
 // TestPost checks what becomes of a request by what the receiver does.
@@ -58,7 +60,7 @@ func TestPost(t *testing.T) {
 				t.Cleanup(func() { server.CloseClientConnections(); go server.Close() })
 				url = server.URL + "/secret"
 			}
-			client := NewClient("Millrace/test")
+			client := NewClient(network.System{}, "Millrace/test")
 			defer client.Close()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			if c.name == "hangs" {

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/internal/network"
+)
+
+// Env is the machine that a node runs on. The zero value is the real machine; test/simulation supplies one that it can crash and partition.
+type Env struct {
+	// Network carries all of the node's ports, and its connections to other nodes and to the receivers of alerts.
+	Network network.Network
+	// FS holds the two stores, which is everything that outlives a process. Temporary files and adminFile are always in the real DataDir.
+	FS vfs.FS
+	// WallOffset is added to the wall clock from which the node derives ticks and the cluster's time.
+	WallOffset time.Duration
+}
+
+func (e Env) network() network.Network {
+	if e.Network == nil {
+		return network.System{}
+	}
+	return e.Network
+}
+
+func (e Env) fs() vfs.FS {
+	if e.FS == nil {
+		return vfs.Default
+	}
+	return e.FS
+}
+
+func (e Env) now() time.Time { return time.Now().Add(e.WallOffset) }
