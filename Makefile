@@ -100,6 +100,16 @@ POWER ?=
 chaos: # disturb a cluster and check all it says; DURATION, NODES, SEED, RUNS, FAULTS=kill,cut,..., POWER=1, ARCHIVE=1
 	$(GO) run ./test/chaos -duration $(DURATION) -nodes $(NODES) -seed $(SEED) -runs $(RUNS) -faults "$(FAULTS)" $(if $(POWER),-power) $(if $(ARCHIVE),-archive)
 
+WORKLOAD ?=
+
+.PHONY: simulate
+simulate: # random workloads and faults on simulated clusters, on all cores; DURATION, SEED, WORKLOAD=file; see test/simulation/DESIGN.md
+	$(GO) test -C test/simulation -vet=off $(TEST_TAGS) -count=1 -timeout 0 -run '^TestSimulate$$' -duration $(DURATION) -seed $(SEED) -workload "$(abspath $(WORKLOAD))" $(FLAGS)
+
+.PHONY: simulate-commit
+simulate-commit: # the same for three minutes, with seeds that the commit determines
+	$(MAKE) simulate DURATION=3m SEED=$$((0x$$(git rev-parse HEAD | cut -c1-8) + 1)) FLAGS='-shrink 1m'
+
 .PHONY: soak
 soak: DURATION = 30m
 soak: build # whether anything grows on three nodes under a steady load; DURATION (at least 10m), KILL=10m kills a node that often

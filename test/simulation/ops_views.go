@@ -1,0 +1,156 @@
+package simulation
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// viewOperations create and replace views and alerts.
+var viewOperations = []operation{
+	{
+		name: "create-view", weight: 8, essential: true, concurrent: true, run: createView,
+		draw: func(g *generator) string {
+			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "top"), view, ""
+			switch how {
+			case "call":
+				more = " f=" + g.pick(function)
+			case "union", "join":
+				more = " b=" + g.pick(inputKinds...)
+			case "sum":
+				k = total
+			}
+			if g.chance(20) {
+				k = plain
+			}
+			return fmt.Sprintf("new=%s how=%s a=%s p=%d%s", g.fresh(k), how, g.pick(inputKinds...), 2+g.IntN(4), more)
+		},
+	},
+	{
+		name: "create-recent", weight: 2, concurrent: true, run: createView,
+		draw: func(g *generator) string {
+			return fmt.Sprintf("new=%s how=all a=%s retention=%s", g.fresh(recent), g.pick(stream), drawRetention(g))
+		},
+	},
+	{
+		name: "create-opaque", weight: 2, concurrent: true, run: createView,
+		draw: func(g *generator) string {
+			if g.chance(50) {
+				return fmt.Sprintf("new=%s how=since a=%s", g.fresh(opaque), g.pick(stream, view, total))
+			}
+			return fmt.Sprintf("new=%s how=temporal a=%s b=%s", g.fresh(opaque), g.pick(stream), g.pick(total))
+		},
+	},
+	{
+		name: "create-alert", weight: 2, concurrent: true, run: createView,
+		draw: func(g *generator) string {
+			return fmt.Sprintf("new=%s how=%s a=%s p=%d", g.fresh(alert), oneOf(g, "threshold", "hysteresis"), g.pick(table, total), 2+g.IntN(4))
+		},
+	},
+	{
+		name: "replace", weight: 6, concurrent: true, run: replace,
+		draw: func(g *generator) string {
+			of := g.pick(view, total, plain, recent, alert)
+			if kindOf(of) == recent {
+				return fmt.Sprintf("of=%s retention=%s", of, drawRetention(g))
+			}
+			return fmt.Sprintf("of=%s p=%d", of, 2+g.IntN(4))
+		},
+	},
+	{name: "rebuild", weight: 1, concurrent: true, run: rebuild, draw: func(g *generator) string { return "of=" + g.pick(view, total) }},
+	{
+		name: "set-option", weight: 1, run: setOption,
+		draw: func(g *generator) string { return "of=" + g.pick(plain, alert, stream) },
+	},
+}
+
+func drawRetention(g *generator) string { return oneOf(g, "0s", "2s", "2s", "20s", "1h") }
+
+// definition returns the part of a view's CREATE statement that follows OR REPLACE.
+func (w *world) definition(o *object) string {
+	var options []string
+	if d := w.step.duration("retention"); d > 0 {
+		options = append(options, fmt.Sprintf("retention = '%d seconds'", int(d.Seconds())))
+	}
+	if o.kind == alert {
+		options = append(options, "labels = 'id'")
+	}
+	switch o.how {
+	case "since":
+		options = append(options, "start = 'now'")
+	case "hysteresis":
+		options = append(options, "until = 'v < 10'")
+	}
+	with := ""
+	if len(options) > 0 {
+		with = " WITH (" + strings.Join(options, ", ") + ")"
+	}
+	pairs := []string{"{p}", strconv.FormatInt(o.parameter, 10), "{true}", fmt.Sprintf("a.id <> -%d", 1+w.position.Load())}
+	for i, h := range o.inputs {
+		pairs = append(pairs, []string{"{a}", "{b}"}[i], w.qualified(w.find(h)))
+	}
+	if o.function != "" {
+		pairs = append(pairs, "{f}", w.find(o.function).name)
+	}
+	return fmt.Sprintf("%s %s%s AS %s", keyword(o), w.qualified(o), with, strings.NewReplacer(pairs...).Replace(templates[o.how].sql))
+}
+
+func createView(w *world, s Step) {
+	o := w.fresh(w.arg("a"))
+	if s.text("b") != "" {
+		o.uses = append(o.uses, w.arg("b").handle)
+	}
+	o.inputs, o.parameter, o.expiring = slices.Clone(o.uses), int64(s.number("p")), s.duration("retention") > 0
+	if s.text("f") != "" {
+		o.function = w.arg("f").handle
+		o.uses = append(o.uses, o.function)
+	}
+	w.do("CREATE %s", w.definition(o))
+	w.add(o)
+	w.replan(o)
+}
+
+func (w *world) replan(o *object) {
+	if o.kind != plain && templates[o.how] != nil && len(o.inputs) > 0 && predictable(o) {
+		o.plan = w.planned(o)
+	}
+}
+
+func replace(w *world, s Step) {
+	o := w.arg("of")
+	// After TRUNCATE, a replacement retracts those of the removed rows that have not expired, which depends on timing.
+	w.skipIf(o.kind == recent && o.plan.inputs[0].truncated != w.find(o.inputs[0]).truncated)
+	o.parameter = int64(s.number("p"))
+	o.expiring = o.expiring || s.duration("retention") > 0
+	w.syncSubscribers()
+	if o.kind == plain {
+		w.do("CREATE OR REPLACE %s", w.definition(o))
+		return
+	}
+	w.swap(o, "CREATE OR REPLACE "+w.definition(o))
+}
+
+func rebuild(w *world, _ Step) {
+	o := w.arg("of")
+	w.swap(o, "ALTER MATERIALIZED VIEW "+w.qualified(o)+" REBUILD")
+}
+
+// swap runs a statement that replaces a materialized view, and with it the views above.
+func (w *world) swap(o *object, sql string) {
+	w.do("%s; ALTER %s %s WAIT FOR REPLACEMENT", sql, keyword(o), w.qualified(o))
+	for _, d := range append(w.dependents(o), o) {
+		if d.kind == sink {
+			d.loose = d.loose || d.how == "keyless" && o.kind != recent
+		} else if d.kind != changelog {
+			w.replan(d)
+		}
+	}
+}
+
+// setOption changes an option that must not affect any rows.
+func setOption(w *world, _ Step) {
+	o := w.arg("of")
+	option := map[kind]string{plain: "security_barrier", alert: "severity = 'critical'", stream: "retention = '30 days'"}[o.kind]
+	w.do("ALTER %s %s SET (%s)", keyword(o), w.qualified(o), option)
+}

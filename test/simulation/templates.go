@@ -1,0 +1,101 @@
+package simulation
+
+import (
+	"maps"
+	"slices"
+)
+
+// template is a query over any relations, with its evaluation in the model.
+type template struct {
+	// sql has these placeholders: {a} and {b} for the inputs, {f} for a function, {p} for a parameter from 2 to 5, and {true} for a condition
+	// on a.id that always holds, but differs in each definition so that CREATE OR REPLACE never finds a view unchanged.
+	sql        string
+	appendOnly bool // if its inputs are
+	// evaluate is nil if the rows depend on timing.
+	evaluate func(in [][]row, p *plan) []row
+}
+
+var templates = map[string]*template{
+	"all": {
+		sql: "SELECT id, k, v FROM {a} a WHERE {true}", appendOnly: true,
+		evaluate: func(in [][]row, _ *plan) []row { return in[0] },
+	},
+	"filter": {
+		sql: "SELECT id, k, v FROM {a} a WHERE v % {p} <> 0 AND {true}", appendOnly: true,
+		evaluate: func(in [][]row, p *plan) []row { return where(in[0], func(r row) bool { return r.v%p.parameter != 0 }) },
+	},
+	"call": {
+		sql: "SELECT id, k, {f}(v) + {p} AS v FROM {a} a WHERE {true}", appendOnly: true,
+		evaluate: func(in [][]row, p *plan) (out []row) {
+			for _, r := range in[0] {
+				out = append(out, row{r.id, r.k, r.v + p.added + p.parameter})
+			}
+			return out
+		},
+	},
+	"union": {
+		sql: "SELECT id * 2 AS id, k, v::bigint + {p} AS v FROM {a} a WHERE {true} UNION ALL SELECT id * 2 + 1, k, v::bigint FROM {b} b", appendOnly: true,
+		evaluate: func(in [][]row, p *plan) (out []row) {
+			for _, r := range in[0] {
+				out = append(out, row{r.id * 2, r.k, r.v + p.parameter})
+			}
+			for _, r := range in[1] {
+				out = append(out, row{r.id*2 + 1, r.k, r.v})
+			}
+			return out
+		},
+	},
+	"sum": {
+		sql: "SELECT a.k AS id, min(a.k) AS k, (sum(v) + {p})::bigint AS v FROM {a} a WHERE {true} GROUP BY a.k",
+		evaluate: func(in [][]row, p *plan) (out []row) {
+			for k, group := range byK(in[0]) {
+				sum := p.parameter
+				for _, r := range group {
+					sum += r.v
+				}
+				out = append(out, row{k, k, sum})
+			}
+			return out
+		},
+	},
+	"join": {
+		sql: "SELECT a.id, a.k, a.v + b.n * {p} AS v FROM {a} a JOIN (SELECT k, count(*) AS n FROM {b} x GROUP BY k) b ON a.k = b.k WHERE {true}",
+		evaluate: func(in [][]row, p *plan) (out []row) {
+			groups := byK(in[1])
+			for _, r := range in[0] {
+				if n := int64(len(groups[r.k])); n > 0 {
+					out = append(out, row{r.id, r.k, r.v + n*p.parameter})
+				}
+			}
+			return out
+		},
+	},
+	"top": {
+		sql:      "SELECT id, k, v FROM (SELECT id, k, v, row_number() OVER (PARTITION BY k ORDER BY id DESC) AS n FROM {a} a WHERE {true}) x WHERE n <= {p}",
+		evaluate: func(in [][]row, p *plan) []row { return newest(in[0], int(p.parameter)) },
+	},
+	"threshold": {
+		sql:      "SELECT id, k, v FROM {a} a WHERE v > 15 * {p} AND {true}",
+		evaluate: func(in [][]row, p *plan) []row { return where(in[0], func(r row) bool { return r.v > 15*p.parameter }) },
+	},
+
+	"hysteresis": {sql: "SELECT id, k, v FROM {a} a WHERE v > 15 * {p} AND {true}"},
+	"temporal":   {sql: "SELECT a.id, a.k, coalesce(b.v, 0) AS v FROM {a} a LEFT JOIN {b} FOR SYSTEM_TIME AS OF a._time b ON b.id = a.k WHERE {true}"},
+	"since":      {sql: "SELECT a.k AS id, min(a.k) AS k, count(*) AS v FROM {a} a WHERE {true} GROUP BY a.k"},
+}
+
+func byK(rows []row) map[int64][]row {
+	groups := map[int64][]row{}
+	for _, r := range sorted(rows) {
+		groups[r.k] = append(groups[r.k], r)
+	}
+	return groups
+}
+
+// newest returns the n rows with the highest ids for each k.
+func newest(rows []row, n int) (out []row) {
+	for _, group := range slices.Collect(maps.Values(byK(rows))) {
+		out = append(out, group[max(len(group)-n, 0):]...)
+	}
+	return out
+}
