@@ -89,6 +89,7 @@ func restoreBackup(w *world, s Step) {
 		w.kill(m, false)
 	}
 	w.model, w.kafka.idempotent = b.model.clone(), nil
+	w.minTick.Store(0) // the restored cluster refuses the ticks that it has lost
 	w.lost = append(w.lost, [2]int64{b.lastID, w.lastID.Load()})
 	w.syncSubscribers()
 	for _, o := range w.all(source) {
