@@ -24,7 +24,7 @@ run: build # three nodes, real flights, live views: about a minute
 export RAPID_SEED ?= 1
 
 # The concurrent packages also run with the race detector. It makes them ten times slower, so they run with -short.
-RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tiering ./coordinator ./node ./cluster/reading ./session/... ./test/scenarios ./client \
+RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tiering ./coordinator ./node ./cluster/reading ./session/... ./test/scenarios ./test/jobs ./client \
   ./server/console ./server/grpcserver ./server/httpingest ./server/kafka ./server/listener ./server/pgwire ./server/registry \
   ./cluster/commits ./cluster/ingest ./cluster/journal
 

@@ -106,5 +106,10 @@ func (p *Policy) OwnerOf(o Object) Identity {
 	if r == nil {
 		return Node
 	}
-	return Identity{Role: r.Id, Name: r.Name, How: ByNode, acts: true}
+	return p.Acting(r.Id)
+}
+
+// Acting returns the identity for work that a node does in the background for a role. It has no privileges if the role has been dropped.
+func (p *Policy) Acting(role uint64) Identity {
+	return Identity{Role: role, Name: p.byID[role].GetName(), How: ByNode, acts: true}
 }

@@ -52,6 +52,9 @@ func EmptyState() *internalv1.ClusterState { return &internalv1.ClusterState{Ver
 func Apply(st *internalv1.ClusterState, index uint64, cmd *internalv1.Command) (*internalv1.ClusterState, *internalv1.CommandResult, error) {
 	a := &application{st: fork(st), index: index, cmd: cmd, res: &internalv1.CommandResult{}}
 	err := a.dispatch(st)
+	if err == nil && a.changed {
+		err = a.reconcileJobs(st)
+	}
 	if err != nil {
 		return st, nil, err
 	}
@@ -106,6 +109,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks, Functions: st.Functions,
 		Archive: st.Archive, Dashboards: st.Dashboards, OriginalPartitions: st.OriginalPartitions, Growths: st.Growths,
 		LostTicks: st.LostTicks,
+		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId,
 	}
 }
 
@@ -121,6 +125,10 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		a.changed = a.cmd.Version > old.Version // Apply copies the version
 		a.migrate(a.cmd.Version, op.RaiseVersion.LenientBelow)
 		return nil
+	case *internalv1.Command_StartJob:
+		return a.startJob(op.StartJob)
+	case *internalv1.Command_UpdateJob:
+		return a.updateJob(op.UpdateJob)
 	case *internalv1.Command_VacuumTable:
 		return a.vacuumTable(op.VacuumTable)
 	case *internalv1.Command_RegisterMember:

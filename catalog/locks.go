@@ -27,6 +27,7 @@ func (a *application) changeLocks(c *internalv1.ChangeLocks) error {
 		a.st.Locks = slices.DeleteFunc(slices.Clone(a.st.Locks), gone)
 		a.changed = true
 	}
+	a.undoJobsOf(c.Ended)
 	take := c.Take
 	if take == nil || slices.ContainsFunc(a.st.Locks, func(l *internalv1.AdvisoryLock) bool { return proto.Equal(l, take) }) {
 		return nil // a retry of a request whose outcome was unknown

@@ -26,4 +26,6 @@ func (a *application) migrate(version uint32, lenientBelow uint64) {
 			a.followOwner(a.st.Views[of].Name)
 		}
 	}
+	a.recordImpliedJobs()
+	a.startRepairs()
 }

@@ -51,13 +51,21 @@ func (l *leadership) processEnded(st *internalv1.ClusterState, s *internalv1.Ses
 	return report != nil && report.Incarnation != s.Incarnation
 }
 
-// orphanedLocks lets the locks go of sessions that went with their node's process. Sessions let their own go as long as that runs.
+// orphanedLocks releases the locks, and undoes the jobs, of sessions whose process has ended. Sessions do that themselves while it runs.
 func (l *leadership) orphanedLocks() error {
 	st := l.c.State()
 	var ended []*internalv1.Session
+	check := func(of *internalv1.Session) {
+		if !slices.ContainsFunc(ended, func(s *internalv1.Session) bool { return proto.Equal(s, of) }) && l.processEnded(st, of) {
+			ended = append(ended, of)
+		}
+	}
 	for _, k := range st.Locks {
-		if !slices.ContainsFunc(ended, func(s *internalv1.Session) bool { return proto.Equal(s, k.Session) }) && l.processEnded(st, k.Session) {
-			ended = append(ended, k.Session)
+		check(k.Session)
+	}
+	for _, job := range st.Jobs {
+		if catalog.RunsInSession(job) {
+			check(job.Session)
 		}
 	}
 	if len(ended) == 0 {

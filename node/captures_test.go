@@ -130,6 +130,13 @@ func TestCapture(t *testing.T) {
 		if why := differs(n.rows(t, "SELECT * FROM r ORDER BY id"), "[1 1 2 20 4 4]"); why != "" {
 			t.Error(why)
 		}
+		eventually(t, func() string {
+			jobs := fmt.Sprint(n.rows(t, "SHOW JOBS"))
+			if strings.Contains(jobs, "resync table r succeeded") {
+				return ""
+			}
+			return "SHOW JOBS returns " + jobs
+		})
 	})
 	t.Run("a dead letter counts until its row is repaired", func(t *testing.T) {
 		capture(t, n, "dead", "v INTEGER, w TEXT")

@@ -116,7 +116,7 @@ func (n *Node) composeWrites() {
 	changes := changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}
 	n.widener = widener.New(widener.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.host, Log: n.log})
-	n.loops = append(n.loops, n.commits.Run, changes.Run, n.widener.Run)
+	n.loops = append(n.loops, n.commits.Run, changes.Run)
 }
 
 // configure passes a cluster state to every component that depends on it. The coordinator calls it in Raft order, and it must not block.
@@ -148,8 +148,6 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 	n.sources.Set(n.sourceJobs(c))
 	n.topics.Configure(c)
 	n.alerts.Configure(c)
-	n.replacer.Configure(c)
-	n.widener.Configure()
 	n.eventTimes.Configure(c)
 	n.applied.AnnounceState()
 }

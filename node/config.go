@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"regexp"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/httpsql"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/sql/syntax"
@@ -68,6 +70,8 @@ type Config struct {
 	ArchiveGrace time.Duration // how long a segment stays in the archive after its records have expired
 	// OnTick, if not nil, is called for each tick. Ticks are infrequent only while the cluster is idle.
 	OnTick func(time.Time)
+	// BeforeJobStep, if not nil, is called before this node runs a step of a job. It may block until its context ends.
+	BeforeJobStep func(context.Context, *internalv1.Job)
 
 	// Memory is the process's memory budget in bytes. 0 selects a quarter of the machine's memory, but at least 1 GiB. See Budget.
 	Memory int64

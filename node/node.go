@@ -42,7 +42,6 @@ import (
 	"github.com/millrace/millrace/service/eventtimes"
 	"github.com/millrace/millrace/service/generator"
 	"github.com/millrace/millrace/service/monitor"
-	"github.com/millrace/millrace/service/replacer"
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
 	"github.com/millrace/millrace/service/trace"
@@ -106,7 +105,6 @@ type Node struct {
 	connectors *connectors.Runners
 	generator  *generator.Generator
 	alerts     *alerts.Service
-	replacer   *replacer.Replacer
 	widener    *widener.Widener
 	eventTimes *eventtimes.Recorder
 	backups    *backups.Service

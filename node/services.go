@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/service/backups"
 	"github.com/millrace/millrace/service/eventtimes"
 	"github.com/millrace/millrace/service/generator"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/replacer"
 	"github.com/millrace/millrace/service/sinks"
@@ -36,7 +37,11 @@ func (n *Node) composeServices() {
 		Self: n.id, Started: n.started, Applied: &n.applied, Startup: n.views, SQL: n.sessions, Follower: n.follower, Clock: n.host, Now: n.now,
 		Network: n.cfg.Env.network(), Chores: &n.chores, Metrics: n.metrics, Tracer: n.tracer, Log: n.log,
 	})
-	n.replacer = replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})
+	views := replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})
+	runner := jobs.NewRunner(jobs.Deps{
+		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: views, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
+		StatementTimeout: n.cfg.StatementTimeout,
+	})
 	n.eventTimes = eventtimes.New(eventtimes.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.gateway, Log: n.log})
 	n.backups = backups.New(backups.Deps{
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Audit: n.gate, Peers: n.peers, Coord: n.coord, Kafka: n.servers.kafka,
@@ -46,7 +51,11 @@ func (n *Node) composeServices() {
 	n.archive = &archive.Service{Deps: archive.Deps{
 		Self: n.id, Applied: &n.applied, Coord: n.coord, Peers: n.peers, Logs: n.host, Location: &n.location, Log: n.log.With("part", "archive"), Grace: n.cfg.ArchiveGrace,
 	}}
-	n.loops = append(n.loops, n.archive.Run, n.sinks.Run, n.generator.Run, n.alerts.Run, n.replacer.Run, n.eventTimes.Run)
+	n.loops = append(n.loops, n.archive.Run, n.sinks.Run, n.generator.Run, n.alerts.Run, runner.Run, n.eventTimes.Run)
+}
+
+func (n *Node) jobSteps() jobs.Steps {
+	return jobs.Steps{Tables: n.sessions, Streams: n.truncator, BeforeStep: n.cfg.BeforeJobStep}
 }
 
 // composeMonitor creates the monitor, after everything that it observes.
@@ -95,10 +104,10 @@ func (n *Node) newSources() *sources.Runner {
 
 // sourceJobs returns the sources that belong on this node.
 func (n *Node) sourceJobs(c *catalogcache.Snapshot) map[string]*sources.Job {
-	jobs := sources.Jobs(c)
+	local := sources.Jobs(c)
 	if job := n.audit.Job(c); job != nil {
-		jobs[job.Key] = job
+		local[job.Key] = job
 	}
-	maps.DeleteFunc(jobs, func(key string, _ *sources.Job) bool { return !c.Owns(n.id, key) })
-	return jobs
+	maps.DeleteFunc(local, func(key string, _ *sources.Job) bool { return !c.Owns(n.id, key) })
+	return local
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/service/alerts"
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/widener"
 	"github.com/millrace/millrace/session"
@@ -41,6 +42,10 @@ func (n *Node) sessionConfig() session.Config {
 		},
 		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Memory: n.queries, Written: &n.written,
 		Leader: n.coord, Committer: n.commits, Appender: sessionAppender{n.appender, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
+		Jobs: &jobs.Client{
+			Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Lifetime: n.scope, StatementTimeout: n.cfg.StatementTimeout,
+			Process: &internalv1.Session{Node: string(n.id), Incarnation: n.coord.Incarnation()},
+		},
 	})
 	cluster := &sessionCluster{applied: &n.applied, coord: n.coord, peers: n.peers, gateway: n.gateway, runners: n.connectors, engine: engine, widener: n.widener}
 	return session.Config{
@@ -68,8 +73,8 @@ func (a sessionAppender) Append(ctx context.Context, req *millracev1.AppendReque
 	return a.Appender.Append(auth.Trusted(ctx), req) // the session has authorized it
 }
 
-func (a sessionAppender) TruncateStream(ctx context.Context, stream uint64) error {
-	return a.truncator.Stream(ctx, stream)
+func (a sessionAppender) Ends(ctx context.Context, stream uint64) ([]uint64, error) {
+	return a.truncator.Ends(ctx, stream)
 }
 
 // sessionCluster implements ddl.Cluster and connectorddl.Cluster.

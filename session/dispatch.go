@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/admin"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/connectorddl"
@@ -80,10 +81,14 @@ const deadlineSkew = 50 * time.Millisecond
 
 var errStatementTimeout = fault.SQL(fault.Deadline, "57014", "canceling statement due to statement timeout")
 
-// statementTimeout returns PostgreSQL's error for a timeout. It adds the cause if the statement was waiting for a large change to be applied.
+// statementTimeout returns PostgreSQL's error for a timeout. It adds the cause if the statement was waiting for a large change to be applied,
+// or leaves a job running.
 func statementTimeout(cause error) error {
 	if fault.KindOf(cause) == fault.Deadline && fault.HasReason(cause, views.ReasonNotReadable) {
 		return fault.SQL(fault.Deadline, "57014", "%v: %v", errStatementTimeout, cause).WithReason(views.ReasonNotReadable)
+	}
+	if fault.HasReason(cause, jobs.ReasonContinues) {
+		return fault.SQL(fault.Deadline, "57014", "%v: %v", errStatementTimeout, cause).WithReason(jobs.ReasonContinues)
 	}
 	return errStatementTimeout
 }
@@ -308,6 +313,8 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 		return s.roles.CreateToken(ctx, st, out)
 	case *syntax.CancelStatement:
 		return s.admin.CancelStatement(ctx, st)
+	case *syntax.CancelJob:
+		return s.ddl.CancelJob(ctx, st, out)
 	case *syntax.ResetOffsets:
 		return s.admin.ResetOffsets(ctx, st, out)
 	case *syntax.TestReceiver:

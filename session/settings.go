@@ -227,7 +227,7 @@ func (s *Session) set(name, value string) error {
 var otherLists = map[string]string{
 	"databases": "there is one database", "schemas": "SELECT schema_name FROM information_schema.schemata lists schemas", "columns": "DESCRIBE name lists columns",
 	"catalogs": "there is one database", "queries": "SHOW VIEWS lists the continuous queries", "clusters": "SHOW NODES lists the cluster's nodes",
-	"functions": "SELECT proname FROM pg_proc lists functions", "jobs": "SHOW VIEWS lists the continuous queries",
+	"functions": "SELECT proname FROM pg_proc lists functions",
 }
 
 func unknownSetting(name string) error {

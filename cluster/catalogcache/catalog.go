@@ -54,6 +54,9 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 		c := *prev
 		c.State, c.Members = st, membersOf(st)
 		c.setPolicy(prev)
+		if !slices.Equal(st.Jobs, prev.State.Jobs) { // a job may have validated a constraint
+			c.Relations = sync.OnceValue(func() []pgcatalog.Relation { return c.Describe(nil) })
+		}
 		return &c, nil
 	}
 	c := &Snapshot{

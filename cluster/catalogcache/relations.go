@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -29,7 +30,8 @@ func (c *Snapshot) describeKeys(r *pgcatalog.Relation, o *sql.Object) {
 			r.Indexes[at].Where = u.Where.GetExpression()
 		}
 		if !u.Bare {
-			r.Uniques = append(r.Uniques, pgcatalog.Unique{ID: u.ID, Name: u.Name, Columns: u.Columns, NullsEqual: u.NullsEqual, Index: u.Index, Primary: u.Primary})
+			r.Uniques = append(r.Uniques, pgcatalog.Unique{ID: u.ID, Name: u.Name, Columns: u.Columns, NullsEqual: u.NullsEqual, Index: u.Index, Primary: u.Primary,
+				Unchecked: catalog.Unvalidated(c.State, o.Stream.Id, u.Name)})
 		}
 	}
 	for _, f := range o.References {
@@ -38,7 +40,7 @@ func (c *Snapshot) describeKeys(r *pgcatalog.Relation, o *sql.Object) {
 			continue
 		}
 		r.References = append(r.References, pgcatalog.Reference{ID: f.ID, Name: f.Name, Columns: f.Columns, To: f.Table, Keys: to.Columns.Positions(f.Keys),
-			OnDelete: f.OnDelete, OnUpdate: f.OnUpdate, Deferrable: f.Deferrable, Deferred: f.Deferred, Unchecked: f.Unchecked})
+			OnDelete: f.OnDelete, OnUpdate: f.OnUpdate, Deferrable: f.Deferrable, Deferred: f.Deferred, Unchecked: f.Unchecked || catalog.Unvalidated(c.State, o.Stream.Id, f.Name)})
 	}
 }
 
@@ -93,7 +95,8 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 			r.Domains = c.domainsOf(types)
 			r.Numbered = c.numbered(v.Columns, c.Streams[ids.StreamID(c.ByName[v.Name].Stream.Id)])
 			for _, check := range c.ByName[v.Name].Stream.Checks {
-				r.Checks = append(r.Checks, pgcatalog.Check{Name: check.Name, Condition: pgcatalog.CheckText(check.Expression, SchemaOf(v.Columns)), Columns: c.ByName[v.Name].Columns.Positions(check.Columns)})
+				r.Checks = append(r.Checks, pgcatalog.Check{Name: check.Name, Condition: pgcatalog.CheckText(check.Expression, SchemaOf(v.Columns)), Columns: c.ByName[v.Name].Columns.Positions(check.Columns),
+					Unchecked: catalog.Unvalidated(c.State, v.Table, check.Name)})
 			}
 		}
 		for _, ix := range c.ByName[v.Name].Indexes {

@@ -19,6 +19,15 @@ func (c *Snapshot) CheckNames(who access.Identity, cmd *internalv1.Command) (dis
 	if who.How == access.ByNode {
 		return false, nil
 	}
+	for _, step := range cmd.GetStartJob().GetPlan().GetSteps() {
+		for _, change := range step.Changes {
+			also, err := c.CheckNames(who, change)
+			if err != nil {
+				return false, err
+			}
+			displaces = displaces || also
+		}
+	}
 	names, temporary := newNames(cmd)
 	for i, name := range names {
 		switch {

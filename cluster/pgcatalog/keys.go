@@ -16,6 +16,7 @@ type Unique struct {
 	NullsEqual bool
 	Index      uint64 // its own
 	Primary    bool   // it is the table's primary key
+	Unchecked  bool   // a job has yet to validate the existing rows
 }
 
 // kind is the constraint's as pg_constraint has it, and as statements do.
@@ -68,7 +69,7 @@ func fillKeyConstraints(x *execution, r *Relation, add func(row)) {
 	for _, u := range r.Uniques {
 		kind, _ := u.kind()
 		add(row{
-			"oid": constraintOID + int64(u.ID%oidRange), "conname": u.Name, "connamespace": r.namespace(), "contype": kind, "convalidated": true, "conrelid": r.OID(),
+			"oid": constraintOID + int64(u.ID%oidRange), "conname": u.Name, "connamespace": r.namespace(), "contype": kind, "convalidated": !u.Unchecked, "conrelid": r.OID(),
 			"conindid": OID(u.Index), "conislocal": true, "connoinherit": true, "conkey": numbers(u.Columns), "confupdtype": " ", "confdeltype": " ", "confmatchtype": " ",
 		})
 	}

@@ -228,7 +228,7 @@ func fillConstraints(x *execution, add func(row)) {
 		for i, check := range r.Checks {
 			add(row{
 				"oid": checkOID(&r, i), "conname": check.Name, "connamespace": r.namespace(), "contype": "c",
-				"convalidated": true, "conrelid": r.OID(), "conislocal": true, "conkey": numbers(check.Columns),
+				"convalidated": !check.Unchecked, "conrelid": r.OID(), "conislocal": true, "conkey": numbers(check.Columns),
 				"confupdtype": " ", "confdeltype": " ", "confmatchtype": " ", "conbin": check.Condition,
 			})
 		}

@@ -91,6 +91,7 @@ const Serial = "serial"
 type Check struct {
 	Name, Condition string
 	Columns         []int
+	Unchecked       bool // a job has yet to validate the existing rows
 }
 
 // Index is an index that was made.

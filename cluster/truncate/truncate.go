@@ -1,6 +1,7 @@
 package truncate
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 // truncatePause is how long TRUNCATE waits before it asks again for records that a view still needs.
@@ -34,15 +36,58 @@ type Truncator struct {
 	StatementTimeout time.Duration
 }
 
-// Stream removes the records that a stream has now from every partition, and follows partitions that move meanwhile.
-func (t *Truncator) Stream(ctx context.Context, stream uint64) error {
-	ctx, cancel := retry.WithinDeadline(ctx, t.StatementTimeout)
-	defer cancel()
+// Ends returns the end offset of each partition of a stream. All nodes must run this release, because an older one would truncate the stream.
+func (t *Truncator) Ends(ctx context.Context, stream uint64) ([]uint64, error) {
+	def, err := t.definition(stream)
+	if err != nil {
+		return nil, err
+	}
+	ends := make([]uint64, t.Applied.Snapshot().PartitionsOf(def))
+	return ends, t.onEachPrimary(ctx, def, len(ends), func(ctx context.Context, node ids.NodeID, partitions []uint32) error {
+		res, err := t.truncateAt(ctx, node, &internalv1.TruncateRequest{Stream: stream, Partitions: partitions, FindEnds: true})
+		for k, end := range res.GetEnds() {
+			ends[partitions[k]] = end
+		}
+		return err
+	})
+}
+
+// Stream removes the records below the result of Ends. Without ends, it removes the records that the stream has now.
+func (t *Truncator) Stream(ctx context.Context, stream uint64, ends []uint64) error {
+	def, err := t.definition(stream)
+	if err != nil {
+		return err
+	}
+	c := t.Applied.Snapshot()
+	err = t.whileFlushingViews(ctx, c, func() error {
+		return t.onEachPrimary(ctx, def, cmp.Or(len(ends), c.PartitionsOf(def)), func(ctx context.Context, node ids.NodeID, partitions []uint32) error {
+			req := &internalv1.TruncateRequest{Stream: stream, Partitions: partitions}
+			for k := 0; k < len(partitions) && len(ends) > 0; k++ {
+				req.Ends = append(req.Ends, ends[partitions[k]])
+			}
+			_, err := t.truncateAt(ctx, node, req)
+			return err
+		})
+	})
+	if err != nil {
+		return fault.Wrap(fault.KindOf(err), err, "stream %q may be truncated in only some partitions", def.Name).WithReason(fault.ReasonOf(err))
+	}
+	return nil
+}
+
+func (t *Truncator) definition(stream uint64) (*millracev1.Stream, error) {
 	def := t.Applied.Snapshot().Streams[ids.StreamID(stream)].GetStream()
 	if def == nil {
-		return fault.SQL(fault.NotFound, "42P01", "the stream was dropped")
+		return nil, fault.SQL(fault.NotFound, "42P01", "the stream was dropped")
 	}
-	done := make([]bool, t.Applied.Snapshot().PartitionsOf(def))
+	return def, nil
+}
+
+// onEachPrimary calls request for the first count partitions of a stream, grouped by their primaries. It follows partitions that move meanwhile.
+func (t *Truncator) onEachPrimary(ctx context.Context, def *millracev1.Stream, count int, request func(context.Context, ids.NodeID, []uint32) error) error {
+	ctx, cancel := retry.WithinDeadline(ctx, t.StatementTimeout)
+	defer cancel()
+	done := make([]bool, count)
 	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		c := t.Applied.Snapshot()
 		led := map[ids.NodeID][]uint32{}
@@ -52,23 +97,18 @@ func (t *Truncator) Stream(ctx context.Context, stream uint64) error {
 				led[primary] = append(led[primary], uint32(i))
 			}
 		}
-		err := t.whileFlushingViews(ctx, c, func() error {
-			var g errgroup.Group
-			for node, partitions := range led {
-				g.Go(func() error {
-					err := t.truncateAt(ctx, node, &internalv1.TruncateRequest{Stream: stream, Partitions: partitions})
-					for _, i := range partitions {
-						done[i] = err == nil
-					}
-					return err
-				})
-			}
-			return g.Wait()
-		})
-		if err == nil {
-			return false, nil
+		var g errgroup.Group
+		for node, partitions := range led {
+			g.Go(func() error {
+				err := request(ctx, node, partitions)
+				for _, i := range partitions {
+					done[i] = err == nil
+				}
+				return err
+			})
 		}
-		return fault.Retryable(err), fault.Wrap(fault.KindOf(err), err, "stream %q may be truncated in only some partitions; run TRUNCATE again", def.Name)
+		err := g.Wait()
+		return err != nil && fault.Retryable(err), err
 	})
 }
 
@@ -93,19 +133,16 @@ func (t *Truncator) whileFlushingViews(ctx context.Context, c *catalogcache.Snap
 	return err
 }
 
-func (t *Truncator) truncateAt(ctx context.Context, node ids.NodeID, req *internalv1.TruncateRequest) error {
+func (t *Truncator) truncateAt(ctx context.Context, node ids.NodeID, req *internalv1.TruncateRequest) (*internalv1.TruncateResponse, error) {
 	if node == t.Self {
-		_, err := t.Local(ctx, req)
-		return err
+		return t.Local(ctx, req)
 	}
 	client, err := t.Peers.QueryClient(node)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if _, err = client.Truncate(ctx, req); err != nil {
-		return fault.FromGRPC(err)
-	}
-	return nil
+	res, err := client.Truncate(ctx, req)
+	return res, fault.FromGRPC(err)
 }
 
 // Local truncates partitions whose primary is here. A request without partitions only makes this node's views durable.
@@ -120,20 +157,25 @@ func (t *Truncator) Local(ctx context.Context, req *internalv1.TruncateRequest) 
 		return nil, fault.New(fault.Unavailable, "a node's catalog does not have the stream yet; retry")
 	}
 	// All ends are fixed first, so that records that arrive during the wait for one partition are kept in the others.
-	ends := make([]ids.Offset, len(req.Partitions))
+	ends := make([]uint64, len(req.Partitions))
 	for k, i := range req.Partitions {
 		p, log, ok := c.Place(def, int(i))
 		end, err := host.End(p, log)
 		if !ok || err != nil || !end.Established {
 			return nil, fault.New(fault.Unavailable, "partition %d has no primary at the moment", i)
 		}
-		ends[k] = end.End
+		if ends[k] = uint64(end.End); k < len(req.Ends) {
+			ends[k] = min(ends[k], req.Ends[k])
+		}
+	}
+	if req.FindEnds {
+		return &internalv1.TruncateResponse{Ends: ends}, nil
 	}
 	var g errgroup.Group
 	g.SetLimit(16)
 	for k, i := range req.Partitions {
 		p, log, _ := c.Place(def, int(i))
-		g.Go(func() error { return trimWhenFree(ctx, host, p, log, ends[k]) })
+		g.Go(func() error { return trimWhenFree(ctx, host, p, log, ids.Offset(ends[k])) })
 	}
 	return &internalv1.TruncateResponse{}, g.Wait()
 }

@@ -98,6 +98,61 @@ func (ObjectKind) EnumDescriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{0}
 }
 
+type UpdateJob_Action int32
+
+const (
+	UpdateJob_ACTION_UNSPECIFIED UpdateJob_Action = 0
+	UpdateJob_ACTION_CLAIM       UpdateJob_Action = 1 // begin the next attempt
+	UpdateJob_ACTION_ADVANCE     UpdateJob_Action = 2 // complete the current step, or the undo
+	UpdateJob_ACTION_FAIL        UpdateJob_Action = 3 // undo the job; if it is being undone, give up
+	UpdateJob_ACTION_CANCEL      UpdateJob_Action = 4 // undo the job, unless it has passed its point of no return
+)
+
+// Enum value maps for UpdateJob_Action.
+var (
+	UpdateJob_Action_name = map[int32]string{
+		0: "ACTION_UNSPECIFIED",
+		1: "ACTION_CLAIM",
+		2: "ACTION_ADVANCE",
+		3: "ACTION_FAIL",
+		4: "ACTION_CANCEL",
+	}
+	UpdateJob_Action_value = map[string]int32{
+		"ACTION_UNSPECIFIED": 0,
+		"ACTION_CLAIM":       1,
+		"ACTION_ADVANCE":     2,
+		"ACTION_FAIL":        3,
+		"ACTION_CANCEL":      4,
+	}
+)
+
+func (x UpdateJob_Action) Enum() *UpdateJob_Action {
+	p := new(UpdateJob_Action)
+	*p = x
+	return p
+}
+
+func (x UpdateJob_Action) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (UpdateJob_Action) Descriptor() protoreflect.EnumDescriptor {
+	return file_millrace_internal_v1_control_proto_enumTypes[1].Descriptor()
+}
+
+func (UpdateJob_Action) Type() protoreflect.EnumType {
+	return &file_millrace_internal_v1_control_proto_enumTypes[1]
+}
+
+func (x UpdateJob_Action) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use UpdateJob_Action.Descriptor instead.
+func (UpdateJob_Action) EnumDescriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7, 0}
+}
+
 type WidenTable_Step int32
 
 const (
@@ -137,11 +192,11 @@ func (x WidenTable_Step) String() string {
 }
 
 func (WidenTable_Step) Descriptor() protoreflect.EnumDescriptor {
-	return file_millrace_internal_v1_control_proto_enumTypes[1].Descriptor()
+	return file_millrace_internal_v1_control_proto_enumTypes[2].Descriptor()
 }
 
 func (WidenTable_Step) Type() protoreflect.EnumType {
-	return &file_millrace_internal_v1_control_proto_enumTypes[1]
+	return &file_millrace_internal_v1_control_proto_enumTypes[2]
 }
 
 func (x WidenTable_Step) Number() protoreflect.EnumNumber {
@@ -150,7 +205,7 @@ func (x WidenTable_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WidenTable_Step.Descriptor instead.
 func (WidenTable_Step) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{1, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
@@ -229,6 +284,8 @@ type Command struct {
 	//	*Command_WidenView
 	//	*Command_CancelWidening
 	//	*Command_RecordEventTimes
+	//	*Command_StartJob
+	//	*Command_UpdateJob
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -900,6 +957,24 @@ func (x *Command) GetRecordEventTimes() *RecordEventTimes {
 	return nil
 }
 
+func (x *Command) GetStartJob() *StartJob {
+	if x != nil {
+		if x, ok := x.Op.(*Command_StartJob); ok {
+			return x.StartJob
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUpdateJob() *UpdateJob {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UpdateJob); ok {
+			return x.UpdateJob
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1168,6 +1243,14 @@ type Command_RecordEventTimes struct {
 	RecordEventTimes *RecordEventTimes `protobuf:"bytes,152,opt,name=record_event_times,json=recordEventTimes,proto3,oneof"`
 }
 
+type Command_StartJob struct {
+	StartJob *StartJob `protobuf:"bytes,180,opt,name=start_job,json=startJob,proto3,oneof"`
+}
+
+type Command_UpdateJob struct {
+	UpdateJob *UpdateJob `protobuf:"bytes,181,opt,name=update_job,json=updateJob,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1300,6 +1383,485 @@ func (*Command_CancelWidening) isCommand_Op() {}
 
 func (*Command_RecordEventTimes) isCommand_Op() {}
 
+func (*Command_StartJob) isCommand_Op() {}
+
+func (*Command_UpdateJob) isCommand_Op() {}
+
+// StartJob records a job. It is rejected if the catalog would reject one of the plan's changes, and it returns their notices.
+type StartJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // its kind, object, token, session, unvalidated and excludes_readers
+	Plan          *JobPlan               `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
+	Schema        uint32                 `protobuf:"varint,3,opt,name=schema,proto3" json:"schema,omitempty"` // the schema number of the stream or table that the plan was made for
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartJob) Reset() {
+	*x = StartJob{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartJob) ProtoMessage() {}
+
+func (x *StartJob) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartJob.ProtoReflect.Descriptor instead.
+func (*StartJob) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *StartJob) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *StartJob) GetPlan() *JobPlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *StartJob) GetSchema() uint32 {
+	if x != nil {
+		return x.Schema
+	}
+	return 0
+}
+
+// JobPlan is the fixed list of a job's steps.
+type JobPlan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Steps         []*JobStep             `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
+	Settings      map[string]string      `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the settings of the statement's session that affect expressions
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobPlan) Reset() {
+	*x = JobPlan{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobPlan) ProtoMessage() {}
+
+func (x *JobPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobPlan.ProtoReflect.Descriptor instead.
+func (*JobPlan) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *JobPlan) GetSteps() []*JobStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *JobPlan) GetSettings() map[string]string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// JobStep is idempotent work, in the order of the fields, followed by changes of the catalog.
+type JobStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	AwaitWriters  bool                   `protobuf:"varint,2,opt,name=await_writers,json=awaitWriters,proto3" json:"await_writers,omitempty"` // wait for the commits that were prepared under an earlier definition of the table
+	Backfills     []*Backfill            `protobuf:"bytes,3,rep,name=backfills,proto3" json:"backfills,omitempty"`
+	Checks        []*RowCheck            `protobuf:"bytes,4,rep,name=checks,proto3" json:"checks,omitempty"`
+	Trim          *Trim                  `protobuf:"bytes,5,opt,name=trim,proto3" json:"trim,omitempty"`
+	Changes       []*Command             `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`            // applied atomically with the completion of the step
+	Undo          []*Command             `protobuf:"bytes,7,rep,name=undo,proto3" json:"undo,omitempty"`                  // reverts this step and all earlier ones since the point of no return
+	Irreversible  bool                   `protobuf:"varint,8,opt,name=irreversible,proto3" json:"irreversible,omitempty"` // completing this step is the point of no return
+	Immediate     bool                   `protobuf:"varint,9,opt,name=immediate,proto3" json:"immediate,omitempty"`       // StartJob applies the changes; only for the first step
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobStep) Reset() {
+	*x = JobStep{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobStep) ProtoMessage() {}
+
+func (x *JobStep) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobStep.ProtoReflect.Descriptor instead.
+func (*JobStep) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *JobStep) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *JobStep) GetAwaitWriters() bool {
+	if x != nil {
+		return x.AwaitWriters
+	}
+	return false
+}
+
+func (x *JobStep) GetBackfills() []*Backfill {
+	if x != nil {
+		return x.Backfills
+	}
+	return nil
+}
+
+func (x *JobStep) GetChecks() []*RowCheck {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
+func (x *JobStep) GetTrim() *Trim {
+	if x != nil {
+		return x.Trim
+	}
+	return nil
+}
+
+func (x *JobStep) GetChanges() []*Command {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *JobStep) GetUndo() []*Command {
+	if x != nil {
+		return x.Undo
+	}
+	return nil
+}
+
+func (x *JobStep) GetIrreversible() bool {
+	if x != nil {
+		return x.Irreversible
+	}
+	return false
+}
+
+func (x *JobStep) GetImmediate() bool {
+	if x != nil {
+		return x.Immediate
+	}
+	return false
+}
+
+// Backfill computes a new column in the rows that existed before it.
+type Backfill struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Column        string                 `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backfill) Reset() {
+	*x = Backfill{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backfill) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backfill) ProtoMessage() {}
+
+func (x *Backfill) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backfill.ProtoReflect.Descriptor instead.
+func (*Backfill) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Backfill) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+// RowCheck is a query that must return no row.
+type RowCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Query         string                 `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
+	Error         *JobError              `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`                  // a zero byte in its texts stands for the values of the row
+	AsNode        bool                   `protobuf:"varint,3,opt,name=as_node,json=asNode,proto3" json:"as_node,omitempty"` // run the query with the privileges of the node
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RowCheck) Reset() {
+	*x = RowCheck{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RowCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RowCheck) ProtoMessage() {}
+
+func (x *RowCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RowCheck.ProtoReflect.Descriptor instead.
+func (*RowCheck) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RowCheck) GetQuery() string {
+	if x != nil {
+		return x.Query
+	}
+	return ""
+}
+
+func (x *RowCheck) GetError() *JobError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *RowCheck) GetAsNode() bool {
+	if x != nil {
+		return x.AsNode
+	}
+	return false
+}
+
+// Trim removes the records of a stream.
+type Trim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ends          []uint64               `protobuf:"varint,1,rep,packed,name=ends,proto3" json:"ends,omitempty"` // by partition, the offset below which they are removed; empty: the current ends
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trim) Reset() {
+	*x = Trim{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trim) ProtoMessage() {}
+
+func (x *Trim) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trim.ProtoReflect.Descriptor instead.
+func (*Trim) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Trim) GetEnds() []uint64 {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+// UpdateJob moves a job forward. Except for ACTION_CANCEL, it is rejected unless the job's attempt, step and state are the expected ones.
+type UpdateJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Action        UpdateJob_Action       `protobuf:"varint,2,opt,name=action,proto3,enum=millrace.internal.v1.UpdateJob_Action" json:"action,omitempty"`
+	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Step          uint32                 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
+	State         Job_State              `protobuf:"varint,5,opt,name=state,proto3,enum=millrace.internal.v1.Job_State" json:"state,omitempty"`
+	Changes       []*Command             `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`            // for ACTION_ADVANCE
+	Irreversible  bool                   `protobuf:"varint,7,opt,name=irreversible,proto3" json:"irreversible,omitempty"` // likewise
+	Error         *JobError              `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateJob) Reset() {
+	*x = UpdateJob{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateJob) ProtoMessage() {}
+
+func (x *UpdateJob) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateJob.ProtoReflect.Descriptor instead.
+func (*UpdateJob) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *UpdateJob) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *UpdateJob) GetAction() UpdateJob_Action {
+	if x != nil {
+		return x.Action
+	}
+	return UpdateJob_ACTION_UNSPECIFIED
+}
+
+func (x *UpdateJob) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *UpdateJob) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *UpdateJob) GetState() Job_State {
+	if x != nil {
+		return x.State
+	}
+	return Job_STATE_UNSPECIFIED
+}
+
+func (x *UpdateJob) GetChanges() []*Command {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *UpdateJob) GetIrreversible() bool {
+	if x != nil {
+		return x.Irreversible
+	}
+	return false
+}
+
+func (x *UpdateJob) GetError() *JobError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 // WidenTable is one step of widening a table. See "Widening a table" in partition/DESIGN.md.
 type WidenTable struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1314,7 +1876,7 @@ type WidenTable struct {
 
 func (x *WidenTable) Reset() {
 	*x = WidenTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1888,7 @@ func (x *WidenTable) String() string {
 func (*WidenTable) ProtoMessage() {}
 
 func (x *WidenTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1901,7 @@ func (x *WidenTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WidenTable.ProtoReflect.Descriptor instead.
 func (*WidenTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WidenTable) GetStep() WidenTable_Step {
@@ -1389,7 +1951,7 @@ type GrowCluster struct {
 
 func (x *GrowCluster) Reset() {
 	*x = GrowCluster{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1963,7 @@ func (x *GrowCluster) String() string {
 func (*GrowCluster) ProtoMessage() {}
 
 func (x *GrowCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1976,7 @@ func (x *GrowCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowCluster.ProtoReflect.Descriptor instead.
 func (*GrowCluster) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GrowCluster) GetPartitions() uint32 {
@@ -1441,7 +2003,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +2015,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +2028,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RaiseVersion) GetLenientBelow() uint64 {
@@ -1486,7 +2048,7 @@ type VacuumTable struct {
 
 func (x *VacuumTable) Reset() {
 	*x = VacuumTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +2060,7 @@ func (x *VacuumTable) String() string {
 func (*VacuumTable) ProtoMessage() {}
 
 func (x *VacuumTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +2073,7 @@ func (x *VacuumTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VacuumTable.ProtoReflect.Descriptor instead.
 func (*VacuumTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VacuumTable) GetLog() uint64 {
@@ -1535,7 +2097,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +2109,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +2122,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Bootstrap) GetClusterId() string {
@@ -1609,7 +2171,7 @@ type RegisterMember struct {
 
 func (x *RegisterMember) Reset() {
 	*x = RegisterMember{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +2183,7 @@ func (x *RegisterMember) String() string {
 func (*RegisterMember) ProtoMessage() {}
 
 func (x *RegisterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +2196,7 @@ func (x *RegisterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterMember.ProtoReflect.Descriptor instead.
 func (*RegisterMember) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RegisterMember) GetClusterId() string {
@@ -1662,7 +2224,7 @@ type SetMemberState struct {
 
 func (x *SetMemberState) Reset() {
 	*x = SetMemberState{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +2236,7 @@ func (x *SetMemberState) String() string {
 func (*SetMemberState) ProtoMessage() {}
 
 func (x *SetMemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +2249,7 @@ func (x *SetMemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberState.ProtoReflect.Descriptor instead.
 func (*SetMemberState) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetMemberState) GetId() string {
@@ -1722,7 +2284,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +2296,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +2309,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveMember) GetId() string {
@@ -1774,7 +2336,7 @@ type CreateStream struct {
 
 func (x *CreateStream) Reset() {
 	*x = CreateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1786,7 +2348,7 @@ func (x *CreateStream) String() string {
 func (*CreateStream) ProtoMessage() {}
 
 func (x *CreateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1799,7 +2361,7 @@ func (x *CreateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStream.ProtoReflect.Descriptor instead.
 func (*CreateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CreateStream) GetDef() *StreamDef {
@@ -1831,7 +2393,7 @@ type CreateView struct {
 
 func (x *CreateView) Reset() {
 	*x = CreateView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +2405,7 @@ func (x *CreateView) String() string {
 func (*CreateView) ProtoMessage() {}
 
 func (x *CreateView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +2418,7 @@ func (x *CreateView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateView.ProtoReflect.Descriptor instead.
 func (*CreateView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CreateView) GetDef() *ViewDef {
@@ -1907,7 +2469,7 @@ type RebuiltView struct {
 
 func (x *RebuiltView) Reset() {
 	*x = RebuiltView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2481,7 @@ func (x *RebuiltView) String() string {
 func (*RebuiltView) ProtoMessage() {}
 
 func (x *RebuiltView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2494,7 @@ func (x *RebuiltView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuiltView.ProtoReflect.Descriptor instead.
 func (*RebuiltView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RebuiltView) GetReplaces() uint64 {
@@ -1975,7 +2537,7 @@ type RecordSwap struct {
 
 func (x *RecordSwap) Reset() {
 	*x = RecordSwap{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2549,7 @@ func (x *RecordSwap) String() string {
 func (*RecordSwap) ProtoMessage() {}
 
 func (x *RecordSwap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2562,7 @@ func (x *RecordSwap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSwap.ProtoReflect.Descriptor instead.
 func (*RecordSwap) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecordSwap) GetIndex() uint64 {
@@ -2036,7 +2598,7 @@ type CancelReplacement struct {
 
 func (x *CancelReplacement) Reset() {
 	*x = CancelReplacement{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2610,7 @@ func (x *CancelReplacement) String() string {
 func (*CancelReplacement) ProtoMessage() {}
 
 func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2623,7 @@ func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelReplacement.ProtoReflect.Descriptor instead.
 func (*CancelReplacement) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CancelReplacement) GetName() string {
@@ -2097,7 +2659,7 @@ type SwapView struct {
 
 func (x *SwapView) Reset() {
 	*x = SwapView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2671,7 @@ func (x *SwapView) String() string {
 func (*SwapView) ProtoMessage() {}
 
 func (x *SwapView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2684,7 @@ func (x *SwapView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapView.ProtoReflect.Descriptor instead.
 func (*SwapView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SwapView) GetId() uint64 {
@@ -2151,7 +2713,7 @@ type WidenView struct {
 
 func (x *WidenView) Reset() {
 	*x = WidenView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2725,7 @@ func (x *WidenView) String() string {
 func (*WidenView) ProtoMessage() {}
 
 func (x *WidenView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2738,7 @@ func (x *WidenView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WidenView.ProtoReflect.Descriptor instead.
 func (*WidenView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WidenView) GetId() uint64 {
@@ -2211,7 +2773,7 @@ type CancelWidening struct {
 
 func (x *CancelWidening) Reset() {
 	*x = CancelWidening{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2223,7 +2785,7 @@ func (x *CancelWidening) String() string {
 func (*CancelWidening) ProtoMessage() {}
 
 func (x *CancelWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2236,7 +2798,7 @@ func (x *CancelWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelWidening.ProtoReflect.Descriptor instead.
 func (*CancelWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelWidening) GetId() uint64 {
@@ -2265,7 +2827,7 @@ type RecordEventTimes struct {
 
 func (x *RecordEventTimes) Reset() {
 	*x = RecordEventTimes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2839,7 @@ func (x *RecordEventTimes) String() string {
 func (*RecordEventTimes) ProtoMessage() {}
 
 func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2852,7 @@ func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEventTimes.ProtoReflect.Descriptor instead.
 func (*RecordEventTimes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RecordEventTimes) GetStream() uint64 {
@@ -2324,7 +2886,7 @@ type DropReplaced struct {
 
 func (x *DropReplaced) Reset() {
 	*x = DropReplaced{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +2898,7 @@ func (x *DropReplaced) String() string {
 func (*DropReplaced) ProtoMessage() {}
 
 func (x *DropReplaced) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +2911,7 @@ func (x *DropReplaced) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplaced.ProtoReflect.Descriptor instead.
 func (*DropReplaced) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DropReplaced) GetId() uint64 {
@@ -2371,7 +2933,7 @@ type CreateIndex struct {
 
 func (x *CreateIndex) Reset() {
 	*x = CreateIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2945,7 @@ func (x *CreateIndex) String() string {
 func (*CreateIndex) ProtoMessage() {}
 
 func (x *CreateIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2958,7 @@ func (x *CreateIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateIndex.ProtoReflect.Descriptor instead.
 func (*CreateIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateIndex) GetOn() string {
@@ -2437,7 +2999,7 @@ type DropIndex struct {
 
 func (x *DropIndex) Reset() {
 	*x = DropIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2449,7 +3011,7 @@ func (x *DropIndex) String() string {
 func (*DropIndex) ProtoMessage() {}
 
 func (x *DropIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2462,7 +3024,7 @@ func (x *DropIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropIndex.ProtoReflect.Descriptor instead.
 func (*DropIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DropIndex) GetName() string {
@@ -2489,7 +3051,7 @@ type CreatePlainView struct {
 
 func (x *CreatePlainView) Reset() {
 	*x = CreatePlainView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +3063,7 @@ func (x *CreatePlainView) String() string {
 func (*CreatePlainView) ProtoMessage() {}
 
 func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +3076,7 @@ func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlainView.ProtoReflect.Descriptor instead.
 func (*CreatePlainView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreatePlainView) GetDef() *PlainViewDef {
@@ -2545,7 +3107,7 @@ type RenameObject struct {
 
 func (x *RenameObject) Reset() {
 	*x = RenameObject{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +3119,7 @@ func (x *RenameObject) String() string {
 func (*RenameObject) ProtoMessage() {}
 
 func (x *RenameObject) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +3132,7 @@ func (x *RenameObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameObject.ProtoReflect.Descriptor instead.
 func (*RenameObject) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RenameObject) GetName() string {
@@ -2618,7 +3180,7 @@ type CreateSchema struct {
 
 func (x *CreateSchema) Reset() {
 	*x = CreateSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +3192,7 @@ func (x *CreateSchema) String() string {
 func (*CreateSchema) ProtoMessage() {}
 
 func (x *CreateSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +3205,7 @@ func (x *CreateSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSchema.ProtoReflect.Descriptor instead.
 func (*CreateSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateSchema) GetDef() *SchemaDef {
@@ -2671,7 +3233,7 @@ type DropSchema struct {
 
 func (x *DropSchema) Reset() {
 	*x = DropSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +3245,7 @@ func (x *DropSchema) String() string {
 func (*DropSchema) ProtoMessage() {}
 
 func (x *DropSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +3258,7 @@ func (x *DropSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSchema.ProtoReflect.Descriptor instead.
 func (*DropSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DropSchema) GetNames() []string {
@@ -2730,7 +3292,7 @@ type CreateSequence struct {
 
 func (x *CreateSequence) Reset() {
 	*x = CreateSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2742,7 +3304,7 @@ func (x *CreateSequence) String() string {
 func (*CreateSequence) ProtoMessage() {}
 
 func (x *CreateSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2755,7 +3317,7 @@ func (x *CreateSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSequence.ProtoReflect.Descriptor instead.
 func (*CreateSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateSequence) GetDef() *SequenceDef {
@@ -2785,7 +3347,7 @@ type AlterSequence struct {
 
 func (x *AlterSequence) Reset() {
 	*x = AlterSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2797,7 +3359,7 @@ func (x *AlterSequence) String() string {
 func (*AlterSequence) ProtoMessage() {}
 
 func (x *AlterSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2810,7 +3372,7 @@ func (x *AlterSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterSequence.ProtoReflect.Descriptor instead.
 func (*AlterSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AlterSequence) GetName() string {
@@ -2852,7 +3414,7 @@ type DropSequences struct {
 
 func (x *DropSequences) Reset() {
 	*x = DropSequences{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +3426,7 @@ func (x *DropSequences) String() string {
 func (*DropSequences) ProtoMessage() {}
 
 func (x *DropSequences) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +3439,7 @@ func (x *DropSequences) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSequences.ProtoReflect.Descriptor instead.
 func (*DropSequences) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DropSequences) GetNames() []string {
@@ -2910,7 +3472,7 @@ type CreateType struct {
 
 func (x *CreateType) Reset() {
 	*x = CreateType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2922,7 +3484,7 @@ func (x *CreateType) String() string {
 func (*CreateType) ProtoMessage() {}
 
 func (x *CreateType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2935,7 +3497,7 @@ func (x *CreateType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateType.ProtoReflect.Descriptor instead.
 func (*CreateType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CreateType) GetDef() *TypeDef {
@@ -2961,7 +3523,7 @@ type AlterType struct {
 
 func (x *AlterType) Reset() {
 	*x = AlterType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3535,7 @@ func (x *AlterType) String() string {
 func (*AlterType) ProtoMessage() {}
 
 func (x *AlterType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3548,7 @@ func (x *AlterType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterType.ProtoReflect.Descriptor instead.
 func (*AlterType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AlterType) GetName() string {
@@ -3048,7 +3610,7 @@ type DropTypes struct {
 
 func (x *DropTypes) Reset() {
 	*x = DropTypes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3622,7 @@ func (x *DropTypes) String() string {
 func (*DropTypes) ProtoMessage() {}
 
 func (x *DropTypes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3635,7 @@ func (x *DropTypes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropTypes.ProtoReflect.Descriptor instead.
 func (*DropTypes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DropTypes) GetNames() []string {
@@ -3107,7 +3669,7 @@ type ChangeConstraints struct {
 
 func (x *ChangeConstraints) Reset() {
 	*x = ChangeConstraints{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3119,7 +3681,7 @@ func (x *ChangeConstraints) String() string {
 func (*ChangeConstraints) ProtoMessage() {}
 
 func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3132,7 +3694,7 @@ func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeConstraints.ProtoReflect.Descriptor instead.
 func (*ChangeConstraints) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ChangeConstraints) GetLog() uint64 {
@@ -3202,7 +3764,7 @@ type CreateFunction struct {
 
 func (x *CreateFunction) Reset() {
 	*x = CreateFunction{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3776,7 @@ func (x *CreateFunction) String() string {
 func (*CreateFunction) ProtoMessage() {}
 
 func (x *CreateFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3789,7 @@ func (x *CreateFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFunction.ProtoReflect.Descriptor instead.
 func (*CreateFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CreateFunction) GetDef() *FunctionDef {
@@ -3256,7 +3818,7 @@ type ChangeLocks struct {
 
 func (x *ChangeLocks) Reset() {
 	*x = ChangeLocks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3268,7 +3830,7 @@ func (x *ChangeLocks) String() string {
 func (*ChangeLocks) ProtoMessage() {}
 
 func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3281,7 +3843,7 @@ func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeLocks.ProtoReflect.Descriptor instead.
 func (*ChangeLocks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ChangeLocks) GetTake() *AdvisoryLock {
@@ -3317,7 +3879,7 @@ type SetNumbers struct {
 
 func (x *SetNumbers) Reset() {
 	*x = SetNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3891,7 @@ func (x *SetNumbers) String() string {
 func (*SetNumbers) ProtoMessage() {}
 
 func (x *SetNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3342,7 +3904,7 @@ func (x *SetNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNumbers.ProtoReflect.Descriptor instead.
 func (*SetNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetNumbers) GetLog() uint64 {
@@ -3380,7 +3942,7 @@ type CommentOn struct {
 
 func (x *CommentOn) Reset() {
 	*x = CommentOn{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3954,7 @@ func (x *CommentOn) String() string {
 func (*CommentOn) ProtoMessage() {}
 
 func (x *CommentOn) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3967,7 @@ func (x *CommentOn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommentOn.ProtoReflect.Descriptor instead.
 func (*CommentOn) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CommentOn) GetName() string {
@@ -3464,7 +4026,7 @@ type AlterColumns struct {
 
 func (x *AlterColumns) Reset() {
 	*x = AlterColumns{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3476,7 +4038,7 @@ func (x *AlterColumns) String() string {
 func (*AlterColumns) ProtoMessage() {}
 
 func (x *AlterColumns) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3489,7 +4051,7 @@ func (x *AlterColumns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterColumns.ProtoReflect.Descriptor instead.
 func (*AlterColumns) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AlterColumns) GetName() string {
@@ -3559,7 +4121,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +4133,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +4146,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -3627,7 +4189,7 @@ type ColumnChange struct {
 
 func (x *ColumnChange) Reset() {
 	*x = ColumnChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +4201,7 @@ func (x *ColumnChange) String() string {
 func (*ColumnChange) ProtoMessage() {}
 
 func (x *ColumnChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +4214,7 @@ func (x *ColumnChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnChange.ProtoReflect.Descriptor instead.
 func (*ColumnChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ColumnChange) GetColumn() string {
@@ -3886,7 +4448,7 @@ type TakeNumbers struct {
 
 func (x *TakeNumbers) Reset() {
 	*x = TakeNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +4460,7 @@ func (x *TakeNumbers) String() string {
 func (*TakeNumbers) ProtoMessage() {}
 
 func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +4473,7 @@ func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeNumbers.ProtoReflect.Descriptor instead.
 func (*TakeNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TakeNumbers) GetLog() uint64 {
@@ -3939,7 +4501,7 @@ type CreateReceiver struct {
 
 func (x *CreateReceiver) Reset() {
 	*x = CreateReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4513,7 @@ func (x *CreateReceiver) String() string {
 func (*CreateReceiver) ProtoMessage() {}
 
 func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4526,7 @@ func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReceiver.ProtoReflect.Descriptor instead.
 func (*CreateReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CreateReceiver) GetDef() *ReceiverDef {
@@ -3999,7 +4561,7 @@ type DropReceiver struct {
 
 func (x *DropReceiver) Reset() {
 	*x = DropReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4011,7 +4573,7 @@ func (x *DropReceiver) String() string {
 func (*DropReceiver) ProtoMessage() {}
 
 func (x *DropReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4024,7 +4586,7 @@ func (x *DropReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReceiver.ProtoReflect.Descriptor instead.
 func (*DropReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DropReceiver) GetName() string {
@@ -4058,7 +4620,7 @@ type CreateSilence struct {
 
 func (x *CreateSilence) Reset() {
 	*x = CreateSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4632,7 @@ func (x *CreateSilence) String() string {
 func (*CreateSilence) ProtoMessage() {}
 
 func (x *CreateSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4645,7 @@ func (x *CreateSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSilence.ProtoReflect.Descriptor instead.
 func (*CreateSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateSilence) GetDef() *SilenceDef {
@@ -4110,7 +4672,7 @@ type DropSilence struct {
 
 func (x *DropSilence) Reset() {
 	*x = DropSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4122,7 +4684,7 @@ func (x *DropSilence) String() string {
 func (*DropSilence) ProtoMessage() {}
 
 func (x *DropSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4135,7 +4697,7 @@ func (x *DropSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSilence.ProtoReflect.Descriptor instead.
 func (*DropSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DropSilence) GetId() uint64 {
@@ -4168,7 +4730,7 @@ type AlterAlert struct {
 
 func (x *AlterAlert) Reset() {
 	*x = AlterAlert{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4180,7 +4742,7 @@ func (x *AlterAlert) String() string {
 func (*AlterAlert) ProtoMessage() {}
 
 func (x *AlterAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4193,7 +4755,7 @@ func (x *AlterAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterAlert.ProtoReflect.Descriptor instead.
 func (*AlterAlert) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AlterAlert) GetName() string {
@@ -4257,7 +4819,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4269,7 +4831,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4282,7 +4844,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RegisterBroker) GetId() string {
@@ -4309,7 +4871,7 @@ type TakeProducerIds struct {
 
 func (x *TakeProducerIds) Reset() {
 	*x = TakeProducerIds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4321,7 +4883,7 @@ func (x *TakeProducerIds) String() string {
 func (*TakeProducerIds) ProtoMessage() {}
 
 func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4334,7 +4896,7 @@ func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeProducerIds.ProtoReflect.Descriptor instead.
 func (*TakeProducerIds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TakeProducerIds) GetCount() uint32 {
@@ -4354,7 +4916,7 @@ type SetKafkaEntities struct {
 
 func (x *SetKafkaEntities) Reset() {
 	*x = SetKafkaEntities{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4928,7 @@ func (x *SetKafkaEntities) String() string {
 func (*SetKafkaEntities) ProtoMessage() {}
 
 func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4941,7 @@ func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKafkaEntities.ProtoReflect.Descriptor instead.
 func (*SetKafkaEntities) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetKafkaEntities) GetEntities() []*KafkaEntity {
@@ -4402,7 +4964,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4414,7 +4976,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4427,7 +4989,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -4471,7 +5033,7 @@ type PinAvroSchemas struct {
 
 func (x *PinAvroSchemas) Reset() {
 	*x = PinAvroSchemas{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4483,7 +5045,7 @@ func (x *PinAvroSchemas) String() string {
 func (*PinAvroSchemas) ProtoMessage() {}
 
 func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4496,7 +5058,7 @@ func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinAvroSchemas.ProtoReflect.Descriptor instead.
 func (*PinAvroSchemas) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PinAvroSchemas) GetStream() uint64 {
@@ -4537,7 +5099,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +5111,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +5124,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetArchive) GetUrl() string {
@@ -4582,7 +5144,7 @@ type TruncateStream struct {
 
 func (x *TruncateStream) Reset() {
 	*x = TruncateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +5156,7 @@ func (x *TruncateStream) String() string {
 func (*TruncateStream) ProtoMessage() {}
 
 func (x *TruncateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +5169,7 @@ func (x *TruncateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateStream.ProtoReflect.Descriptor instead.
 func (*TruncateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TruncateStream) GetName() string {
@@ -4628,7 +5190,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4640,7 +5202,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4653,7 +5215,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -4681,7 +5243,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4693,7 +5255,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4706,7 +5268,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -4740,7 +5302,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4752,7 +5314,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4765,7 +5327,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DropSecret) GetName() string {
@@ -4793,7 +5355,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4805,7 +5367,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4818,7 +5380,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -4852,7 +5414,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4864,7 +5426,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4877,7 +5439,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DropConnection) GetName() string {
@@ -4904,7 +5466,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4916,7 +5478,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4929,7 +5491,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -4961,7 +5523,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4973,7 +5535,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4986,7 +5548,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -5042,7 +5604,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5616,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5629,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -5103,7 +5665,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5677,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5690,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -5157,7 +5719,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5731,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5744,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -5224,7 +5786,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5236,7 +5798,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5249,7 +5811,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -5271,7 +5833,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5845,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5858,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -5339,7 +5901,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5351,7 +5913,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5364,7 +5926,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -5393,7 +5955,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5967,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5980,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -5445,7 +6007,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +6019,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +6032,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -5499,7 +6061,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5511,7 +6073,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5524,7 +6086,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -5616,7 +6178,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +6190,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +6203,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -5682,7 +6244,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5694,7 +6256,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5707,7 +6269,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -5733,7 +6295,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5745,7 +6307,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5758,7 +6320,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -5799,7 +6361,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +6373,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +6386,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -5996,7 +6558,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6008,7 +6570,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6021,7 +6583,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -6085,7 +6647,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6097,7 +6659,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6110,7 +6672,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -6148,7 +6710,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6160,7 +6722,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6173,7 +6735,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -6227,7 +6789,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6239,7 +6801,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6252,7 +6814,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -6272,7 +6834,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6284,7 +6846,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6297,7 +6859,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -6322,7 +6884,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6334,7 +6896,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6347,7 +6909,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 type BarrierResponse struct {
@@ -6361,7 +6923,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6373,7 +6935,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6386,7 +6948,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -6418,7 +6980,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6430,7 +6992,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6443,7 +7005,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 type ClusterOverview struct {
@@ -6460,7 +7022,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6472,7 +7034,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6485,7 +7047,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -6544,7 +7106,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6556,7 +7118,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6569,7 +7131,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -6629,7 +7191,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6641,7 +7203,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6654,7 +7216,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -6717,7 +7279,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6729,7 +7291,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6742,7 +7304,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -6775,7 +7337,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6787,7 +7349,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6800,7 +7362,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -6820,7 +7382,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6832,7 +7394,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6845,7 +7407,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -6878,7 +7440,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6890,7 +7452,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6903,7 +7465,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -6965,7 +7527,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6977,7 +7539,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6990,7 +7552,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -7018,7 +7580,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7030,7 +7592,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7043,7 +7605,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -7113,7 +7675,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x97(\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x9a)\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -7202,8 +7764,54 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"widen_view\x18\x96\x01 \x01(\v2\x1f.millrace.internal.v1.WidenViewH\x00R\twidenView\x12P\n" +
 	"\x0fcancel_widening\x18\x97\x01 \x01(\v2$.millrace.internal.v1.CancelWideningH\x00R\x0ecancelWidening\x12W\n" +
-	"\x12record_event_times\x18\x98\x01 \x01(\v2&.millrace.internal.v1.RecordEventTimesH\x00R\x10recordEventTimesB\x04\n" +
-	"\x02op\"\x8f\x02\n" +
+	"\x12record_event_times\x18\x98\x01 \x01(\v2&.millrace.internal.v1.RecordEventTimesH\x00R\x10recordEventTimes\x12>\n" +
+	"\tstart_job\x18\xb4\x01 \x01(\v2\x1e.millrace.internal.v1.StartJobH\x00R\bstartJob\x12A\n" +
+	"\n" +
+	"update_job\x18\xb5\x01 \x01(\v2\x1f.millrace.internal.v1.UpdateJobH\x00R\tupdateJobB\x04\n" +
+	"\x02op\"\x82\x01\n" +
+	"\bStartJob\x12+\n" +
+	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
+	"\x04plan\x18\x02 \x01(\v2\x1d.millrace.internal.v1.JobPlanR\x04plan\x12\x16\n" +
+	"\x06schema\x18\x03 \x01(\rR\x06schema\"\xc4\x01\n" +
+	"\aJobPlan\x123\n" +
+	"\x05steps\x18\x01 \x03(\v2\x1d.millrace.internal.v1.JobStepR\x05steps\x12G\n" +
+	"\bsettings\x18\x02 \x03(\v2+.millrace.internal.v1.JobPlan.SettingsEntryR\bsettings\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x03\n" +
+	"\aJobStep\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
+	"\rawait_writers\x18\x02 \x01(\bR\fawaitWriters\x12<\n" +
+	"\tbackfills\x18\x03 \x03(\v2\x1e.millrace.internal.v1.BackfillR\tbackfills\x126\n" +
+	"\x06checks\x18\x04 \x03(\v2\x1e.millrace.internal.v1.RowCheckR\x06checks\x12.\n" +
+	"\x04trim\x18\x05 \x01(\v2\x1a.millrace.internal.v1.TrimR\x04trim\x127\n" +
+	"\achanges\x18\x06 \x03(\v2\x1d.millrace.internal.v1.CommandR\achanges\x121\n" +
+	"\x04undo\x18\a \x03(\v2\x1d.millrace.internal.v1.CommandR\x04undo\x12\"\n" +
+	"\firreversible\x18\b \x01(\bR\firreversible\x12\x1c\n" +
+	"\timmediate\x18\t \x01(\bR\timmediate\"\"\n" +
+	"\bBackfill\x12\x16\n" +
+	"\x06column\x18\x01 \x01(\tR\x06column\"o\n" +
+	"\bRowCheck\x12\x14\n" +
+	"\x05query\x18\x01 \x01(\tR\x05query\x124\n" +
+	"\x05error\x18\x02 \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\x12\x17\n" +
+	"\aas_node\x18\x03 \x01(\bR\x06asNode\"\x1a\n" +
+	"\x04Trim\x12\x12\n" +
+	"\x04ends\x18\x01 \x03(\x04R\x04ends\"\xbf\x03\n" +
+	"\tUpdateJob\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12>\n" +
+	"\x06action\x18\x02 \x01(\x0e2&.millrace.internal.v1.UpdateJob.ActionR\x06action\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x12\n" +
+	"\x04step\x18\x04 \x01(\rR\x04step\x125\n" +
+	"\x05state\x18\x05 \x01(\x0e2\x1f.millrace.internal.v1.Job.StateR\x05state\x127\n" +
+	"\achanges\x18\x06 \x03(\v2\x1d.millrace.internal.v1.CommandR\achanges\x12\"\n" +
+	"\firreversible\x18\a \x01(\bR\firreversible\x124\n" +
+	"\x05error\x18\b \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\"j\n" +
+	"\x06Action\x12\x16\n" +
+	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fACTION_CLAIM\x10\x01\x12\x12\n" +
+	"\x0eACTION_ADVANCE\x10\x02\x12\x0f\n" +
+	"\vACTION_FAIL\x10\x03\x12\x11\n" +
+	"\rACTION_CANCEL\x10\x04\"\x8f\x02\n" +
 	"\n" +
 	"WidenTable\x129\n" +
 	"\x04step\x18\x01 \x01(\x0e2%.millrace.internal.v1.WidenTable.StepR\x04step\x12\x10\n" +
@@ -7729,295 +8337,323 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_control_proto_rawDescData
 }
 
-var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
+var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
-	(WidenTable_Step)(0),             // 1: millrace.internal.v1.WidenTable.Step
-	(*Command)(nil),                  // 2: millrace.internal.v1.Command
-	(*WidenTable)(nil),               // 3: millrace.internal.v1.WidenTable
-	(*GrowCluster)(nil),              // 4: millrace.internal.v1.GrowCluster
-	(*RaiseVersion)(nil),             // 5: millrace.internal.v1.RaiseVersion
-	(*VacuumTable)(nil),              // 6: millrace.internal.v1.VacuumTable
-	(*Bootstrap)(nil),                // 7: millrace.internal.v1.Bootstrap
-	(*RegisterMember)(nil),           // 8: millrace.internal.v1.RegisterMember
-	(*SetMemberState)(nil),           // 9: millrace.internal.v1.SetMemberState
-	(*RemoveMember)(nil),             // 10: millrace.internal.v1.RemoveMember
-	(*CreateStream)(nil),             // 11: millrace.internal.v1.CreateStream
-	(*CreateView)(nil),               // 12: millrace.internal.v1.CreateView
-	(*RebuiltView)(nil),              // 13: millrace.internal.v1.RebuiltView
-	(*RecordSwap)(nil),               // 14: millrace.internal.v1.RecordSwap
-	(*CancelReplacement)(nil),        // 15: millrace.internal.v1.CancelReplacement
-	(*SwapView)(nil),                 // 16: millrace.internal.v1.SwapView
-	(*WidenView)(nil),                // 17: millrace.internal.v1.WidenView
-	(*CancelWidening)(nil),           // 18: millrace.internal.v1.CancelWidening
-	(*RecordEventTimes)(nil),         // 19: millrace.internal.v1.RecordEventTimes
-	(*DropReplaced)(nil),             // 20: millrace.internal.v1.DropReplaced
-	(*CreateIndex)(nil),              // 21: millrace.internal.v1.CreateIndex
-	(*DropIndex)(nil),                // 22: millrace.internal.v1.DropIndex
-	(*CreatePlainView)(nil),          // 23: millrace.internal.v1.CreatePlainView
-	(*RenameObject)(nil),             // 24: millrace.internal.v1.RenameObject
-	(*CreateSchema)(nil),             // 25: millrace.internal.v1.CreateSchema
-	(*DropSchema)(nil),               // 26: millrace.internal.v1.DropSchema
-	(*CreateSequence)(nil),           // 27: millrace.internal.v1.CreateSequence
-	(*AlterSequence)(nil),            // 28: millrace.internal.v1.AlterSequence
-	(*DropSequences)(nil),            // 29: millrace.internal.v1.DropSequences
-	(*CreateType)(nil),               // 30: millrace.internal.v1.CreateType
-	(*AlterType)(nil),                // 31: millrace.internal.v1.AlterType
-	(*DropTypes)(nil),                // 32: millrace.internal.v1.DropTypes
-	(*ChangeConstraints)(nil),        // 33: millrace.internal.v1.ChangeConstraints
-	(*CreateFunction)(nil),           // 34: millrace.internal.v1.CreateFunction
-	(*ChangeLocks)(nil),              // 35: millrace.internal.v1.ChangeLocks
-	(*SetNumbers)(nil),               // 36: millrace.internal.v1.SetNumbers
-	(*CommentOn)(nil),                // 37: millrace.internal.v1.CommentOn
-	(*AlterColumns)(nil),             // 38: millrace.internal.v1.AlterColumns
-	(*ViewText)(nil),                 // 39: millrace.internal.v1.ViewText
-	(*ColumnChange)(nil),             // 40: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 41: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 42: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 43: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 44: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 45: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 46: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 47: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 48: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 49: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 50: millrace.internal.v1.AlterTopic
-	(*PinAvroSchemas)(nil),           // 51: millrace.internal.v1.PinAvroSchemas
-	(*SetArchive)(nil),               // 52: millrace.internal.v1.SetArchive
-	(*TruncateStream)(nil),           // 53: millrace.internal.v1.TruncateStream
-	(*KeepChanges)(nil),              // 54: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 55: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 56: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 57: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 58: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 59: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 60: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 61: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 62: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 63: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 64: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 65: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 66: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 67: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 68: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 69: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 70: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 71: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 72: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 73: millrace.internal.v1.NodeReport
-	(*ReplicaProgress)(nil),          // 74: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 75: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 76: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 77: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 78: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 79: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 80: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 81: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 82: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 83: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 84: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 85: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 86: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 87: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 88: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 89: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 90: millrace.internal.v1.GossipMeta
-	nil,                              // 91: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 92: millrace.internal.v1.RecordEventTimes.HighestEntry
-	nil,                              // 93: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 94: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 95: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 96: millrace.internal.v1.TickNotice.AppendSharesEntry
-	(*Origin)(nil),                   // 97: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 98: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 99: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 100: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 101: millrace.internal.v1.DropDashboard
-	(*PartitionConfig)(nil),          // 102: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 103: millrace.internal.v1.Member
-	(*Access)(nil),                   // 104: millrace.internal.v1.Access
-	(MemberState)(0),                 // 105: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 106: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 107: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 108: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 109: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 110: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 111: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 112: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 113: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 114: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 115: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 116: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 117: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 118: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 119: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 120: millrace.v1.Check
-	(*v1.Column)(nil),                // 121: millrace.v1.Column
-	(v1.Identity)(0),                 // 122: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 123: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 124: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 125: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 126: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 127: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 128: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 129: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 130: millrace.internal.v1.SinkDef
+	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
+	(WidenTable_Step)(0),             // 2: millrace.internal.v1.WidenTable.Step
+	(*Command)(nil),                  // 3: millrace.internal.v1.Command
+	(*StartJob)(nil),                 // 4: millrace.internal.v1.StartJob
+	(*JobPlan)(nil),                  // 5: millrace.internal.v1.JobPlan
+	(*JobStep)(nil),                  // 6: millrace.internal.v1.JobStep
+	(*Backfill)(nil),                 // 7: millrace.internal.v1.Backfill
+	(*RowCheck)(nil),                 // 8: millrace.internal.v1.RowCheck
+	(*Trim)(nil),                     // 9: millrace.internal.v1.Trim
+	(*UpdateJob)(nil),                // 10: millrace.internal.v1.UpdateJob
+	(*WidenTable)(nil),               // 11: millrace.internal.v1.WidenTable
+	(*GrowCluster)(nil),              // 12: millrace.internal.v1.GrowCluster
+	(*RaiseVersion)(nil),             // 13: millrace.internal.v1.RaiseVersion
+	(*VacuumTable)(nil),              // 14: millrace.internal.v1.VacuumTable
+	(*Bootstrap)(nil),                // 15: millrace.internal.v1.Bootstrap
+	(*RegisterMember)(nil),           // 16: millrace.internal.v1.RegisterMember
+	(*SetMemberState)(nil),           // 17: millrace.internal.v1.SetMemberState
+	(*RemoveMember)(nil),             // 18: millrace.internal.v1.RemoveMember
+	(*CreateStream)(nil),             // 19: millrace.internal.v1.CreateStream
+	(*CreateView)(nil),               // 20: millrace.internal.v1.CreateView
+	(*RebuiltView)(nil),              // 21: millrace.internal.v1.RebuiltView
+	(*RecordSwap)(nil),               // 22: millrace.internal.v1.RecordSwap
+	(*CancelReplacement)(nil),        // 23: millrace.internal.v1.CancelReplacement
+	(*SwapView)(nil),                 // 24: millrace.internal.v1.SwapView
+	(*WidenView)(nil),                // 25: millrace.internal.v1.WidenView
+	(*CancelWidening)(nil),           // 26: millrace.internal.v1.CancelWidening
+	(*RecordEventTimes)(nil),         // 27: millrace.internal.v1.RecordEventTimes
+	(*DropReplaced)(nil),             // 28: millrace.internal.v1.DropReplaced
+	(*CreateIndex)(nil),              // 29: millrace.internal.v1.CreateIndex
+	(*DropIndex)(nil),                // 30: millrace.internal.v1.DropIndex
+	(*CreatePlainView)(nil),          // 31: millrace.internal.v1.CreatePlainView
+	(*RenameObject)(nil),             // 32: millrace.internal.v1.RenameObject
+	(*CreateSchema)(nil),             // 33: millrace.internal.v1.CreateSchema
+	(*DropSchema)(nil),               // 34: millrace.internal.v1.DropSchema
+	(*CreateSequence)(nil),           // 35: millrace.internal.v1.CreateSequence
+	(*AlterSequence)(nil),            // 36: millrace.internal.v1.AlterSequence
+	(*DropSequences)(nil),            // 37: millrace.internal.v1.DropSequences
+	(*CreateType)(nil),               // 38: millrace.internal.v1.CreateType
+	(*AlterType)(nil),                // 39: millrace.internal.v1.AlterType
+	(*DropTypes)(nil),                // 40: millrace.internal.v1.DropTypes
+	(*ChangeConstraints)(nil),        // 41: millrace.internal.v1.ChangeConstraints
+	(*CreateFunction)(nil),           // 42: millrace.internal.v1.CreateFunction
+	(*ChangeLocks)(nil),              // 43: millrace.internal.v1.ChangeLocks
+	(*SetNumbers)(nil),               // 44: millrace.internal.v1.SetNumbers
+	(*CommentOn)(nil),                // 45: millrace.internal.v1.CommentOn
+	(*AlterColumns)(nil),             // 46: millrace.internal.v1.AlterColumns
+	(*ViewText)(nil),                 // 47: millrace.internal.v1.ViewText
+	(*ColumnChange)(nil),             // 48: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 49: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 50: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 51: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 52: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 53: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 54: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 55: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 56: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 57: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 58: millrace.internal.v1.AlterTopic
+	(*PinAvroSchemas)(nil),           // 59: millrace.internal.v1.PinAvroSchemas
+	(*SetArchive)(nil),               // 60: millrace.internal.v1.SetArchive
+	(*TruncateStream)(nil),           // 61: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 62: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 63: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 64: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 65: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 66: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 67: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 68: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 69: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 70: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 71: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 72: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 73: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 74: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 75: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 76: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 77: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 78: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 79: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 80: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 81: millrace.internal.v1.NodeReport
+	(*ReplicaProgress)(nil),          // 82: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 83: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 84: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 85: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 86: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 87: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 88: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 89: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 90: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 91: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 92: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 93: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 94: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 95: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 96: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 97: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 98: millrace.internal.v1.GossipMeta
+	nil,                              // 99: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 100: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 101: millrace.internal.v1.RecordEventTimes.HighestEntry
+	nil,                              // 102: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 103: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 104: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 105: millrace.internal.v1.TickNotice.AppendSharesEntry
+	(*Origin)(nil),                   // 106: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 107: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 108: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 109: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 110: millrace.internal.v1.DropDashboard
+	(*Job)(nil),                      // 111: millrace.internal.v1.Job
+	(*JobError)(nil),                 // 112: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 113: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 114: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 115: millrace.internal.v1.Member
+	(*Access)(nil),                   // 116: millrace.internal.v1.Access
+	(MemberState)(0),                 // 117: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 118: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 119: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 120: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 121: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 122: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 123: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 124: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 125: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 126: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 127: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 128: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 129: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 130: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 131: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 132: millrace.v1.Check
+	(*v1.Column)(nil),                // 133: millrace.v1.Column
+	(v1.Identity)(0),                 // 134: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 135: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 136: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 137: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 138: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 139: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 140: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 141: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 142: millrace.internal.v1.SinkDef
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	97,  // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
-	7,   // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
-	8,   // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
-	9,   // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
-	10,  // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
-	11,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
-	12,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	63,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	64,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	68,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	61,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	62,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	66,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	67,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
-	16,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
-	20,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
-	21,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
-	22,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
-	23,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
-	24,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
-	38,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	41,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	42,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	43,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	44,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	45,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	46,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	47,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	48,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	50,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	54,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	49,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	55,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	56,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	57,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	58,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	59,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	60,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	98,  // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
-	37,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
-	36,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
-	25,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
-	26,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
-	27,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
-	28,  // 44: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
-	29,  // 45: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
-	30,  // 46: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
-	31,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
-	32,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
-	33,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
-	35,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
-	34,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	51,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
-	53,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
-	5,   // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
-	6,   // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
-	52,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	99,  // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	100, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	101, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
-	14,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
-	15,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
-	4,   // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
-	3,   // 63: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
-	17,  // 64: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
-	18,  // 65: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
-	19,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
-	1,   // 67: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	102, // 68: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	103, // 69: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	104, // 70: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	103, // 71: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	105, // 72: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	105, // 73: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	106, // 74: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	107, // 75: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	13,  // 76: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	108, // 77: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	0,   // 78: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	91,  // 79: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	92,  // 80: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	109, // 81: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	110, // 82: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 83: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	111, // 84: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	112, // 85: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	112, // 86: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	113, // 87: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	114, // 88: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	115, // 89: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	116, // 90: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	117, // 91: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	117, // 92: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	118, // 93: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 94: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 95: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	40,  // 96: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	119, // 97: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	112, // 98: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	39,  // 99: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	120, // 100: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	121, // 101: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	120, // 102: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	122, // 103: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	123, // 104: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	124, // 105: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	125, // 106: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	93,  // 107: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	126, // 108: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	127, // 109: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	128, // 110: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	129, // 111: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	130, // 112: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 113: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	94,  // 114: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	106, // 115: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	112, // 116: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 117: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	65,  // 118: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	102, // 119: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	102, // 120: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	102, // 121: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	70,  // 122: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	103, // 123: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	2,   // 124: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	69,  // 125: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	74,  // 126: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	75,  // 127: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	95,  // 128: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	96,  // 129: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	83,  // 130: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	84,  // 131: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	105, // 132: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	73,  // 133: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	71,  // 134: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	73,  // 135: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	77,  // 136: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	81,  // 137: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	79,  // 138: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	87,  // 139: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	85,  // 140: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	72,  // 141: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	76,  // 142: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	78,  // 143: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	82,  // 144: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	80,  // 145: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	72,  // 146: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	86,  // 147: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	141, // [141:148] is the sub-list for method output_type
-	134, // [134:141] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	106, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	15,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
+	16,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
+	17,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
+	18,  // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
+	19,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
+	20,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
+	71,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	72,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	76,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	69,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	70,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	74,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	75,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	24,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
+	28,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
+	29,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
+	30,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
+	31,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
+	32,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
+	46,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
+	49,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	50,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	51,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	52,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	53,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	54,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	55,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	56,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	58,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	62,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	57,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	63,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	64,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	65,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	66,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	67,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	68,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	107, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	45,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
+	44,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
+	33,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
+	34,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
+	35,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
+	36,  // 44: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
+	37,  // 45: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
+	38,  // 46: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
+	39,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
+	40,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
+	41,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
+	43,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
+	42,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
+	59,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	61,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	13,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
+	14,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
+	60,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
+	108, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	109, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	110, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	22,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
+	23,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
+	12,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
+	11,  // 63: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
+	25,  // 64: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
+	26,  // 65: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
+	27,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
+	4,   // 67: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
+	10,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
+	111, // 69: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	5,   // 70: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	6,   // 71: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	99,  // 72: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	7,   // 73: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	8,   // 74: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	9,   // 75: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	3,   // 76: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	3,   // 77: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	112, // 78: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 79: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	113, // 80: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	3,   // 81: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	112, // 82: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	2,   // 83: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	114, // 84: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	115, // 85: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	116, // 86: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	115, // 87: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	117, // 88: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	117, // 89: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	118, // 90: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	119, // 91: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	21,  // 92: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	120, // 93: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	0,   // 94: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	100, // 95: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	101, // 96: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	121, // 97: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	122, // 98: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 99: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	123, // 100: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	124, // 101: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	124, // 102: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	125, // 103: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	126, // 104: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	127, // 105: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	128, // 106: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	129, // 107: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	129, // 108: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	130, // 109: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 110: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 111: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	48,  // 112: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	131, // 113: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	124, // 114: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	47,  // 115: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	132, // 116: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	133, // 117: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	132, // 118: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	134, // 119: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	135, // 120: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	136, // 121: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	137, // 122: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	102, // 123: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	138, // 124: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	139, // 125: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	140, // 126: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	141, // 127: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	142, // 128: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 129: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	103, // 130: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	118, // 131: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	124, // 132: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 133: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	73,  // 134: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	114, // 135: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	114, // 136: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	114, // 137: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	78,  // 138: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	115, // 139: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	3,   // 140: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	77,  // 141: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	82,  // 142: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	83,  // 143: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	104, // 144: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	105, // 145: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	91,  // 146: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	92,  // 147: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	117, // 148: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	81,  // 149: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	79,  // 150: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	81,  // 151: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	85,  // 152: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	89,  // 153: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	87,  // 154: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	95,  // 155: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	93,  // 156: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	80,  // 157: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	84,  // 158: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	86,  // 159: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	90,  // 160: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	88,  // 161: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	80,  // 162: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	94,  // 163: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	157, // [157:164] is the sub-list for method output_type
+	150, // [150:157] is the sub-list for method input_type
+	150, // [150:150] is the sub-list for extension type_name
+	150, // [150:150] is the sub-list for extension extendee
+	0,   // [0:150] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -8095,8 +8731,10 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_WidenView)(nil),
 		(*Command_CancelWidening)(nil),
 		(*Command_RecordEventTimes)(nil),
+		(*Command_StartJob)(nil),
+		(*Command_UpdateJob)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[38].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[45].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
 		(*ColumnChange_Drop)(nil),
 		(*ColumnChange_SetDefault)(nil),
@@ -8111,15 +8749,15 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[44].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[58].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[51].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[65].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   95,
+			NumEnums:      3,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -237,7 +237,9 @@ func (x *ResyncSinkResponse) GetRefused() uint64 {
 type TruncateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // the stream's partitions
+	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`      // the stream's partitions
+	FindEnds      bool                   `protobuf:"varint,3,opt,name=find_ends,json=findEnds,proto3" json:"find_ends,omitempty"` // only report the ends of the partitions
+	Ends          []uint64               `protobuf:"varint,4,rep,packed,name=ends,proto3" json:"ends,omitempty"`                  // for each of the partitions, the offset below which records are removed; empty: its current end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,8 +288,23 @@ func (x *TruncateRequest) GetPartitions() []uint32 {
 	return nil
 }
 
+func (x *TruncateRequest) GetFindEnds() bool {
+	if x != nil {
+		return x.FindEnds
+	}
+	return false
+}
+
+func (x *TruncateRequest) GetEnds() []uint64 {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
 type TruncateResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ends          []uint64               `protobuf:"varint,1,rep,packed,name=ends,proto3" json:"ends,omitempty"` // for each of the partitions, if find_ends is set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,6 +337,13 @@ func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use TruncateResponse.ProtoReflect.Descriptor instead.
 func (*TruncateResponse) Descriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TruncateResponse) GetEnds() []uint64 {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
 }
 
 type RetryRequest struct {
@@ -4060,13 +4084,16 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\".\n" +
 	"\x12ResyncSinkResponse\x12\x18\n" +
-	"\arefused\x18\x01 \x01(\x04R\arefused\"I\n" +
+	"\arefused\x18\x01 \x01(\x04R\arefused\"z\n" +
 	"\x0fTruncateRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
-	"partitions\"\x12\n" +
-	"\x10TruncateResponse\"&\n" +
+	"partitions\x12\x1b\n" +
+	"\tfind_ends\x18\x03 \x01(\bR\bfindEnds\x12\x12\n" +
+	"\x04ends\x18\x04 \x03(\x04R\x04ends\"&\n" +
+	"\x10TruncateResponse\x12\x12\n" +
+	"\x04ends\x18\x01 \x03(\x04R\x04ends\"&\n" +
 	"\fRetryRequest\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\"\x0f\n" +
 	"\rRetryResponse\"\xd0\x01\n" +

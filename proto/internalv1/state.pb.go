@@ -86,6 +86,149 @@ func (MemberState) EnumDescriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{0}
 }
 
+type Job_Kind int32
+
+const (
+	Job_KIND_UNSPECIFIED     Job_Kind = 0
+	Job_KIND_ALTER_TABLE     Job_Kind = 1
+	Job_KIND_CREATE_INDEX    Job_Kind = 2 // a unique index
+	Job_KIND_DROP_INDEX      Job_Kind = 3 // an index on an expression
+	Job_KIND_CREATE_TABLE    Job_Kind = 4
+	Job_KIND_TRUNCATE_STREAM Job_Kind = 5
+	Job_KIND_REPAIR_TABLE    Job_Kind = 6
+	Job_KIND_INSPECT_TABLE   Job_Kind = 7
+	Job_KIND_REPLACE_VIEW    Job_Kind = 8
+	Job_KIND_WIDEN_VIEW      Job_Kind = 9
+	Job_KIND_WIDEN_TABLE     Job_Kind = 10
+	Job_KIND_BUILD_INDEX     Job_Kind = 11
+	Job_KIND_RESTART_VIEW    Job_Kind = 12
+	Job_KIND_RESYNC_TABLE    Job_Kind = 13
+	Job_KIND_RESYNC_SINK     Job_Kind = 14
+)
+
+// Enum value maps for Job_Kind.
+var (
+	Job_Kind_name = map[int32]string{
+		0:  "KIND_UNSPECIFIED",
+		1:  "KIND_ALTER_TABLE",
+		2:  "KIND_CREATE_INDEX",
+		3:  "KIND_DROP_INDEX",
+		4:  "KIND_CREATE_TABLE",
+		5:  "KIND_TRUNCATE_STREAM",
+		6:  "KIND_REPAIR_TABLE",
+		7:  "KIND_INSPECT_TABLE",
+		8:  "KIND_REPLACE_VIEW",
+		9:  "KIND_WIDEN_VIEW",
+		10: "KIND_WIDEN_TABLE",
+		11: "KIND_BUILD_INDEX",
+		12: "KIND_RESTART_VIEW",
+		13: "KIND_RESYNC_TABLE",
+		14: "KIND_RESYNC_SINK",
+	}
+	Job_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":     0,
+		"KIND_ALTER_TABLE":     1,
+		"KIND_CREATE_INDEX":    2,
+		"KIND_DROP_INDEX":      3,
+		"KIND_CREATE_TABLE":    4,
+		"KIND_TRUNCATE_STREAM": 5,
+		"KIND_REPAIR_TABLE":    6,
+		"KIND_INSPECT_TABLE":   7,
+		"KIND_REPLACE_VIEW":    8,
+		"KIND_WIDEN_VIEW":      9,
+		"KIND_WIDEN_TABLE":     10,
+		"KIND_BUILD_INDEX":     11,
+		"KIND_RESTART_VIEW":    12,
+		"KIND_RESYNC_TABLE":    13,
+		"KIND_RESYNC_SINK":     14,
+	}
+)
+
+func (x Job_Kind) Enum() *Job_Kind {
+	p := new(Job_Kind)
+	*p = x
+	return p
+}
+
+func (x Job_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Job_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_millrace_internal_v1_state_proto_enumTypes[1].Descriptor()
+}
+
+func (Job_Kind) Type() protoreflect.EnumType {
+	return &file_millrace_internal_v1_state_proto_enumTypes[1]
+}
+
+func (x Job_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Job_Kind.Descriptor instead.
+func (Job_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2, 0}
+}
+
+type Job_State int32
+
+const (
+	Job_STATE_UNSPECIFIED Job_State = 0
+	Job_STATE_RUNNING     Job_State = 1
+	Job_STATE_UNDOING     Job_State = 2
+	Job_STATE_SUCCEEDED   Job_State = 3
+	Job_STATE_FAILED      Job_State = 4
+	Job_STATE_CANCELED    Job_State = 5
+)
+
+// Enum value maps for Job_State.
+var (
+	Job_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_RUNNING",
+		2: "STATE_UNDOING",
+		3: "STATE_SUCCEEDED",
+		4: "STATE_FAILED",
+		5: "STATE_CANCELED",
+	}
+	Job_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_RUNNING":     1,
+		"STATE_UNDOING":     2,
+		"STATE_SUCCEEDED":   3,
+		"STATE_FAILED":      4,
+		"STATE_CANCELED":    5,
+	}
+)
+
+func (x Job_State) Enum() *Job_State {
+	p := new(Job_State)
+	*p = x
+	return p
+}
+
+func (x Job_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Job_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_millrace_internal_v1_state_proto_enumTypes[2].Descriptor()
+}
+
+func (Job_State) Type() protoreflect.EnumType {
+	return &file_millrace_internal_v1_state_proto_enumTypes[2]
+}
+
+func (x Job_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Job_State.Descriptor instead.
+func (Job_State) EnumDescriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2, 1}
+}
+
 type TableWidening_Phase int32
 
 const (
@@ -119,11 +262,11 @@ func (x TableWidening_Phase) String() string {
 }
 
 func (TableWidening_Phase) Descriptor() protoreflect.EnumDescriptor {
-	return file_millrace_internal_v1_state_proto_enumTypes[1].Descriptor()
+	return file_millrace_internal_v1_state_proto_enumTypes[3].Descriptor()
 }
 
 func (TableWidening_Phase) Type() protoreflect.EnumType {
-	return &file_millrace_internal_v1_state_proto_enumTypes[1]
+	return &file_millrace_internal_v1_state_proto_enumTypes[3]
 }
 
 func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
@@ -132,7 +275,7 @@ func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableWidening_Phase.Descriptor instead.
 func (TableWidening_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18, 0}
 }
 
 // ClusterState is the Raft state machine's state: who is a member, what exists, and who holds which partition.
@@ -178,7 +321,10 @@ type ClusterState struct {
 	Dashboards         []*DashboardDef `protobuf:"bytes,50,rep,name=dashboards,proto3" json:"dashboards,omitempty"`                                             // by id
 	OriginalPartitions uint32          `protobuf:"varint,140,opt,name=original_partitions,json=originalPartitions,proto3" json:"original_partitions,omitempty"` // the partition count with which the cluster was created; 0: it has never grown
 	Growths            []uint32        `protobuf:"varint,141,rep,packed,name=growths,proto3" json:"growths,omitempty"`                                          // the partition count after each growth, ascending
-	LostTicks          []*LostTicks    `protobuf:"bytes,190,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`                             // one range for each restore in the cluster's ancestry, ascending
+	Jobs               []*Job          `protobuf:"bytes,180,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                        // the unfinished ones, by ID
+	FinishedJobs       []*Job          `protobuf:"bytes,181,rep,name=finished_jobs,json=finishedJobs,proto3" json:"finished_jobs,omitempty"`                    // the most recent ones, in the order in which they finished
+	LastJobId          uint64          `protobuf:"varint,182,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
+	LostTicks          []*LostTicks    `protobuf:"bytes,190,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"` // one range for each restore in the cluster's ancestry, ascending
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -458,6 +604,27 @@ func (x *ClusterState) GetGrowths() []uint32 {
 	return nil
 }
 
+func (x *ClusterState) GetJobs() []*Job {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *ClusterState) GetFinishedJobs() []*Job {
+	if x != nil {
+		return x.FinishedJobs
+	}
+	return nil
+}
+
+func (x *ClusterState) GetLastJobId() uint64 {
+	if x != nil {
+		return x.LastJobId
+	}
+	return 0
+}
+
 func (x *ClusterState) GetLostTicks() []*LostTicks {
 	if x != nil {
 		return x.LostTicks
@@ -518,6 +685,305 @@ func (x *LostTicks) GetThrough() uint64 {
 	return 0
 }
 
+// Job is a change that outlives one Raft entry. See "Jobs" in catalog/DESIGN.md.
+type Job struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Kind            Job_Kind               `protobuf:"varint,2,opt,name=kind,proto3,enum=millrace.internal.v1.Job_Kind" json:"kind,omitempty"`
+	Object          uint64                 `protobuf:"varint,3,opt,name=object,proto3" json:"object,omitempty"` // the ID of a stream, a table's log, a view, an index or a sink
+	Name            string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`      // of the relation or sink
+	Owner           uint64                 `protobuf:"varint,5,opt,name=owner,proto3" json:"owner,omitempty"`   // the role with whose privileges the job runs; 0: the cluster
+	State           Job_State              `protobuf:"varint,6,opt,name=state,proto3,enum=millrace.internal.v1.Job_State" json:"state,omitempty"`
+	Steps           []string               `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`                            // their names
+	Step            uint32                 `protobuf:"varint,8,opt,name=step,proto3" json:"step,omitempty"`                             // the number of completed steps
+	Irreversible    bool                   `protobuf:"varint,9,opt,name=irreversible,proto3" json:"irreversible,omitempty"`             // the job has passed its point of no return
+	Undone          bool                   `protobuf:"varint,10,opt,name=undone,proto3" json:"undone,omitempty"`                        // the undo has been applied, and the table's rows may still be being rebuilt
+	Attempt         uint32                 `protobuf:"varint,11,opt,name=attempt,proto3" json:"attempt,omitempty"`                      // raised by each claim, which fences the earlier runners
+	Error           *JobError              `protobuf:"bytes,12,opt,name=error,proto3" json:"error,omitempty"`                           // why the job is undone, or why its last attempt failed
+	StartedUs       int64                  `protobuf:"varint,13,opt,name=started_us,json=startedUs,proto3" json:"started_us,omitempty"` // microseconds since 1970
+	FinishedUs      int64                  `protobuf:"varint,14,opt,name=finished_us,json=finishedUs,proto3" json:"finished_us,omitempty"`
+	Plan            []byte                 `protobuf:"bytes,15,opt,name=plan,proto3" json:"plan,omitempty"`                                               // an encoded JobPlan; empty once the job has finished, and if the definition of the object records the progress
+	Token           uint64                 `protobuf:"fixed64,16,opt,name=token,proto3" json:"token,omitempty"`                                           // chosen by the statement, so that it can repeat StartJob
+	Session         *Session               `protobuf:"bytes,17,opt,name=session,proto3" json:"session,omitempty"`                                         // set if the statement does the work itself: the job is undone when this process ends
+	Unvalidated     []string               `protobuf:"bytes,18,rep,name=unvalidated,proto3" json:"unvalidated,omitempty"`                                 // the constraints that are enforced, but may be violated by existing rows
+	ExcludesReaders bool                   `protobuf:"varint,19,opt,name=excludes_readers,json=excludesReaders,proto3" json:"excludes_readers,omitempty"` // the job adds or drops columns, so the relation must not gain readers
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Job) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Job) GetKind() Job_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Job_KIND_UNSPECIFIED
+}
+
+func (x *Job) GetObject() uint64 {
+	if x != nil {
+		return x.Object
+	}
+	return 0
+}
+
+func (x *Job) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Job) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *Job) GetState() Job_State {
+	if x != nil {
+		return x.State
+	}
+	return Job_STATE_UNSPECIFIED
+}
+
+func (x *Job) GetSteps() []string {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *Job) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *Job) GetIrreversible() bool {
+	if x != nil {
+		return x.Irreversible
+	}
+	return false
+}
+
+func (x *Job) GetUndone() bool {
+	if x != nil {
+		return x.Undone
+	}
+	return false
+}
+
+func (x *Job) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Job) GetError() *JobError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *Job) GetStartedUs() int64 {
+	if x != nil {
+		return x.StartedUs
+	}
+	return 0
+}
+
+func (x *Job) GetFinishedUs() int64 {
+	if x != nil {
+		return x.FinishedUs
+	}
+	return 0
+}
+
+func (x *Job) GetPlan() []byte {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *Job) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *Job) GetSession() *Session {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *Job) GetUnvalidated() []string {
+	if x != nil {
+		return x.Unvalidated
+	}
+	return nil
+}
+
+func (x *Job) GetExcludesReaders() bool {
+	if x != nil {
+		return x.ExcludesReaders
+	}
+	return false
+}
+
+// JobError is a fault.Error.
+type JobError struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Kind     uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Reason   string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	SqlState string                 `protobuf:"bytes,3,opt,name=sql_state,json=sqlState,proto3" json:"sql_state,omitempty"`
+	Message  string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The parts of fault.Rule.
+	Table         string `protobuf:"bytes,5,opt,name=table,proto3" json:"table,omitempty"`
+	Column        string `protobuf:"bytes,6,opt,name=column,proto3" json:"column,omitempty"`
+	Constraint    string `protobuf:"bytes,7,opt,name=constraint,proto3" json:"constraint,omitempty"`
+	Summary       string `protobuf:"bytes,8,opt,name=summary,proto3" json:"summary,omitempty"`
+	Detail        string `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobError) Reset() {
+	*x = JobError{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobError) ProtoMessage() {}
+
+func (x *JobError) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobError.ProtoReflect.Descriptor instead.
+func (*JobError) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *JobError) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *JobError) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *JobError) GetSqlState() string {
+	if x != nil {
+		return x.SqlState
+	}
+	return ""
+}
+
+func (x *JobError) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *JobError) GetTable() string {
+	if x != nil {
+		return x.Table
+	}
+	return ""
+}
+
+func (x *JobError) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+func (x *JobError) GetConstraint() string {
+	if x != nil {
+		return x.Constraint
+	}
+	return ""
+}
+
+func (x *JobError) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *JobError) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // ArchiveDef is the location of tiered storage.
 type ArchiveDef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -530,7 +996,7 @@ type ArchiveDef struct {
 
 func (x *ArchiveDef) Reset() {
 	*x = ArchiveDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +1008,7 @@ func (x *ArchiveDef) String() string {
 func (*ArchiveDef) ProtoMessage() {}
 
 func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +1021,7 @@ func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveDef.ProtoReflect.Descriptor instead.
 func (*ArchiveDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ArchiveDef) GetUrl() string {
@@ -596,7 +1062,7 @@ type FunctionDef struct {
 
 func (x *FunctionDef) Reset() {
 	*x = FunctionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +1074,7 @@ func (x *FunctionDef) String() string {
 func (*FunctionDef) ProtoMessage() {}
 
 func (x *FunctionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +1087,7 @@ func (x *FunctionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDef.ProtoReflect.Descriptor instead.
 func (*FunctionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FunctionDef) GetId() uint64 {
@@ -692,7 +1158,7 @@ type SchemaDef struct {
 
 func (x *SchemaDef) Reset() {
 	*x = SchemaDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +1170,7 @@ func (x *SchemaDef) String() string {
 func (*SchemaDef) ProtoMessage() {}
 
 func (x *SchemaDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +1183,7 @@ func (x *SchemaDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaDef.ProtoReflect.Descriptor instead.
 func (*SchemaDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SchemaDef) GetId() uint64 {
@@ -765,7 +1231,7 @@ type SequenceDef struct {
 
 func (x *SequenceDef) Reset() {
 	*x = SequenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +1243,7 @@ func (x *SequenceDef) String() string {
 func (*SequenceDef) ProtoMessage() {}
 
 func (x *SequenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +1256,7 @@ func (x *SequenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceDef.ProtoReflect.Descriptor instead.
 func (*SequenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SequenceDef) GetId() uint64 {
@@ -916,7 +1382,7 @@ type TypeDef struct {
 
 func (x *TypeDef) Reset() {
 	*x = TypeDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1394,7 @@ func (x *TypeDef) String() string {
 func (*TypeDef) ProtoMessage() {}
 
 func (x *TypeDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1407,7 @@ func (x *TypeDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeDef.ProtoReflect.Descriptor instead.
 func (*TypeDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TypeDef) GetId() uint64 {
@@ -1020,7 +1486,7 @@ type SecretDef struct {
 
 func (x *SecretDef) Reset() {
 	*x = SecretDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1498,7 @@ func (x *SecretDef) String() string {
 func (*SecretDef) ProtoMessage() {}
 
 func (x *SecretDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1511,7 @@ func (x *SecretDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretDef.ProtoReflect.Descriptor instead.
 func (*SecretDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SecretDef) GetId() uint64 {
@@ -1090,7 +1556,7 @@ type ConnectionDef struct {
 
 func (x *ConnectionDef) Reset() {
 	*x = ConnectionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1568,7 @@ func (x *ConnectionDef) String() string {
 func (*ConnectionDef) ProtoMessage() {}
 
 func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1581,7 @@ func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionDef.ProtoReflect.Descriptor instead.
 func (*ConnectionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ConnectionDef) GetId() uint64 {
@@ -1175,7 +1641,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1653,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1666,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Connector) GetType() string {
@@ -1285,7 +1751,7 @@ type SinkDef struct {
 
 func (x *SinkDef) Reset() {
 	*x = SinkDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1763,7 @@ func (x *SinkDef) String() string {
 func (*SinkDef) ProtoMessage() {}
 
 func (x *SinkDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1776,7 @@ func (x *SinkDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SinkDef.ProtoReflect.Descriptor instead.
 func (*SinkDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SinkDef) GetId() uint64 {
@@ -1387,7 +1853,7 @@ type KafkaEntity struct {
 
 func (x *KafkaEntity) Reset() {
 	*x = KafkaEntity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1865,7 @@ func (x *KafkaEntity) String() string {
 func (*KafkaEntity) ProtoMessage() {}
 
 func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1878,7 @@ func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaEntity.ProtoReflect.Descriptor instead.
 func (*KafkaEntity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KafkaEntity) GetKey() string {
@@ -1449,7 +1915,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1927,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1940,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Member) GetId() string {
@@ -1580,7 +2046,7 @@ type PartitionConfig struct {
 
 func (x *PartitionConfig) Reset() {
 	*x = PartitionConfig{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +2058,7 @@ func (x *PartitionConfig) String() string {
 func (*PartitionConfig) ProtoMessage() {}
 
 func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +2071,7 @@ func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionConfig.ProtoReflect.Descriptor instead.
 func (*PartitionConfig) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PartitionConfig) GetId() uint32 {
@@ -1691,7 +2157,7 @@ type StreamDef struct {
 
 func (x *StreamDef) Reset() {
 	*x = StreamDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +2169,7 @@ func (x *StreamDef) String() string {
 func (*StreamDef) ProtoMessage() {}
 
 func (x *StreamDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +2182,7 @@ func (x *StreamDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamDef.ProtoReflect.Descriptor instead.
 func (*StreamDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StreamDef) GetStream() *v1.Stream {
@@ -1863,7 +2329,7 @@ type LaterFunction struct {
 
 func (x *LaterFunction) Reset() {
 	*x = LaterFunction{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +2341,7 @@ func (x *LaterFunction) String() string {
 func (*LaterFunction) ProtoMessage() {}
 
 func (x *LaterFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +2354,7 @@ func (x *LaterFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaterFunction.ProtoReflect.Descriptor instead.
 func (*LaterFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LaterFunction) GetExpression() string {
@@ -1920,7 +2386,7 @@ type TableWidening struct {
 
 func (x *TableWidening) Reset() {
 	*x = TableWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2398,7 @@ func (x *TableWidening) String() string {
 func (*TableWidening) ProtoMessage() {}
 
 func (x *TableWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2411,7 @@ func (x *TableWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableWidening.ProtoReflect.Descriptor instead.
 func (*TableWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TableWidening) GetPhase() TableWidening_Phase {
@@ -2002,7 +2468,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2014,7 +2480,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2027,7 +2493,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Session) GetNode() string {
@@ -2064,7 +2530,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2542,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2555,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -2138,7 +2604,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2616,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2629,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -2248,7 +2714,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2726,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2739,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -2390,7 +2856,7 @@ type ViewDef struct {
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2868,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2881,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -2640,7 +3106,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2652,7 +3118,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2665,7 +3131,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -2702,7 +3168,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +3180,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +3193,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -2770,7 +3236,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2782,7 +3248,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2795,7 +3261,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -2836,7 +3302,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2848,7 +3314,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2861,7 +3327,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -2934,7 +3400,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3412,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3425,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -3012,7 +3478,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3490,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3503,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -3100,7 +3566,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3112,7 +3578,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3125,7 +3591,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -3203,7 +3669,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3681,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3694,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -3265,7 +3731,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3743,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3756,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -3325,7 +3791,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\x18millrace/v1/ingest.proto\"\xa5\x0e\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\x18millrace/v1/ingest.proto\"\xb7\x0f\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3372,12 +3838,74 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"dashboards\x182 \x03(\v2\".millrace.internal.v1.DashboardDefR\n" +
 	"dashboards\x120\n" +
 	"\x13original_partitions\x18\x8c\x01 \x01(\rR\x12originalPartitions\x12\x19\n" +
-	"\agrowths\x18\x8d\x01 \x03(\rR\agrowths\x12?\n" +
+	"\agrowths\x18\x8d\x01 \x03(\rR\agrowths\x12.\n" +
+	"\x04jobs\x18\xb4\x01 \x03(\v2\x19.millrace.internal.v1.JobR\x04jobs\x12?\n" +
+	"\rfinished_jobs\x18\xb5\x01 \x03(\v2\x19.millrace.internal.v1.JobR\ffinishedJobs\x12\x1f\n" +
+	"\vlast_job_id\x18\xb6\x01 \x01(\x04R\tlastJobId\x12?\n" +
 	"\n" +
 	"lost_ticks\x18\xbe\x01 \x03(\v2\x1f.millrace.internal.v1.LostTicksR\tlostTicks\";\n" +
 	"\tLostTicks\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
-	"\athrough\x18\x02 \x01(\x04R\athrough\"V\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough\"\xc6\b\n" +
+	"\x03Job\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x1e.millrace.internal.v1.Job.KindR\x04kind\x12\x16\n" +
+	"\x06object\x18\x03 \x01(\x04R\x06object\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\x12\x14\n" +
+	"\x05owner\x18\x05 \x01(\x04R\x05owner\x125\n" +
+	"\x05state\x18\x06 \x01(\x0e2\x1f.millrace.internal.v1.Job.StateR\x05state\x12\x14\n" +
+	"\x05steps\x18\a \x03(\tR\x05steps\x12\x12\n" +
+	"\x04step\x18\b \x01(\rR\x04step\x12\"\n" +
+	"\firreversible\x18\t \x01(\bR\firreversible\x12\x16\n" +
+	"\x06undone\x18\n" +
+	" \x01(\bR\x06undone\x12\x18\n" +
+	"\aattempt\x18\v \x01(\rR\aattempt\x124\n" +
+	"\x05error\x18\f \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\x12\x1d\n" +
+	"\n" +
+	"started_us\x18\r \x01(\x03R\tstartedUs\x12\x1f\n" +
+	"\vfinished_us\x18\x0e \x01(\x03R\n" +
+	"finishedUs\x12\x12\n" +
+	"\x04plan\x18\x0f \x01(\fR\x04plan\x12\x14\n" +
+	"\x05token\x18\x10 \x01(\x06R\x05token\x127\n" +
+	"\asession\x18\x11 \x01(\v2\x1d.millrace.internal.v1.SessionR\asession\x12 \n" +
+	"\vunvalidated\x18\x12 \x03(\tR\vunvalidated\x12)\n" +
+	"\x10excludes_readers\x18\x13 \x01(\bR\x0fexcludesReaders\"\xda\x02\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10KIND_ALTER_TABLE\x10\x01\x12\x15\n" +
+	"\x11KIND_CREATE_INDEX\x10\x02\x12\x13\n" +
+	"\x0fKIND_DROP_INDEX\x10\x03\x12\x15\n" +
+	"\x11KIND_CREATE_TABLE\x10\x04\x12\x18\n" +
+	"\x14KIND_TRUNCATE_STREAM\x10\x05\x12\x15\n" +
+	"\x11KIND_REPAIR_TABLE\x10\x06\x12\x16\n" +
+	"\x12KIND_INSPECT_TABLE\x10\a\x12\x15\n" +
+	"\x11KIND_REPLACE_VIEW\x10\b\x12\x13\n" +
+	"\x0fKIND_WIDEN_VIEW\x10\t\x12\x14\n" +
+	"\x10KIND_WIDEN_TABLE\x10\n" +
+	"\x12\x14\n" +
+	"\x10KIND_BUILD_INDEX\x10\v\x12\x15\n" +
+	"\x11KIND_RESTART_VIEW\x10\f\x12\x15\n" +
+	"\x11KIND_RESYNC_TABLE\x10\r\x12\x14\n" +
+	"\x10KIND_RESYNC_SINK\x10\x0e\"\x7f\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSTATE_RUNNING\x10\x01\x12\x11\n" +
+	"\rSTATE_UNDOING\x10\x02\x12\x13\n" +
+	"\x0fSTATE_SUCCEEDED\x10\x03\x12\x10\n" +
+	"\fSTATE_FAILED\x10\x04\x12\x12\n" +
+	"\x0eSTATE_CANCELED\x10\x05\"\xed\x01\n" +
+	"\bJobError\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1b\n" +
+	"\tsql_state\x18\x03 \x01(\tR\bsqlState\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x14\n" +
+	"\x05table\x18\x05 \x01(\tR\x05table\x12\x16\n" +
+	"\x06column\x18\x06 \x01(\tR\x06column\x12\x1e\n" +
+	"\n" +
+	"constraint\x18\a \x01(\tR\n" +
+	"constraint\x12\x18\n" +
+	"\asummary\x18\b \x01(\tR\asummary\x12\x16\n" +
+	"\x06detail\x18\t \x01(\tR\x06detail\"V\n" +
 	"\n" +
 	"ArchiveDef\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x19\n" +
@@ -3720,123 +4248,133 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_state_proto_rawDescData
 }
 
-var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
-	(TableWidening_Phase)(0), // 1: millrace.internal.v1.TableWidening.Phase
-	(*ClusterState)(nil),     // 2: millrace.internal.v1.ClusterState
-	(*LostTicks)(nil),        // 3: millrace.internal.v1.LostTicks
-	(*ArchiveDef)(nil),       // 4: millrace.internal.v1.ArchiveDef
-	(*FunctionDef)(nil),      // 5: millrace.internal.v1.FunctionDef
-	(*SchemaDef)(nil),        // 6: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),      // 7: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),          // 8: millrace.internal.v1.TypeDef
-	(*SecretDef)(nil),        // 9: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),    // 10: millrace.internal.v1.ConnectionDef
-	(*Connector)(nil),        // 11: millrace.internal.v1.Connector
-	(*SinkDef)(nil),          // 12: millrace.internal.v1.SinkDef
-	(*KafkaEntity)(nil),      // 13: millrace.internal.v1.KafkaEntity
-	(*Member)(nil),           // 14: millrace.internal.v1.Member
-	(*PartitionConfig)(nil),  // 15: millrace.internal.v1.PartitionConfig
-	(*StreamDef)(nil),        // 16: millrace.internal.v1.StreamDef
-	(*LaterFunction)(nil),    // 17: millrace.internal.v1.LaterFunction
-	(*TableWidening)(nil),    // 18: millrace.internal.v1.TableWidening
-	(*Session)(nil),          // 19: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),     // 20: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),        // 21: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),    // 22: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),          // 23: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),      // 24: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 25: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 26: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 27: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 28: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 29: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 30: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 31: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 32: millrace.internal.v1.IndexDef
-	nil,                      // 33: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 34: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 35: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 36: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 37: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 38: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 39: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 40: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 41: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 42: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 43: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 44: millrace.internal.v1.Access
-	(*Change)(nil),           // 45: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 46: millrace.internal.v1.DashboardDef
-	(*v1.Check)(nil),         // 47: millrace.v1.Check
-	(*v1.Stream)(nil),        // 48: millrace.v1.Stream
-	(*v1.Column)(nil),        // 49: millrace.v1.Column
+	(Job_Kind)(0),            // 1: millrace.internal.v1.Job.Kind
+	(Job_State)(0),           // 2: millrace.internal.v1.Job.State
+	(TableWidening_Phase)(0), // 3: millrace.internal.v1.TableWidening.Phase
+	(*ClusterState)(nil),     // 4: millrace.internal.v1.ClusterState
+	(*LostTicks)(nil),        // 5: millrace.internal.v1.LostTicks
+	(*Job)(nil),              // 6: millrace.internal.v1.Job
+	(*JobError)(nil),         // 7: millrace.internal.v1.JobError
+	(*ArchiveDef)(nil),       // 8: millrace.internal.v1.ArchiveDef
+	(*FunctionDef)(nil),      // 9: millrace.internal.v1.FunctionDef
+	(*SchemaDef)(nil),        // 10: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),      // 11: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),          // 12: millrace.internal.v1.TypeDef
+	(*SecretDef)(nil),        // 13: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),    // 14: millrace.internal.v1.ConnectionDef
+	(*Connector)(nil),        // 15: millrace.internal.v1.Connector
+	(*SinkDef)(nil),          // 16: millrace.internal.v1.SinkDef
+	(*KafkaEntity)(nil),      // 17: millrace.internal.v1.KafkaEntity
+	(*Member)(nil),           // 18: millrace.internal.v1.Member
+	(*PartitionConfig)(nil),  // 19: millrace.internal.v1.PartitionConfig
+	(*StreamDef)(nil),        // 20: millrace.internal.v1.StreamDef
+	(*LaterFunction)(nil),    // 21: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),    // 22: millrace.internal.v1.TableWidening
+	(*Session)(nil),          // 23: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),     // 24: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),        // 25: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),    // 26: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),          // 27: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),      // 28: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 29: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 30: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 31: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 32: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 33: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 34: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),           // 35: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 36: millrace.internal.v1.IndexDef
+	nil,                      // 37: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 38: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 39: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 40: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 41: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 42: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 43: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 44: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 45: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 46: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 47: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 48: millrace.internal.v1.Access
+	(*Change)(nil),           // 49: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 50: millrace.internal.v1.DashboardDef
+	(*v1.Check)(nil),         // 51: millrace.v1.Check
+	(*v1.Stream)(nil),        // 52: millrace.v1.Stream
+	(*v1.Column)(nil),        // 53: millrace.v1.Column
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
-	14, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
-	15, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	16, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	23, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	30, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	28, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	29, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
-	13, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
-	9,  // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
-	10, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
-	12, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	44, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	45, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
-	6,  // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
-	7,  // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
-	8,  // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	20, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
-	5,  // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
-	4,  // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	46, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
-	3,  // 20: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	31, // 21: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	47, // 22: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	33, // 23: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	34, // 24: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	35, // 25: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	36, // 26: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	11, // 27: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 28: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	48, // 29: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	37, // 30: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	11, // 31: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	38, // 32: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	21, // 33: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	22, // 34: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	19, // 35: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	39, // 36: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	18, // 37: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	17, // 38: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	1,  // 39: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	19, // 40: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	47, // 41: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	49, // 42: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	32, // 43: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	31, // 44: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	27, // 45: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	40, // 46: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	5,  // 47: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	25, // 48: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	26, // 49: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	24, // 50: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	41, // 51: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	42, // 52: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	49, // 53: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	31, // 54: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	43, // 55: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	19, // 56: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	18, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
+	19, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	20, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
+	27, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	34, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	32, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	33, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	17, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
+	13, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
+	14, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
+	16, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
+	48, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	49, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	10, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
+	11, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
+	12, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
+	24, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	9,  // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
+	8,  // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
+	50, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	6,  // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
+	6,  // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
+	5,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	1,  // 23: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	2,  // 24: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	7,  // 25: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	23, // 26: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	35, // 27: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	51, // 28: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	37, // 29: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	38, // 30: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	39, // 31: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	40, // 32: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	15, // 33: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 34: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	52, // 35: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	41, // 36: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	15, // 37: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	42, // 38: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	25, // 39: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	26, // 40: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	23, // 41: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	43, // 42: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	22, // 43: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	21, // 44: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	3,  // 45: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	23, // 46: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	51, // 47: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	53, // 48: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	36, // 49: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	35, // 50: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	31, // 51: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	44, // 52: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	9,  // 53: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	29, // 54: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	30, // 55: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	28, // 56: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	45, // 57: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	46, // 58: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	53, // 59: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	35, // 60: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	47, // 61: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	23, // 62: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -3851,8 +4389,8 @@ func file_millrace_internal_v1_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   42,
+			NumEnums:      4,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,11 +1,15 @@
 package audit
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/auth"
@@ -46,6 +50,10 @@ func originOf(cmd *internalv1.Command) *internalv1.Origin {
 	switch op := cmd.Op.(type) {
 	case *internalv1.Command_ChangeAccess:
 		return originOfAccess(op.ChangeAccess.Changes)
+	case *internalv1.Command_StartJob:
+		return originOfJob(op.StartJob)
+	case *internalv1.Command_UpdateJob: // the only action that clients propose
+		return &internalv1.Origin{Action: "CANCEL JOB", Object: strconv.FormatUint(op.UpdateJob.Id, 10)}
 	case *internalv1.Command_DropObjects:
 		action := "DROP"
 		if kind := op.DropObjects.Kind; kind != 0 {
@@ -58,6 +66,23 @@ func originOf(cmd *internalv1.Command) *internalv1.Origin {
 		return &internalv1.Origin{Action: "RENAME", Object: syntax.Quoted(op.RenameObject.Name) + " TO " + syntax.Quoted(op.RenameObject.To)}
 	}
 	return &internalv1.Origin{Action: strings.ToUpper(strings.ReplaceAll(string(op.Name()), "_", " ")), Object: nameIn(m.Get(op).Message(), 3)}
+}
+
+// originOfJob lists each kind of change that a job makes once.
+func originOfJob(start *internalv1.StartJob) *internalv1.Origin {
+	var all []*internalv1.Origin
+	for _, step := range start.Plan.GetSteps() {
+		for _, change := range step.Changes {
+			if o := originOf(change); !slices.ContainsFunc(all, func(known *internalv1.Origin) bool { return proto.Equal(known, o) }) {
+				all = append(all, o)
+			}
+		}
+	}
+	if len(all) == 0 {
+		return &internalv1.Origin{Action: strings.ToUpper(catalog.JobKindName(start.Job.GetKind())), Object: start.Job.GetName()}
+	}
+	all[0].Also = all[1:]
+	return all[0]
 }
 
 // dashboardChange describes the action of an ALTER DASHBOARD, with a leading space. It omits queries, which may quote sensitive values.

@@ -17,6 +17,7 @@ type Facts struct {
 	Streams    []Stream
 	Loads      []Load
 	Suspended  []Suspended
+	Tables     []Inconsistency
 	Archives   []Archive
 	Damage     []Damage
 	Connectors []Connector

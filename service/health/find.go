@@ -65,6 +65,7 @@ func Find(f Facts) []Problem {
 	out = append(out, fewPartitions(f)...)
 	out = append(out, protection(f)...)
 	out = append(out, accessProblems(f)...)
+	out = append(out, inconsistentTables(f.Tables)...)
 	for _, n := range f.Nodes {
 		out = append(out, node(n)...)
 	}

@@ -103,6 +103,11 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 	for _, s := range catalog.SuspendedStreams(c.State) {
 		f.Suspended = append(f.Suspended, health.Suspended{Stream: s.Name, Statement: syntax.RetentionStatement(s.Name, s.RetentionUs, s.RetentionBytes)})
 	}
+	for _, job := range c.State.Jobs {
+		if job.Kind == internalv1.Job_KIND_INSPECT_TABLE && job.Error.GetSqlState() == catalog.InconsistentState {
+			f.Tables = append(f.Tables, health.Inconsistency{Table: job.Name, Findings: job.Error.Message, Job: job.Id})
+		}
+	}
 	f.Views = mon.viewFacts(ctx, c, answers)
 	f.Loads = loadFacts(c, answers, f.Views)
 	f.Connectors = connectorFacts(c, answers, mon.Logs.Time())

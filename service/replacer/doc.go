@@ -1,4 +1,4 @@
-// Package replacer completes CREATE OR REPLACE of a materialized view.
+// Package replacer has the steps of the jobs that replace a materialized view, or the rows of a table. Package jobs runs them on the leader.
 //
 // The statement builds the new view, and new versions of its dependents, beside the old ones. When all have caught up, the leader proposes SwapView,
 // which gives them the names. From the first tick at which that is in effect (see catalogcache.Applied.InEffect), every reader uses the new views and

@@ -5,13 +5,15 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -24,7 +26,6 @@ const (
 
 // Coordinator proposes changes of the catalog.
 type Coordinator interface {
-	IsLeader() bool
 	LastTick() (ids.Tick, time.Time)
 	Propose(context.Context, *internalv1.Command) (*internalv1.CommandResult, error)
 }
@@ -50,60 +51,60 @@ type Deps struct {
 	StatementTimeout time.Duration
 }
 
-// Replacer swaps views with their replacements while this node is the leader.
+// Replacer swaps views with their replacements, and drops the replaced ones. Its methods run only on the leader.
 type Replacer struct {
 	Deps
-	wake chan struct{} // buffered: the catalog has views that replace others
-
-	widening sync.Map // the IDs of the copies that a task looks after
-	tasks    sync.WaitGroup
+	polls singleflight.Group // concurrent replacements share one request for statistics
 }
 
-// New returns a Replacer that does nothing until Run is called.
-func New(d Deps) *Replacer { return &Replacer{Deps: d, wake: make(chan struct{}, 1)} }
+// New returns a Replacer.
+func New(d Deps) *Replacer { return &Replacer{Deps: d} }
 
-// Configure wakes Run, which sleeps while no view is being replaced.
-func (r *Replacer) Configure(c *catalogcache.Snapshot) {
-	if busy(c) {
-		select {
-		case r.wake <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// Run swaps and drops views until ctx ends.
-func (r *Replacer) Run(ctx context.Context) error {
-	since := map[uint64]time.Time{} // when a view was first seen to have been replaced
-	next := time.NewTimer(replaceEvery)
-	defer next.Stop()
-	defer r.tasks.Wait()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-r.wake:
-		case <-next.C:
-		}
+// Swap gives a pending replacement and the rest of its group their names, once all have caught up. It returns when the view is no longer pending, or
+// ctx ends.
+func (r *Replacer) Swap(ctx context.Context, id uint64) {
+	for backoff := (retry.Backoff{Min: replaceSoon / 4, Max: replaceSoon}); ctx.Err() == nil; _ = backoff.Wait(ctx) {
 		c := r.Applied.Snapshot()
-		if c == nil || !busy(c) {
-			clear(since)
-			continue
+		d := c.Views[ids.StreamID(id)]
+		if d.GetReplaces() == 0 {
+			return
 		}
-		if next.Reset(replaceEvery); slices.ContainsFunc(c.State.Views, func(v *internalv1.ViewDef) bool { return v.Replaces != 0 }) {
-			next.Reset(replaceSoon)
+		totals := r.totals(ctx)
+		if !slices.ContainsFunc(catalog.Group(c.State, d), func(v *internalv1.ViewDef) bool { return !r.caughtUp(c, v, totals) }) {
+			r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_SwapView{SwapView: &internalv1.SwapView{Id: d.Id}}})
+			if r.Applied.Snapshot().Views[ids.StreamID(id)].GetReplaces() == 0 {
+				return // without a pause, because a job may have further steps
+			}
 		}
-		if !r.Coord.IsLeader() {
-			clear(since)
-			continue
-		}
-		r.replaceViews(ctx, c, since)
 	}
 }
 
-// busy reports whether any replacement is unfinished.
-func busy(c *catalogcache.Snapshot) bool {
-	return slices.ContainsFunc(c.State.Views, func(d *internalv1.ViewDef) bool { return catalogcache.Hidden(d) || unrecorded(c, d) })
+// totals returns the statistics of all views. The caller must not modify them.
+func (r *Replacer) totals(ctx context.Context) map[uint64]*stats.ViewTotals {
+	totals, _, _ := r.polls.Do("", func() (any, error) { return r.Stats.ViewTotals(ctx, 0), nil })
+	return totals.(map[uint64]*stats.ViewTotals)
+}
+
+// HasReplaced reports whether a swap has left work for Retire.
+func (r *Replacer) HasReplaced(c *catalogcache.Snapshot) bool {
+	return slices.ContainsFunc(c.State.Views, func(d *internalv1.ViewDef) bool { return d.ReplacedBy != 0 || unrecorded(c, d) })
+}
+
+// Retire records the ticks of swaps and drops the replaced views, until none is left or ctx ends.
+func (r *Replacer) Retire(ctx context.Context) {
+	since := map[uint64]time.Time{} // when a view was first seen to have been replaced
+	for ctx.Err() == nil {
+		next, c := r.Applied.NextState(), r.Applied.Snapshot()
+		if !r.HasReplaced(c) {
+			return
+		}
+		r.retireViews(ctx, c, since)
+		select {
+		case <-next:
+		case <-time.After(replaceEvery):
+		case <-ctx.Done():
+		}
+	}
 }
 
 // unrecorded reports whether the ticks of the swap in which a view gained or lost its name have yet to be recorded.
@@ -114,8 +115,7 @@ func unrecorded(c *catalogcache.Snapshot, d *internalv1.ViewDef) bool {
 	return d.GetSwapIndex() != 0 && d.FirstTick == 0
 }
 
-func (r *Replacer) replaceViews(ctx context.Context, c *catalogcache.Snapshot, since map[uint64]time.Time) {
-	var totals map[uint64]*stats.ViewTotals
+func (r *Replacer) retireViews(ctx context.Context, c *catalogcache.Snapshot, since map[uint64]time.Time) {
 	maps.DeleteFunc(since, func(id uint64, _ time.Time) bool { return c.Views[ids.StreamID(id)] == nil })
 	recorded := map[uint64]bool{}                      // by Raft index
 	read := map[uint64]bool{}                          // inputs of the views that stay, such as a table's rows from before ALTER
@@ -133,16 +133,6 @@ func (r *Replacer) replaceViews(ctx context.Context, c *catalogcache.Snapshot, s
 			}
 			if dropped = time.Since(since[d.Id]) > replaceGrace && !read[d.Id] && !r.sinkNeeds(c, d) && !r.hasHistory(c, d); dropped {
 				r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_DropReplaced{DropReplaced: &internalv1.DropReplaced{Id: d.Id}}})
-			}
-		case catalog.IsWiderCopy(d):
-			r.startWidening(ctx, d.Id)
-		case d.Replaces != 0 && !catalog.IsRebuilt(d):
-			if totals == nil {
-				totals = r.Stats.ViewTotals(ctx, 0)
-			}
-			lags := func(v *internalv1.ViewDef) bool { return !r.caughtUp(c, v, totals) }
-			if !slices.ContainsFunc(catalog.Group(c.State, d), lags) {
-				r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_SwapView{SwapView: &internalv1.SwapView{Id: d.Id}}})
 			}
 		}
 		for _, id := range d.DependsOn {

@@ -40,32 +40,25 @@ type widening struct {
 	differences int
 }
 
-// startWidening completes the widening of a view in the background, unless that is under way. The comparison reads all rows, and must not delay
-// other swaps.
-func (r *Replacer) startWidening(ctx context.Context, id uint64) {
-	if _, running := r.widening.LoadOrStore(id, true); running {
-		return
-	}
-	r.tasks.Go(func() {
-		defer r.widening.Delete(id)
-		w := &widening{Replacer: r}
-		for backoff := (retry.Backoff{Min: replaceSoon, Max: 500 * time.Millisecond}); backoff.Wait(ctx) == nil; {
-			c := r.Applied.Snapshot()
-			d := c.Views[ids.StreamID(id)]
-			if !catalog.IsWiderCopy(d) || !r.Coord.IsLeader() {
-				return
-			}
-			if why := w.step(ctx, c, d); why != "" {
-				r.Log.Warn("a view keeps its partitions", "view", d.Name, "reason", why)
-				r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_CancelWidening{CancelWidening: &internalv1.CancelWidening{Id: id, Reason: why}}})
-			}
+// Widen swaps a view with its wider copy, or abandons the copy. It returns when the copy is no longer pending, or ctx ends.
+func (r *Replacer) Widen(ctx context.Context, id uint64) {
+	w := &widening{Replacer: r}
+	for backoff := (retry.Backoff{Min: replaceSoon, Max: 500 * time.Millisecond}); backoff.Wait(ctx) == nil; {
+		c := r.Applied.Snapshot()
+		d := c.Views[ids.StreamID(id)]
+		if !catalog.IsWiderCopy(d) {
+			return
 		}
-	})
+		if why := w.step(ctx, c, d); why != "" {
+			r.Log.Warn("a view keeps its partitions", "view", d.Name, "reason", why)
+			r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_CancelWidening{CancelWidening: &internalv1.CancelWidening{Id: id, Reason: why}}})
+		}
+	}
 }
 
 // step swaps the views if that is safe now. It returns a reason if it never will be.
 func (w *widening) step(ctx context.Context, c *catalogcache.Snapshot, d *internalv1.ViewDef) (abandon string) {
-	totals := w.Stats.ViewTotals(ctx, 0)
+	totals := w.totals(ctx)
 	for _, id := range []uint64{d.Replaces, d.Id} {
 		if v := totals[id]; v != nil && v.State == views.StateFailed {
 			return "it could not be computed: " + v.LastError

@@ -59,11 +59,18 @@ func (r *Runner) Verify(ctx context.Context, c *catalogcache.Snapshot, def *inte
 // AwaitSnapshot waits until a captured table has completed the snapshot of its current round. It returns a tick at which the table
 // includes the snapshot, or 0 if the table has halted instead.
 func (r *Runner) AwaitSnapshot(ctx context.Context, def *internalv1.StreamDef, halted Halted) (ids.Tick, error) {
-	id := def.Stream.Id
-	return r.awaitCheckpoint(ctx, def, halted, func(at *checkpoint) bool {
-		state, ok := at.targets[id]
-		return ok && state.Round >= def.Connector.Round && !state.Snapshot && at.positions[id] != ""
-	})
+	return r.awaitCheckpoint(ctx, def, halted, func(at *checkpoint) bool { return hasSnapshot(at, def) })
+}
+
+// HasSnapshot reports whether a captured table has completed the snapshot of its current round.
+func (r *Runner) HasSnapshot(ctx context.Context, def *internalv1.StreamDef) (bool, error) {
+	at, err := r.loadCheckpoint(ctx, KeyOf(def))
+	return err == nil && hasSnapshot(at, def), err
+}
+
+func hasSnapshot(at *checkpoint, def *internalv1.StreamDef) bool {
+	state, ok := at.targets[def.Stream.Id]
+	return ok && state.Round >= def.Connector.Round && !state.Snapshot && at.positions[def.Stream.Id] != ""
 }
 
 // awaitCheckpoint returns a tick at which the checkpoint of a table satisfies done, or 0 if the table has halted before.

@@ -31,7 +31,6 @@ const ReasonNotDrained = "TABLE_BUSY"
 
 // Coordinator proposes changes of the catalog.
 type Coordinator interface {
-	IsLeader() bool
 	Propose(context.Context, *internalv1.Command) (*internalv1.CommandResult, error)
 	RequestTick()
 }
@@ -50,13 +49,10 @@ type Deps struct {
 }
 
 // Widener widens the logs of tables.
-type Widener struct {
-	Deps
-	wake chan struct{} // buffered: the catalog has changed
-}
+type Widener struct{ Deps }
 
-// New returns a Widener whose part as the leader begins when Run is called.
-func New(d Deps) *Widener { return &Widener{Deps: d, wake: make(chan struct{}, 1)} }
+// New returns a Widener.
+func New(d Deps) *Widener { return &Widener{d} }
 
 // Drain fences a table's log and waits until nothing can be added to it. It returns the command that switches the log to the new width, which the
 // caller must propose immediately. That command has no effect if the leader has lifted the fence by then.
@@ -102,39 +98,23 @@ func (w *Widener) awaitDrained(ctx context.Context, log ids.StreamID, attempt ui
 	})
 }
 
-// Configure wakes Run, which sleeps while no table is being widened.
-func (w *Widener) Configure() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
-}
-
-// Run continues widenings while this node is the leader, until ctx ends.
-func (w *Widener) Run(ctx context.Context) error {
-	var seen map[uint64]time.Time // by attempt, when this node first saw it
-	var again <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-w.wake:
-		case <-again:
+// Complete is the leader's part of a widening. It returns when the log is neither fenced nor copies rows, or ctx ends.
+func (w *Widener) Complete(ctx context.Context, log uint64) {
+	var attempt uint64
+	var since time.Time // when this node first saw the attempt
+	for ctx.Err() == nil {
+		next, def := w.Applied.NextState(), w.Applied.Snapshot().Streams[ids.StreamID(log)]
+		if !catalog.IsWidening(def) {
+			return
 		}
-		before := seen
-		seen, again = map[uint64]time.Time{}, nil
-		for _, def := range w.Applied.State().GetStreams() {
-			if !catalog.IsWidening(def) {
-				continue
-			}
-			since, ok := before[def.Widening.Attempt]
-			if !ok {
-				since = time.Now()
-			}
-			seen[def.Widening.Attempt], again = since, time.After(checkEvery)
-			if w.Coord.IsLeader() {
-				w.advance(ctx, def, since)
-			}
+		if def.Widening.Attempt != attempt {
+			attempt, since = def.Widening.Attempt, time.Now()
+		}
+		w.advance(ctx, def, since)
+		select {
+		case <-next:
+		case <-time.After(checkEvery):
+		case <-ctx.Done():
 		}
 	}
 }

@@ -108,6 +108,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.Resync](): statementRule((*Principal).mayResync),
 
 	reflect.TypeFor[*syntax.TestReceiver]():    superusers,
+	reflect.TypeFor[*syntax.CancelJob]():       statementRule((*Principal).mayCancelJob),
 	reflect.TypeFor[*syntax.CancelStatement](): free, // these two authorize themselves after asking the node that knows the owner
 	reflect.TypeFor[*syntax.ResetOffsets]():    free,
 

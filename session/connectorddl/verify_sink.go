@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -45,10 +46,21 @@ func (ex *Executor) resyncSink(ctx context.Context, st *syntax.Resync, out resul
 		return err
 	}
 	var res *internalv1.ResyncSinkResponse
-	err := ex.onSinkNode(ctx, st, st.Name, func(ctx context.Context, node internalv1.QueryClient, req *internalv1.SinkRequest) (err error) {
-		res, err = node.ResyncSink(ctx, req)
-		return err
-	})
+	def, err := ex.findSink(ctx, st, st.Name)
+	if err == nil {
+		_, err = ex.tx.RunJob(ctx, jobs.Request{
+			Start: &internalv1.StartJob{
+				Job:  &internalv1.Job{Kind: internalv1.Job_KIND_RESYNC_SINK, Object: def.Id, Name: def.Name},
+				Plan: &internalv1.JobPlan{Steps: []*internalv1.JobStep{{Name: "write rows"}}},
+			},
+			Work: func(ctx context.Context) error {
+				return ex.onSinkNode(ctx, st, st.Name, func(ctx context.Context, node internalv1.QueryClient, req *internalv1.SinkRequest) (err error) {
+					res, err = node.ResyncSink(ctx, req)
+					return err
+				})
+			},
+		})
+	}
 	switch {
 	case st.IfExists && fault.KindOf(err) == fault.NotFound:
 		return out.Notice("42P01", fmt.Sprintf("sink %q does not exist, skipping", st.Name))
@@ -58,17 +70,22 @@ func (ex *Executor) resyncSink(ctx context.Context, st *syntax.Resync, out resul
 	return out.Notice("01000", fmt.Sprintf("the target rejected %d rows; see dead_letters(%s)", res.Refused, syntax.Literal(st.Name)))
 }
 
-// onSinkNode makes a call to the node that runs a sink, and repeats it while the sink is starting or moving.
-func (ex *Executor) onSinkNode(ctx context.Context, st syntax.Statement, name string, call func(context.Context, internalv1.QueryClient, *internalv1.SinkRequest) error) error {
+// findSink returns the sink that a statement names.
+func (ex *Executor) findSink(ctx context.Context, st syntax.Statement, name string) (*internalv1.SinkDef, error) {
 	def, err := resolve.WithCatalog(ctx, ex.catalog, func(k sql.Catalog) (*internalv1.SinkDef, error) {
 		c := k.(*catalogcache.Snapshot)
 		return c.Sink(name), c.HasConnected(syntax.ObjectSink, name)
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	// The sink may have been unknown on this node when the statement's rule was checked.
-	if err := ex.auth.Authorize(ctx, st); err != nil {
+	return def, ex.auth.Authorize(ctx, st) // the sink may have been unknown on this node when the statement's rule was checked
+}
+
+// onSinkNode makes a call to the node that runs a sink, and repeats it while the sink is starting or moving.
+func (ex *Executor) onSinkNode(ctx context.Context, st syntax.Statement, name string, call func(context.Context, internalv1.QueryClient, *internalv1.SinkRequest) error) error {
+	def, err := ex.findSink(ctx, st, name)
+	if err != nil {
 		return err
 	}
 	sink := &connectors.Connected{Sink: true, Status: &internalv1.ConnectorStatus{Object: def.Id}}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/service/sources"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/syntax"
@@ -100,9 +101,14 @@ func (ex *Executor) resyncTable(ctx context.Context, st *syntax.Resync, out resu
 		return err
 	}
 	paused := false
-	_, err = ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterConnector{AlterConnector: &internalv1.AlterConnector{
-		Name: st.Name, Paused: &paused, Start: sources.StartEarliest,
-	}}})
+	restart := &internalv1.Command{Op: &internalv1.Command_AlterConnector{AlterConnector: &internalv1.AlterConnector{Name: st.Name, Paused: &paused, Start: sources.StartEarliest}}}
+	_, err = ex.tx.RunJob(ctx, jobs.Request{Background: true, Start: &internalv1.StartJob{
+		Job: &internalv1.Job{Kind: internalv1.Job_KIND_RESYNC_TABLE, Object: def.Stream.Id},
+		Plan: &internalv1.JobPlan{Steps: []*internalv1.JobStep{
+			{Name: "restart source", Immediate: true, Irreversible: true, Changes: []*internalv1.Command{restart}},
+			{Name: "copy snapshot"},
+		}},
+	}})
 	if def = ex.catalog.Snapshot().Streams[ids.StreamID(def.Stream.Id)]; err != nil || def == nil {
 		return err
 	}

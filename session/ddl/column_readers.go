@@ -2,7 +2,6 @@ package ddl
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/define"
@@ -115,33 +113,4 @@ func (al *Alterer) readersOfColumns(c *catalogcache.Snapshot, relation string, c
 		}
 	}
 	return gone, nil
-}
-
-// dropReaders drops the objects that depend on a column dropped with CASCADE. The drop cannot be undone, so both it and the column change
-// are first applied to a copy of the catalog: a statement that the catalog rejects drops nothing.
-func (al *Alterer) dropReaders(ctx context.Context, names []string, change *internalv1.AlterColumns, out result.Output) error {
-	if len(names) == 0 {
-		return nil
-	}
-	before := al.catalog.Snapshot()
-	drop := &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{Names: names, IfExists: true, Cascade: true}}}
-	after, _, err := catalog.Try(before.State, drop)
-	if err != nil {
-		return err
-	}
-	change.Unaffected = al.unaffected(before, change.Name, change.Changes)
-	if _, _, err := catalog.Try(after, &internalv1.Command{Tick: after.TickCeiling, Op: &internalv1.Command_AlterColumns{AlterColumns: change}}); err != nil {
-		return err
-	}
-	res, err := al.tx.Propose(ctx, drop)
-	if err != nil {
-		return err
-	}
-	for _, name := range res.Dropped {
-		if err := out.Notice("00000", fmt.Sprintf("drop cascades to %q", before.ShortName(name))); err != nil {
-			return err
-		}
-	}
-	al.temp.forget(res.Dropped)
-	return nil
 }

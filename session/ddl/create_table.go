@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -142,25 +143,48 @@ func (ex *Executor) CreateTable(ctx context.Context, st *syntax.CreateTable, out
 	if err := cmp.Or(ex.temp.registerTable(log, st.OnCommit), ex.alter.nameKey(log, st.KeyName)); err != nil {
 		return "", err
 	}
-	res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: log, IfNotExists: st.IfNotExists, Sequences: sequences}}})
+	var addIndexes func(context.Context) error
+	if len(indexes) > 0 {
+		addIndexes = func(ctx context.Context) error {
+			for _, text := range indexes {
+				if _, err := runText(ctx, ex.session, text); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+	}
+	res, err := ex.createTable(ctx, &internalv1.CreateTable{Log: log, IfNotExists: st.IfNotExists, Sequences: sequences}, "create indexes", addIndexes)
 	if err != nil {
 		return "", err
-	}
-	if res.Notice == "" { // otherwise the table existed, and keeps its own indexes
-		for _, text := range indexes {
-			err := ex.tx.Outside(func() error {
-				_, err := runText(ctx, ex.session, text)
-				return err
-			})
-			if err != nil {
-				return "", err
-			}
-		}
 	}
 	return "CREATE TABLE", ex.tx.EndCreate(res, "CREATE TABLE", def.Name, out)
 }
 
-// CreateTableAs creates a table and fills it with a query's rows at one tick. If that fails, it drops the table.
+// createTable creates a table. complete, unless it is nil, then runs as the step of a job, which drops the table unless the step succeeds.
+func (ex *Executor) createTable(ctx context.Context, create *internalv1.CreateTable, step string, complete func(context.Context) error) (*internalv1.CommandResult, error) {
+	cmd := &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: create}}
+	if complete == nil {
+		return ex.tx.Propose(ctx, cmd)
+	}
+	drop := &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{
+		Names: []string{create.Log.Stream.Name}, Kind: internalv1.ObjectKind_OBJECT_KIND_TABLE,
+	}}}
+	return ex.tx.RunJob(ctx, jobs.Request{
+		Start: &internalv1.StartJob{Job: &internalv1.Job{Kind: internalv1.Job_KIND_CREATE_TABLE}, Plan: &internalv1.JobPlan{Steps: []*internalv1.JobStep{
+			{Name: "create table", Immediate: true, Changes: []*internalv1.Command{cmd}, Undo: []*internalv1.Command{drop}},
+			{Name: step},
+		}}},
+		Work: func(ctx context.Context) error {
+			if err := ex.tx.AwaitEffect(ctx, ex.catalog.State().Index); err != nil {
+				return err
+			}
+			return ex.tx.Outside(func() error { return complete(ctx) })
+		},
+	})
+}
+
+// CreateTableAs creates a table and fills it with a query's rows at one tick.
 func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs, out result.Output) (string, error) {
 	const what = "CREATE TABLE AS"
 	if err := ex.tx.BeginDDL(what); err != nil {
@@ -184,31 +208,22 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 	if err := cmp.Or(ex.temp.registerTable(log, st.OnCommit), ex.alter.nameKey(log, "")); err != nil {
 		return "", err
 	}
-	res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: log, IfNotExists: st.IfNotExists}}})
-	switch {
-	case err != nil:
-		return "", err
-	case res.Notice != "":
-		return what, out.Notice("42P07", res.Notice)
-	case st.NoData:
-		return what, ex.tx.Created(what, def.Name, out)
-	}
-	statements, err := parser.Parse(fill)
-	if err == nil {
-		var tag string
-		err = ex.tx.Outside(func() (err error) {
-			tag, err = ex.writer.Change(ctx, statements[0], nil)
+	tag := what
+	var insert func(context.Context) error
+	if !st.NoData {
+		insert = func(ctx context.Context) error {
+			statements, err := parser.Parse(fill)
+			if err != nil {
+				return err
+			}
+			inserted, err := ex.writer.Change(ctx, statements[0], nil)
+			tag = "SELECT " + strings.TrimPrefix(inserted, "INSERT 0 ")
 			return err
-		})
-		if err == nil {
-			return "SELECT " + strings.TrimPrefix(tag, "INSERT 0 "), ex.tx.Created(what, def.Name, out)
 		}
 	}
-	_, back := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{
-		Names: []string{def.Name}, Kind: internalv1.ObjectKind_OBJECT_KIND_TABLE,
-	}}})
-	if back != nil {
-		return "", fault.Wrap(fault.KindOf(err), err, "table %q was created but could not be filled; drop it", def.Name)
+	res, err := ex.createTable(ctx, &internalv1.CreateTable{Log: log, IfNotExists: st.IfNotExists}, "insert rows", insert)
+	if err == nil {
+		return tag, ex.tx.EndCreate(res, what, def.Name, out)
 	}
 	// A NULL among the GROUP BY columns is valid in the query, but not in the primary key that was derived from them.
 	if f, ok := errors.AsType[*fault.Error](err); ok && f.GetSQLState() == "23502" && st.Key == nil && def.PrimaryKey[0] != syntax.RowColumn {

@@ -1,7 +1,7 @@
 // Package ddl executes the statements that create, alter and drop the objects of the catalog.
 //
-// Executor runs those that are a single catalog change. Alterer runs those that also read or rewrite a table's rows, in steps that it undoes
-// after an error. Temporaries tracks the objects that end with the session. The catalog decides whether a change is valid.
+// Executor runs those that are a single catalog change. Alterer plans the jobs of those that also read or rewrite a table's rows, and does the parts
+// of these jobs that need SQL. Temporaries tracks the objects that end with the session. The catalog decides whether a change is valid.
 package ddl
 
 import (
@@ -36,6 +36,8 @@ type Cluster interface {
 // Runner runs statements that DDL generates, in the same session.
 type Runner interface {
 	RunNested(ctx context.Context, st syntax.Statement, out result.Output) (tag string, err error)
+	// SaveSettings returns the settings that the session has set.
+	SaveSettings() map[string]string
 }
 
 // Node reads with the privileges of the node.

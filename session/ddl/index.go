@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -18,7 +19,6 @@ import (
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/sql/tree"
 )
 
 func (al *Alterer) CreateIndex(ctx context.Context, st *syntax.CreateIndex, out result.Output) (string, error) {
@@ -31,51 +31,9 @@ func (al *Alterer) CreateIndex(ctx context.Context, st *syntax.CreateIndex, out 
 	if st.IfNotExists && hasIndex(al.catalog.Snapshot(), st.Name) {
 		return "CREATE INDEX", out.Notice("42P07", fmt.Sprintf("relation %q already exists, skipping", al.catalog.Snapshot().ShortName(st.Name)))
 	}
-	st, made, err := al.computeIndexed(ctx, st)
-	if err != nil {
-		return "", err
+	if st.Unique {
+		return al.createUniqueIndex(ctx, st, out)
 	}
-	tag, err := al.indexColumns(ctx, st, out)
-	if err != nil {
-		return "", cmp.Or(al.dropHelperColumns(ctx, st.On, made), err)
-	}
-	return tag, nil
-}
-
-// computeIndexed adds a hidden column for each expression of a unique index. It returns the columns, and a statement that indexes them.
-func (al *Alterer) computeIndexed(ctx context.Context, st *syntax.CreateIndex) (*syntax.CreateIndex, []*millracev1.Column, error) {
-	if len(st.Exprs) == 0 {
-		return st, nil, nil
-	}
-	var made []*millracev1.Column
-	named, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (named *syntax.CreateIndex, err error) {
-		named, made, err = define.IndexExpressions(st, c)
-		return named, err
-	})
-	if err == nil && len(made) > 0 {
-		err = al.tx.CommitBeforeDDL(ctx)
-	}
-	if err != nil || len(made) == 0 {
-		return named, nil, err
-	}
-	// The planner matches an expression to a column by its name. The column gets that name only after the backfill, so no query reads it incomplete.
-	first, names := make([]*millracev1.Column, len(made)), &internalv1.AlterColumns{Name: st.On}
-	for i, c := range made {
-		first[i] = proto.CloneOf(c)
-		first[i].Name = record.ComingName(c.Name)
-		names.Changes = append(names.Changes, &internalv1.ColumnChange{Column: first[i].Name, What: &internalv1.ColumnChange_Rename{Rename: c.Name}})
-	}
-	if err = al.addComputed(ctx, st.On, first); err == nil {
-		_, err = al.alter(ctx, names)
-	}
-	if err != nil {
-		return nil, nil, cmp.Or(al.dropHelperColumns(ctx, st.On, first), err)
-	}
-	return named, made, nil
-}
-
-// indexColumns creates an index on columns.
-func (al *Alterer) indexColumns(ctx context.Context, st *syntax.CreateIndex, out result.Output) (string, error) {
 	o, err := resolve.WithCatalog(ctx, al.catalog, func(c sql.Catalog) (*sql.Object, error) { return define.IndexedObject(st, c) })
 	if err != nil {
 		return "", err
@@ -83,19 +41,7 @@ func (al *Alterer) indexColumns(ctx context.Context, st *syntax.CreateIndex, out
 	if err := al.tx.CommitBeforeDDL(ctx); err != nil {
 		return "", err
 	}
-	if c := al.catalog.Snapshot(); st.Unnamed && !st.IfNotExists {
-		named := *st
-		for n := 1; hasIndex(c, named.Name) || c.ByName[named.Name] != nil; n++ {
-			named.Name = st.NameAfter(n)
-		}
-		st = &named
-	}
-	if st.Unique && !(st.IfNotExists && hasIndex(al.catalog.Snapshot(), st.Name)) {
-		if err := al.createUniqueIndex(ctx, st, o); err != nil {
-			return "", err
-		}
-		return "CREATE INDEX", al.tx.Created("CREATE INDEX", st.Name, out)
-	}
+	st = withFreeName(al.catalog.Snapshot(), st)
 	res, err := al.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateIndex{CreateIndex: &internalv1.CreateIndex{
 		On: st.On, Object: o.ID, Def: &internalv1.IndexDef{Name: st.Name, Columns: st.Columns, Order: st.Order}, IfNotExists: st.IfNotExists,
 	}}})
@@ -106,6 +52,92 @@ func (al *Alterer) indexColumns(ctx context.Context, st *syntax.CreateIndex, out
 		return "CREATE INDEX", out.Notice("42P07", res.Notice)
 	}
 	return "CREATE INDEX", al.tx.Created("CREATE INDEX", st.Name, out)
+}
+
+// withFreeName numbers the generated name of an index if another relation has it.
+func withFreeName(c *catalogcache.Snapshot, st *syntax.CreateIndex) *syntax.CreateIndex {
+	named := *st
+	for n := 1; st.Unnamed && !st.IfNotExists && (hasIndex(c, named.Name) || c.ByName[named.Name] != nil); n++ {
+		named.Name = st.NameAfter(n)
+	}
+	return &named
+}
+
+// createUniqueIndex is CREATE UNIQUE INDEX.
+func (al *Alterer) createUniqueIndex(ctx context.Context, st *syntax.CreateIndex, out result.Output) (string, error) {
+	name, exists := st.Name, false
+	_, err := al.changeDefinition(ctx, st.On, func() (*internalv1.StartJob, error) {
+		c := al.catalog.Snapshot()
+		if exists = st.IfNotExists && hasIndex(c, st.Name); exists {
+			return nil, nil
+		}
+		named := withFreeName(c, st)
+		name = named.Name
+		return al.planUniqueIndex(c, named)
+	})
+	switch {
+	case err != nil:
+		return "", err
+	case exists:
+		return "CREATE INDEX", out.Notice("42P07", fmt.Sprintf("relation %q already exists, skipping", al.catalog.Snapshot().ShortName(name)))
+	}
+	return "CREATE INDEX", al.tx.Created("CREATE INDEX", name, out)
+}
+
+// planUniqueIndex returns the job that adds a unique index, and a hidden column for each of its expressions.
+func (al *Alterer) planUniqueIndex(c *catalogcache.Snapshot, st *syntax.CreateIndex) (*internalv1.StartJob, error) {
+	st, computed, err := define.IndexExpressions(st, c)
+	if err != nil {
+		return nil, err
+	}
+	p := &jobPlanner{catalog: c, relation: c.ByName[st.On], job: &internalv1.Job{Kind: internalv1.Job_KIND_CREATE_INDEX}}
+	if p.relation != nil { // otherwise IndexedObject reports the error
+		p.schema = p.relation.Stream.GetSchema()
+	}
+	if len(computed) > 0 {
+		if c, err = al.addComputed(p, computed); err != nil {
+			return nil, err
+		}
+	}
+	if p.relation, err = define.IndexedObject(st, c); err != nil {
+		return nil, err
+	}
+	keys, err := define.UniqueIndex(st, c.ShortName(st.Name), p.relation, c)
+	if err != nil {
+		return nil, err
+	}
+	added := &internalv1.ChangeConstraints{Log: p.relation.Stream.Id}
+	added.AddUniques, _ = catalogcache.KeyDefs(keys, p.relation.Stream.Columns)
+	p.addKeys(added)
+	return p.start(), nil
+}
+
+// addComputed plans the steps that add and fill hidden columns, and returns the catalog after them.
+func (al *Alterer) addComputed(p *jobPlanner, computed []*millracev1.Column) (*catalogcache.Snapshot, error) {
+	// IndexExpressions reuses a column by its name. The column gets that name only after the backfill, so it is never reused incomplete.
+	add, rename := &internalv1.AlterColumns{Name: p.relation.Name}, &internalv1.AlterColumns{Name: p.relation.Name}
+	fill := &internalv1.JobStep{Name: stepFill, AwaitWriters: true, Changes: []*internalv1.Command{alterCommand(rename)}}
+	for _, col := range computed {
+		if err := checkEncodable(p.relation.Stream, col); err != nil {
+			return nil, err
+		}
+		staged := proto.CloneOf(col)
+		staged.Name = record.ComingName(col.Name)
+		add.Changes = append(add.Changes, addColumn(staged))
+		rename.Changes = append(rename.Changes, renameColumn(staged.Name, col.Name))
+		fill.Backfills = append(fill.Backfills, &internalv1.Backfill{Column: staged.Name})
+		p.undoColumns = append(p.undoColumns, dropColumn(staged.Name), dropColumn(col.Name))
+	}
+	p.job.ExcludesReaders = true
+	p.addStep(&internalv1.JobStep{Name: stepAddColumns, Changes: []*internalv1.Command{alterCommand(add)}})
+	p.addStep(fill)
+	plan := &internalv1.JobPlan{Steps: p.steps}
+	al.listUnaffected(p.catalog, plan)
+	after, _, err := catalog.Rehearse(p.catalog.State, plan)
+	if err != nil {
+		return nil, err
+	}
+	return catalogcache.New(after, p.catalog, p.catalog.Time)
 }
 
 // noIndex answers an unsupported CREATE INDEX with a warning, so that migrations and dumps succeed. A client that receives no warnings gets an
@@ -135,13 +167,16 @@ func (al *Alterer) dropIndex(ctx context.Context, st *syntax.Drop, out result.Ou
 		}
 	}
 	for _, name := range st.Names {
-		table := indexedTable(al.catalog.Snapshot(), name)
-		res, err := al.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_DropIndex{DropIndex: &internalv1.DropIndex{Name: name, IfExists: st.IfExists}}})
+		drop := &internalv1.Command{Op: &internalv1.Command_DropIndex{DropIndex: &internalv1.DropIndex{Name: name, IfExists: st.IfExists}}}
+		var res *internalv1.CommandResult
+		var err error
+		if table := uniqueIndexTable(al.catalog.Snapshot(), name); table == "" {
+			res, err = al.tx.Propose(ctx, drop)
+		} else {
+			res, err = al.changeDefinition(ctx, table, func() (*internalv1.StartJob, error) { return planDropIndex(al.catalog.Snapshot(), table, drop) })
+		}
 		if err == nil {
 			err = result.SendNotices(res, out)
-		}
-		if err == nil && table != "" {
-			err = al.dropUnindexed(ctx, table)
 		}
 		if err != nil {
 			return "", err
@@ -150,27 +185,31 @@ func (al *Alterer) dropIndex(ctx context.Context, st *syntax.Drop, out result.Ou
 	return "DROP INDEX", nil
 }
 
-// indexedTable returns the name of the table or view that an index belongs to, or "" if the index does not exist.
-func indexedTable(c *catalogcache.Snapshot, index string) string {
+// uniqueIndexTable returns the name of the table that has a unique index, or "".
+func uniqueIndexTable(c *catalogcache.Snapshot, index string) string {
 	for _, v := range c.State.Views {
-		if !catalogcache.Hidden(v) && slices.ContainsFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Name == index }) {
+		at := slices.IndexFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Name == index })
+		if at >= 0 && !catalogcache.Hidden(v) && slices.ContainsFunc(c.ByName[v.Name].Uniques, func(u sql.Unique) bool { return u.Index == v.Indexes[at].Id }) {
 			return v.Name
 		}
 	}
 	return ""
 }
 
-// dropUnindexed drops the hidden columns that no index uses any more.
-func (al *Alterer) dropUnindexed(ctx context.Context, table string) error {
-	o, ok := al.catalog.Snapshot().Lookup(table)
-	if !ok || o.Kind != syntax.ObjectTable {
-		return nil
+// planDropIndex returns the job that drops a unique index together with the hidden columns that only it uses.
+func planDropIndex(c *catalogcache.Snapshot, table string, drop *internalv1.Command) (*internalv1.StartJob, error) {
+	after, _, err := catalog.Try(c.State, drop)
+	if err != nil {
+		return nil, err
 	}
-	var unused []*millracev1.Column
-	for i, c := range o.Stream.Columns {
-		if record.IsComputed(c.Name) && !record.IsComing(c.Name) && !slices.ContainsFunc(o.Indexes, func(ix tree.Index) bool { return slices.Contains(ix.Columns, i) }) {
-			unused = append(unused, c)
+	o, changes := c.ByName[table], []*internalv1.Command{drop}
+	for _, def := range after.Streams {
+		if o == nil || def.Stream.Id != o.Stream.GetId() {
+			continue
+		}
+		if unused := slices.DeleteFunc(catalog.LeftoverColumns(def), record.IsComing); len(unused) > 0 {
+			changes = append(changes, catalog.DropColumns(table, unused))
 		}
 	}
-	return al.dropHelperColumns(ctx, table, unused)
+	return singleStep(internalv1.Job_KIND_DROP_INDEX, o, "drop index", changes...), nil
 }

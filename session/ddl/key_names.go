@@ -88,6 +88,12 @@ func (al *Alterer) RenameConstraint(ctx context.Context, st *syntax.RenameConstr
 	return tag, al.tx.EndDDL(tag, out)
 }
 
+// changeKeys changes constraints of a table.
+func (al *Alterer) changeKeys(ctx context.Context, c *internalv1.ChangeConstraints) error {
+	_, err := al.tx.Propose(ctx, constraintsCommand(c))
+	return err
+}
+
 // renameKey runs ALTER INDEX ... RENAME TO for a primary key. ok is false if the name is not that of a primary key.
 func (al *Alterer) renameKey(ctx context.Context, st *syntax.Rename) (ok bool, err error) {
 	c := al.catalog.Snapshot()

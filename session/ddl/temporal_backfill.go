@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 )
@@ -21,7 +22,9 @@ func (ex *Executor) warnOfTemporalBackfill(ctx context.Context, view string, p *
 			continue
 		}
 		// The view exists by now, so an input that cannot be read causes the warning instead of an error.
-		if row, err := ex.alter.firstRow(ctx, "SELECT 1 FROM "+resolve.Quote(name)+" LIMIT 1"); row != nil || err != nil {
+		found := false
+		err := ex.alter.node.QueryAsNode(ctx, ex.alter.reader.Seen, "SELECT 1 FROM "+resolve.Quote(name)+" LIMIT 1", result.Rows(func(d *record.Delta) { found = found || d.N > 0 }))
+		if found || err != nil {
 			return out.Notice("01000", fmt.Sprintf("materialized view %q joins the existing rows of %q with the rows that are current now, not with those that were "+
 				"current on arrival; for a result that can be recomputed, join by event time or use ASOF JOIN", view, name))
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// widenView builds a copy of a materialized view with a multiple of its width, and waits until service/replacer has swapped the two.
+// widenView builds a copy of a materialized view with a multiple of its width, and waits until its job has swapped the two.
 func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out result.Output) error {
 	c := ex.catalog.Snapshot()
 	// A repeated statement only waits. The copy has begun before any records were removed that are missing now.

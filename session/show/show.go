@@ -32,6 +32,8 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t, err = ex.showBackups(ctx, out)
 	case "statements":
 		t, err = ex.showStatements(ctx, out)
+	case "jobs":
+		t, err = ex.showJobs(ctx)
 	case "subjects":
 		t, err = ex.showSubjects(ctx)
 	case "subject":
@@ -109,6 +111,8 @@ func showFields(what string) record.Schema {
 		return backupsFields
 	case "statements":
 		return statementsFields
+	case "jobs":
+		return jobsFields
 	case "subjects":
 		return subjectsFields
 	case "subject":

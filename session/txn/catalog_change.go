@@ -9,6 +9,8 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/service/jobs"
+	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 )
 
@@ -27,6 +29,26 @@ func (tc *Controller) Propose(ctx context.Context, c *internalv1.Command) (*inte
 	if err := tc.catalog.Reached(ctx, res.Index); err != nil {
 		return nil, err
 	}
+	return res, tc.AwaitEffect(ctx, res.Index)
+}
+
+// RunJob is Propose for a change with several steps. See jobs.Client.Run.
+func (tc *Controller) RunJob(ctx context.Context, req jobs.Request) (*internalv1.CommandResult, error) {
+	cmd := &internalv1.Command{Op: &internalv1.Command_StartJob{StartJob: req.Start}}
+	if err := tc.engine.auditor.Attribute(cmd, tc.auth.Current()); err != nil {
+		return nil, err
+	}
+	// A source that alters its own table is restarted by that change. If this canceled the job, the source would start the same job forever.
+	req.Detached = authz.IsCluster(ctx)
+	res, err := tc.engine.jobs.Run(ctx, cmd, req)
+	if err != nil {
+		return nil, err
+	}
+	if !req.Detached { // the change has taken effect, so a cancellation must no longer fail the statement
+		ctx = context.WithoutCancel(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, tc.engine.limits.StatementTimeout)
+	defer cancel()
 	return res, tc.AwaitEffect(ctx, res.Index)
 }
 

@@ -30,6 +30,7 @@ func (wr *Writer) commitChanges(ctx context.Context, changes *changeSet, tick id
 func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Tick, reads *readSet) error {
 	ctx, cancel := retry.WithinDeadline(ctx, wr.engine.limits.StatementTimeout)
 	defer cancel()
+	defer wr.engine.writers.begin(wr.catalog.Snapshot())() // before the check of the schemas, so that a job cannot overlook this commit
 	var tables []*tableCommit
 	for _, t := range changes.tables {
 		c, err := wr.newTableCommit(t, tick)
@@ -38,7 +39,6 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 		}
 		tables = append(tables, c)
 	}
-	defer wr.engine.writers.begin(wr.catalog.Snapshot())()
 	since, err := wr.validateConstraints(ctx, changes, tick)
 	if err != nil {
 		return err

@@ -212,6 +212,7 @@ func (c *changer) run(ctx context.Context) error {
 	leave := func() {}
 	defer func() { leave() }()
 	ofOne := true // try the path for a single row first
+	given := c.given
 	for attempt := 0; ; attempt++ {
 		l, err := (*reading.Layout)(nil), error(nil)
 		if ofOne {
@@ -259,6 +260,7 @@ func (c *changer) run(ctx context.Context) error {
 		c.reads = readBy(l)
 		again, err := c.commit(ctx, writes, l.Tick)
 		if errors.Is(err, errOtherRules) {
+			c.given, c.counted = given, nil // the evaluated rows have the old columns
 			if err := c.replan(ctx); err != nil {
 				return err
 			}
@@ -292,15 +294,15 @@ func (c *changer) optimisticLayout(ctx context.Context, first bool) (*reading.La
 	return rd.layoutSince(ctx, c.readPlan(), 0)
 }
 
-// errOtherRules means that the table's constraints changed after the statement was checked.
+// errOtherRules means that the table's columns or constraints changed after the statement was checked.
 var errOtherRules = errors.New("the table's constraints have changed")
 
-// commit commits the changes if the table's constraints are unchanged. They either commit before a new constraint is validated, or are checked
-// against it.
+// commit commits the changes if the table's columns and constraints are unchanged. They either commit before a job fills a new column or validates
+// a new constraint, or are computed with it.
 func (c *changer) commit(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
 	now := c.wr.catalog.Snapshot()
 	defer c.wr.engine.writers.begin(now)()
-	if table, err := now.CurrentTable(c.ch.Table.Stream.Id); err != nil || !c.rules.same(rulesOf(now, table)) {
+	if table, err := now.CurrentTable(c.ch.Table.Stream.Id); err != nil || table.Stream.Schema != c.ch.Table.Stream.Schema || !c.rules.same(rulesOf(now, table)) {
 		return false, errOtherRules
 	}
 	if c.rules != nil {

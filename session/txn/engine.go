@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/sql/plancache"
 )
 
@@ -47,8 +48,8 @@ type Appender interface {
 	// Send sends the only batch of a write to its partition's primary.
 	Send(ctx context.Context, stream *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error))
 	Append(context.Context, *millracev1.AppendRequest) (*millracev1.AppendResponse, error)
-	// TruncateStream removes the records of a stream.
-	TruncateStream(ctx context.Context, stream uint64) error
+	// Ends returns the end offset of each partition of a stream. The cluster must be upgraded.
+	Ends(ctx context.Context, stream uint64) ([]uint64, error)
 }
 
 // Quotas enforces the append rates of roles.
@@ -61,6 +62,11 @@ type Quotas interface {
 // Auditor records who proposes a catalog change.
 type Auditor interface {
 	Attribute(*internalv1.Command, access.Identity) error
+}
+
+// Jobs runs the changes that take several steps. See jobs.Client.
+type Jobs interface {
+	Run(context.Context, *internalv1.Command, jobs.Request) (*internalv1.CommandResult, error)
 }
 
 // Config lists the components that an Engine uses.
@@ -76,6 +82,7 @@ type Config struct {
 	Appender   Appender
 	Quotas     Quotas
 	Auditor    Auditor
+	Jobs       Jobs
 }
 
 // Engine is shared by the sessions of a node. It is safe for concurrent use.
@@ -91,6 +98,7 @@ type Engine struct {
 	appender   Appender
 	quotas     Quotas
 	auditor    Auditor
+	jobs       Jobs
 
 	tables  tableWriters
 	writers activeWriters
@@ -100,7 +108,7 @@ type Engine struct {
 func NewEngine(c Config) *Engine {
 	return &Engine{
 		limits: c.Limits, catalog: c.Catalog, statements: c.Statements, gateway: c.Gateway, memory: c.Memory, written: c.Written,
-		leader: c.Leader, committer: c.Committer, appender: c.Appender, quotas: c.Quotas, auditor: c.Auditor,
+		leader: c.Leader, committer: c.Committer, appender: c.Appender, quotas: c.Quotas, auditor: c.Auditor, jobs: c.Jobs,
 	}
 }
 

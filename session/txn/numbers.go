@@ -1,11 +1,14 @@
 package txn
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -69,19 +72,37 @@ func (c *changer) number(ctx context.Context, rows *record.Delta) (*record.Delta
 	return out, nil
 }
 
+// numberSource returns the log or the sequence that numbers a column. While ALTER rebuilds the table's rows, the statement still has the old columns,
+// but the sequences follow the new ones. The result is 0 for a column that is being dropped, whose values no longer matter.
+func (c *changer) numberSource(at int) uint64 {
+	now, table := c.wr.catalog.Snapshot(), c.ch.Table.Stream
+	col := table.Columns[at]
+	if log := now.Streams[ids.StreamID(table.Id)].GetStream(); log.GetSchema() > table.Schema {
+		number := cmp.Or(col.Number, uint32(at+1)) // the first ALTER numbers the columns
+		i := slices.IndexFunc(log.Columns, func(c *millracev1.Column) bool { return c.Number == number })
+		if i < 0 {
+			return 0
+		}
+		col = log.Columns[i]
+	}
+	return now.NumbersOf(table.Id, col.Name)
+}
+
 func (c *changer) numberColumn(ctx context.Context, rows *record.Delta, at int) error {
-	log, field := c.ch.Table.Stream.Id, c.ch.Table.Columns[at]
+	field := c.ch.Table.Columns[at]
 	if more := rows.N - len(c.numbers[at]); more > 0 {
-		of := c.wr.catalog.Snapshot().NumbersOf(log, field.Name)
-		got, err := c.wr.engine.tables.writer(ids.StreamID(of)).numbers.take(ctx, c.wr.engine, of, more)
-		if err != nil {
-			return err
+		got, of := make([]int64, more), c.numberSource(at)
+		if of != 0 {
+			var err error
+			if got, err = c.wr.engine.tables.writer(ids.StreamID(of)).numbers.take(ctx, c.wr.engine, of, more); err != nil {
+				return err
+			}
 		}
 		if c.numbers == nil {
 			c.numbers = rowNumbers{}
 		}
 		c.numbers[at] = append(c.numbers[at], got...)
-		if field.Name != syntax.RowColumn {
+		if field.Name != syntax.RowColumn && of != 0 {
 			c.wr.last.give(of, got[len(got)-1])
 		}
 	}

@@ -8,10 +8,12 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -142,14 +144,23 @@ func (wr *Writer) streamToTruncate(ctx context.Context, t *syntax.Truncate) (*sq
 
 // truncateStream removes a stream's records as retention does: offsets continue, and views keep what they have computed.
 func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.Output) error {
-	res, err := wr.tc.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: o.Name}}})
+	// The ends are fixed first. A job that is resumed after a failure would otherwise remove records that were appended after the statement.
+	trim := &internalv1.Trim{}
+	if catalog.Upgraded(wr.catalog.State()) {
+		var err error
+		if trim.Ends, err = wr.engine.appender.Ends(ctx, o.ID); err != nil {
+			return err
+		}
+	}
+	mark := &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: o.Name}}}
+	_, err := wr.tc.RunJob(ctx, jobs.Request{Start: &internalv1.StartJob{
+		Job: &internalv1.Job{Kind: internalv1.Job_KIND_TRUNCATE_STREAM, Object: o.ID},
+		Plan: &internalv1.JobPlan{Steps: []*internalv1.JobStep{
+			{Name: "mark stream", Changes: []*internalv1.Command{mark}, Irreversible: true},
+			{Name: "remove records", Trim: trim},
+		}},
+	}})
 	if err != nil {
-		return err
-	}
-	if res.ObjectId != o.ID {
-		return fault.SQL(fault.Conflict, "40001", "stream %q was replaced concurrently; retry", o.Name)
-	}
-	if err := wr.engine.appender.TruncateStream(ctx, o.ID); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(wr.catalog.Snapshot().State.Views, func(v *internalv1.ViewDef) bool { return slices.Contains(v.DependsOn, o.ID) }) {

@@ -25,15 +25,6 @@ type KeyChange struct {
 	name       string // within its schema
 }
 
-// Promised returns the columns that become NOT NULL because they are in a new primary key.
-func (k *KeyChange) Promised() []string {
-	out := make([]string, len(k.promised))
-	for i, c := range k.promised {
-		out[i] = c.Name
-	}
-	return out
-}
-
 // Counts returns how many UNIQUE constraints and foreign keys the statement adds.
 func (k *KeyChange) Counts() (uniques, references int) { return len(k.uniques), len(k.references) }
 

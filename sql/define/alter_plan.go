@@ -200,7 +200,17 @@ func (x *alteration) add(a syntax.ColumnAction, ch *ColumnChange) error {
 	if ch.Later && x.obj.Kind == syntax.ObjectStream {
 		return x.s.Src.Unsupported(a.At, "add the column, and then SET DEFAULT", "adding a column whose default differs for each existing record is not supported")
 	}
-	ch.Later = ch.Later || a.Generated != ""
+	if a.Identity != 0 {
+		if x.obj.Kind != syntax.ObjectTable {
+			return x.s.Src.Fail(a.At, syntax.StateNoRelation, "", "%q is not a table, so it cannot have an identity column", x.obj.Name)
+		}
+		seq, err := columnSequence(x.s.Src, &a.ColumnDef)
+		if err != nil {
+			return err
+		}
+		ch.Sequence, ch.Add.NotNull = &seq, true
+	}
+	ch.Later = ch.Later || a.Generated != "" || a.Identity != 0
 	field := record.Field{Name: a.Name, Type: a.Type, Declared: a.Limit}
 	if a.Def != "" && !ch.Later {
 		one := &sql.Object{Kind: x.obj.Kind, Functions: x.s.Src.Functions(), Columns: record.Schema{field}, Stream: &millracev1.Stream{Columns: []*millracev1.Column{ch.Add}}}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"
@@ -98,14 +97,4 @@ func (x *alteration) inZone() string {
 		return " AT TIME ZONE " + syntax.LiteralText(l.Zone)
 	}
 	return " AT TIME ZONE 'UTC'"
-}
-
-// Converted returns the helper columns that will replace columns whose values are converted.
-func Converted(changes []ColumnChange) (out []*millracev1.Column) {
-	for _, ch := range changes {
-		if ch.Become != nil {
-			out = append(out, ch.Become)
-		}
-	}
-	return out
 }

@@ -99,6 +99,12 @@ func addsGenerated(s *syntax.AlterColumns, a *syntax.ColumnAction, obj *sql.Obje
 	}
 	t := &syntax.CreateTable{CreateStream: syntax.CreateStream{Base: s.Base, Name: obj.Name}}
 	for i, f := range obj.Columns {
+		does := func(what string) bool {
+			return slices.ContainsFunc(s.Actions, func(o syntax.ColumnAction) bool { return o.What == what && o.Name == f.Name })
+		}
+		if does(syntax.ActionDrop) && !does(syntax.ActionAdd) && !record.IsComing(a.Name) { // only a conversion may still read a dropped column
+			continue
+		}
 		t.Columns = append(t.Columns, syntax.ColumnDef{Name: f.Name, Type: f.Type, Limit: f.Declared, Generated: obj.Stream.Columns[i].Generated})
 	}
 	t.Columns = append(t.Columns, a.ColumnDef)

@@ -8,6 +8,12 @@ type CancelStatement struct {
 	ID string // as SHOW STATEMENTS reports it
 }
 
+// CancelJob is CANCEL JOB id.
+type CancelJob struct {
+	Base
+	ID uint64 // as SHOW JOBS reports it
+}
+
 // TestReceiver is TEST RECEIVER name.
 type TestReceiver struct {
 	Base

@@ -1,0 +1,124 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/fault"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// Some jobs have no plan. The progress of a replacement or a widening is part of the object's definition, where nodes of the previous release also find
+// it, so these jobs are implied by the definitions. A build is work that each node does by itself, and its job only waits for it.
+
+// ActiveJobs returns the jobs that the leader must run. Until the cluster is upgraded none is recorded, and the implied ones have the ID 0.
+func ActiveJobs(st *internalv1.ClusterState) []*internalv1.Job {
+	if st.GetVersion() > release03 {
+		return st.Jobs
+	}
+	return impliedJobs(st)
+}
+
+// impliedJobs returns a job for each replacement and widening that is in progress.
+func impliedJobs(st *internalv1.ClusterState) (out []*internalv1.Job) {
+	add := func(kind internalv1.Job_Kind, object uint64, name string, steps ...string) {
+		out = append(out, &internalv1.Job{Kind: kind, Object: object, Name: name, State: jobRunning, Steps: steps,
+			Irreversible: kind == internalv1.Job_KIND_ALTER_TABLE || kind == internalv1.Job_KIND_WIDEN_TABLE})
+	}
+	const copyRows = "copy rows"
+	for _, s := range st.GetStreams() {
+		if IsWidening(s) {
+			add(internalv1.Job_KIND_WIDEN_TABLE, s.Stream.Id, s.Stream.Name, copyRows)
+		}
+	}
+	for _, v := range st.GetViews() {
+		switch {
+		case v.Replaces == 0 || IsRebuilt(v):
+		case v.Table != 0 && v.Widening != nil:
+			add(internalv1.Job_KIND_WIDEN_TABLE, v.Table, v.Name, copyRows)
+		case v.Table != 0:
+			add(internalv1.Job_KIND_ALTER_TABLE, v.Table, v.Name)
+		case IsWiderCopy(v):
+			add(internalv1.Job_KIND_WIDEN_VIEW, v.Id, v.Name, "build view")
+		default:
+			add(internalv1.Job_KIND_REPLACE_VIEW, v.Id, v.Name, "build view")
+		}
+	}
+	return out
+}
+
+// isImplied reports whether the definition of a job's object says when the job has ended.
+func isImplied(job *internalv1.Job) bool {
+	return job.Kind == internalv1.Job_KIND_REPLACE_VIEW || job.Kind == internalv1.Job_KIND_WIDEN_VIEW || job.Kind == internalv1.Job_KIND_WIDEN_TABLE
+}
+
+// recordImpliedJobs records the implied jobs that have just begun.
+func (a *application) recordImpliedJobs() {
+	for _, job := range impliedJobs(a.st) {
+		if !slices.ContainsFunc(a.st.Jobs, func(known *internalv1.Job) bool {
+			return known.Object == job.Object && (known.Kind == job.Kind || ChangesDefinition(known.Kind))
+		}) {
+			job.Owner = a.cmd.GetBy()
+			a.addJob(job)
+		}
+	}
+}
+
+// recordBuild records a job for a command that makes the nodes build an index, or compute a view again.
+func (a *application) recordBuild() {
+	switch op := a.cmd.Op.(type) {
+	case *internalv1.Command_CreateIndex:
+		a.addJob(&internalv1.Job{Kind: internalv1.Job_KIND_BUILD_INDEX, Object: a.res.ObjectId, Owner: a.cmd.By, Steps: []string{"build index"}})
+	case *internalv1.Command_RestartView:
+		job := &internalv1.Job{Kind: internalv1.Job_KIND_RESTART_VIEW, Object: op.RestartView.Id, Steps: []string{"build view"}, Irreversible: true}
+		if !slices.ContainsFunc(a.st.Jobs, func(known *internalv1.Job) bool { return known.Object == job.Object && known.Kind == job.Kind }) {
+			a.addJob(job)
+		}
+	}
+}
+
+// impliedOutcome is outcome for a running job that is implied.
+func (a *application) impliedOutcome(job *internalv1.Job, objectExists bool) (internalv1.Job_State, *internalv1.JobError) {
+	if job.Kind == internalv1.Job_KIND_WIDEN_TABLE {
+		switch {
+		case !objectExists:
+			return jobCanceled, errDropped(job)
+		case IsWidening(a.st.Streams[a.stream(job.Object)]) || PendingRows(a.st, job.Object) != nil:
+			return jobRunning, nil
+		case a.cmd.GetWidenTable().GetStep() == internalv1.WidenTable_STEP_LIFT:
+			return jobFailed, &internalv1.JobError{Kind: uint32(fault.Conflict), Message: "the writes to the table did not end in time, so it keeps its partitions"}
+		}
+		return jobSucceeded, nil
+	}
+	switch {
+	case !objectExists && a.cmd.GetCancelWidening() != nil:
+		return jobFailed, &internalv1.JobError{Kind: uint32(fault.Unsupported), Reason: ReasonCannotWiden, Message: a.cmd.GetCancelWidening().Reason}
+	case !objectExists:
+		return jobCanceled, cancellation("another statement canceled the change, or dropped the view")
+	case a.st.Views[a.view(job.Object)].Replaces == 0:
+		return jobSucceeded, nil
+	}
+	return jobRunning, nil
+}
+
+// dropBuilt drops the view or index that a canceled job was building.
+func (a *application) dropBuilt(job *internalv1.Job) error {
+	switch job.Kind {
+	case internalv1.Job_KIND_REPLACE_VIEW, internalv1.Job_KIND_WIDEN_VIEW:
+		a.dropPending(a.st.Views[a.view(job.Object)].Replaces)
+	case internalv1.Job_KIND_BUILD_INDEX:
+		if _, ix := IndexByID(a.st, job.Object); ix != nil {
+			return a.dropIndex(&internalv1.DropIndex{Name: ix.Name})
+		}
+	}
+	return nil
+}
+
+// IndexByID returns an index and the visible view that has it, or nil.
+func IndexByID(st *internalv1.ClusterState, id uint64) (*internalv1.ViewDef, *internalv1.IndexDef) {
+	for _, v := range st.Views {
+		if at := slices.IndexFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Id == id }); at >= 0 && v.Replaces == 0 && v.ReplacedBy == 0 {
+			return v, v.Indexes[at]
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,54 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/access"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
+)
+
+// Releases up to 0.3.0 kept the progress of ALTER TABLE in the session, so an interrupted statement could leave a table half changed. The upgrade
+// starts a job that drops the hidden columns of such a statement, and one that inspects the rows.
+
+// InconsistentState is the SQLSTATE of the error that an inspection keeps while its table needs attention.
+const InconsistentState = "23000"
+
+// LeftoverColumns returns the hidden columns of a table that serve no index. Outside a job, only an interrupted statement leaves them.
+func LeftoverColumns(def *internalv1.StreamDef) (names []string) {
+	for _, c := range def.Stream.Columns {
+		if record.IsComputed(c.Name) && !slices.ContainsFunc(def.Uniques, func(u *internalv1.UniqueDef) bool { return slices.Contains(u.Columns, c.Name) }) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// DropColumns returns the command that drops those of some columns that a table has.
+func DropColumns(table string, columns []string) *internalv1.Command {
+	drop := &internalv1.AlterColumns{Name: table}
+	for _, name := range columns {
+		drop.Changes = append(drop.Changes, &internalv1.ColumnChange{Column: name, Lenient: true, What: &internalv1.ColumnChange_Drop{Drop: true}})
+	}
+	return &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: drop}}
+}
+
+// startRepairs starts the jobs for the tables that an earlier release may have altered.
+func (a *application) startRepairs() {
+	for _, s := range a.st.Streams {
+		if len(s.Stream.PrimaryKey) == 0 || s.Internal || len(s.Stream.Schemas)+len(s.Uniques)+len(s.References) == 0 {
+			continue
+		}
+		if columns := LeftoverColumns(s); len(columns) > 0 {
+			// The repair takes over a rebuild that is in progress, because a table has only one such job.
+			a.st.Jobs = slices.DeleteFunc(slices.Clone(a.st.Jobs), func(job *internalv1.Job) bool { return job.Object == s.Stream.Id && ChangesDefinition(job.Kind) })
+			a.addPlannedJob(&internalv1.Job{Kind: internalv1.Job_KIND_REPAIR_TABLE, Object: s.Stream.Id},
+				&internalv1.JobPlan{Steps: []*internalv1.JobStep{{Name: "drop hidden columns", Changes: []*internalv1.Command{DropColumns(s.Stream.Name, columns)}, Irreversible: true}}})
+		}
+		inspect := &internalv1.Job{Kind: internalv1.Job_KIND_INSPECT_TABLE, Object: s.Stream.Id, Steps: []string{"check rows"}}
+		if at, ok := a.findObject(access.Relation, s.Stream.Name); ok {
+			inspect.Owner = a.st.Access.Objects[at].Owner
+		}
+		a.addJob(inspect)
+	}
+}

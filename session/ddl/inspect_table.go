@@ -1,0 +1,104 @@
+package ddl
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/session/resolve"
+	"github.com/millrace/millrace/sql"
+)
+
+// suspicion is a trace that an interrupted ALTER TABLE of an earlier release may have left in the rows.
+type suspicion struct {
+	checks  []*internalv1.RowCheck
+	finding string // quotes no values, because pg_monitor may read it
+}
+
+// InspectTable implements jobs.Tables.
+func (al *Alterer) InspectTable(ctx context.Context, job *internalv1.Job) error {
+	c := al.catalog.Snapshot()
+	o, err := c.CurrentTable(job.Object)
+	if err != nil {
+		return err
+	}
+	if err := catalog.CheckUnchanging(c.State, job.Object); err != nil { // a job's own columns and constraints are incomplete
+		return err
+	}
+	if err := al.reader.CatchUp(ctx); err != nil {
+		return err
+	}
+	var findings []string
+	for _, name := range catalog.LeftoverColumns(c.Streams[ids.StreamID(job.Object)]) {
+		findings = append(findings, fmt.Sprintf("the hidden column %q serves no index", name))
+	}
+	for _, s := range suspicions(c, o) {
+		for _, check := range s.checks {
+			row, err := al.firstRow(ctx, check.Query, check.AsNode)
+			if now, gone := al.catalog.Snapshot().CurrentTable(job.Object); gone != nil || now.Name != o.Name || now.Stream.Schema != o.Stream.Schema {
+				return fault.New(fault.Unavailable, "table %q was altered during its inspection", o.Name)
+			}
+			if err != nil {
+				return err
+			}
+			if row != nil {
+				findings = append(findings, s.finding)
+			}
+		}
+	}
+	if len(findings) > 0 {
+		return fault.SQL(fault.Invalid, catalog.InconsistentState, "%s", strings.Join(findings, ", and "))
+	}
+	return nil
+}
+
+// suspicions returns the checks for the columns and constraints that a table did not have when it was created. The catalog does not record that of
+// UNIQUE constraints and foreign keys, so all of them are checked.
+func suspicions(c *catalogcache.Snapshot, o *sql.Object) (out []suspicion) {
+	from, def := rowSource{table: o}, c.Streams[ids.StreamID(o.Stream.Id)]
+	violated := func(name string, checks []*internalv1.RowCheck) {
+		out = append(out, suspicion{checks, fmt.Sprintf("some rows violate constraint %q", name)})
+	}
+	for _, col := range o.Stream.Columns {
+		first, added := firstVersion(o.Stream, col)
+		nulls := hasNoNulls(o, col.Name)
+		switch {
+		case col.NotNull && (added || !first.NotNull):
+			out = append(out, suspicion{from.check(nulls), fmt.Sprintf("column %q is NOT NULL but contains NULL", col.Name)})
+		case added && col.Generated != "":
+			nulls.violated = resolve.Quote(col.Name) + " IS NULL AND (" + col.Generated + ") IS NOT NULL"
+			out = append(out, suspicion{from.check(nulls), fmt.Sprintf("generated column %q was not computed in some rows", o.ColumnText(o.Columns.Index(col.Name)))})
+		case added && first.Default != "" && first.Fill == nil:
+			out = append(out, suspicion{from.check(nulls), fmt.Sprintf("column %q was added with a DEFAULT but contains NULL", col.Name)})
+		}
+	}
+	for _, check := range o.Stream.Checks {
+		if len(o.Stream.Schemas) > 0 && !slices.ContainsFunc(o.Stream.Schemas[0].Checks, func(was *millracev1.Check) bool { return was.Expression == check.Expression }) {
+			violated(check.Name, from.check(satisfies(o, check)))
+		}
+	}
+	for _, u := range def.Uniques {
+		violated(u.Name, from.uniqueCheck(u))
+	}
+	for _, r := range def.References {
+		violated(r.Name, from.referenceCheck(c, r))
+	}
+	return out
+}
+
+// firstVersion returns a column as it was defined at first, and whether an ALTER added it.
+func firstVersion(s *millracev1.Stream, col *millracev1.Column) (first *millracev1.Column, added bool) {
+	for i, schema := range s.Schemas {
+		if at := slices.IndexFunc(schema.Columns, func(c *millracev1.Column) bool { return c.Number == col.Number }); at >= 0 {
+			return schema.Columns[at], i > 0
+		}
+	}
+	return col, false
+}
