@@ -195,7 +195,10 @@ func (a *application) recordSwap(c *internalv1.RecordSwap) error {
 			i = a.view(v.ReplacedBy) // its own SwapIndex differs if it has been replaced in turn
 		}
 		if i >= 0 && a.st.Views[i].FirstTick == 0 {
-			a.editView(i).FirstTick = c.FirstTick
+			def := a.editView(i)
+			if def.FirstTick = c.FirstTick; c.Expired[def.Id] != nil {
+				def.Expired = c.Expired[def.Id]
+			}
 		}
 	}
 	return nil

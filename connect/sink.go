@@ -85,6 +85,9 @@ type Commit struct {
 	// Resync is set together with Whole by ALTER SINK ... RESYNC, only for a Comparer. The target may have been changed by others: overwrite every row,
 	// and delete every other row that Comparer.Keys lists.
 	Resync bool
+	// Refresh takes the place of Whole for a view whose rows expire, and only for a sink with a key. The changes are all rows that there are, but the
+	// target keeps its other rows. A sink that cannot overwrite a row by its key returns ErrCantReplace.
+	Refresh bool
 	// Changes has the deletions first. It may be ranged over more than once. What a Change points to is valid until the next.
 	Changes iter.Seq2[*Change, error]
 	// Refuse notes a row that the target doesn't take, with the reason; the others go on. An error says that the sink must not: return it.
@@ -95,7 +98,10 @@ type Commit struct {
 }
 
 // Replaces reports whether the commit has all rows for a target that already has some. A sink that cannot take rows back returns ErrCantReplace for it.
-func (c *Commit) Replaces() bool { return c.Whole && c.Previous != 0 }
+func (c *Commit) Replaces() bool { return c.HasAllRows() && c.Previous != 0 }
+
+// HasAllRows reports whether the changes are all rows of the input, which may be too many to hold in memory.
+func (c *Commit) HasAllRows() bool { return c.Whole || c.Refresh }
 
 // Change is what became of a row.
 type Change struct {

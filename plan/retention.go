@@ -54,10 +54,34 @@ type Retain struct {
 // RetainsChanges reports whether the plan ends with a Retain.
 func (p *Plan) RetainsChanges() bool { return p.Retention > 0 && p.lastOp().Kind == OpRetain }
 
-// RetainsByStamp reports whether the last stage has a column after those of Output with each row's Stamp.Tick. The
-// retention of a row from the backfill then starts at that tick, instead of the tick at which the view was created.
-func (p *Plan) RetainsByStamp() bool {
-	return p.Retention > 0 && !p.RetainsChanges() && len(p.lastOp().Schema) > len(p.Output)
+// RetainsByTick reports whether the plan ends with a Retain whose watermark is now().
+func (p *Plan) RetainsByTick() bool { return p.RetainsChanges() && p.lastOp().ByTick }
+
+// Stamped reports whether the last stage of a view has a column after those of Output with each row's Stamp.Tick. A row from the
+// backfill is then stored under that tick, instead of the tick at which the view was created. That starts its retention, and orders it.
+func (p *Plan) Stamped() bool { return !p.RetainsChanges() && len(p.lastOp().Schema) > len(p.Output) }
+
+// Appends reports whether a view's rows are only added and have no key, so that they are stored by tick.
+func (p *Plan) Appends() bool { return p.Key == nil && p.IsAppendOnly() }
+
+// ExpiryColumn returns an output column in whose order the rows of a view become final, and therefore expire. A row is final once the watermark
+// reaches its value plus delay, in microseconds. ok is false if the view has no such column.
+func (p *Plan) ExpiryColumn() (column int, delay int64, ok bool) {
+	for _, t := range p.Times {
+		switch w := t.Window; {
+		case w != nil && w.End:
+			if delay = max(t.Lag, t.Slack); p.RetainsChanges() && !t.Bounded { // a session can still grow for one gap
+				delay = max(delay, p.lastOp().Retain.Delay)
+			}
+			return t.Col, delay, true
+		case ok:
+		case w != nil && w.Closes && w.Size > 0:
+			column, delay, ok = t.Col, max(t.Lag, t.Slack, w.Size), true
+		case w == nil && (t.Bounded || p.Appends()):
+			column, delay, ok = t.Col, max(t.Lag, t.Slack), true
+		}
+	}
+	return column, delay, ok
 }
 
 func (p *Plan) lastOp() *Op {

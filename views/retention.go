@@ -3,7 +3,9 @@ package views
 import (
 	"time"
 
+	"github.com/millrace/millrace/dataflow/ttl"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
 )
 
 // history is for how long the target keeps its output deltas although no reader needs them. It is 0 for an earlier stage.
@@ -37,6 +39,29 @@ func (t *target) grace() ids.Tick {
 		return t.history()
 	}
 	return min(t.history(), max(ids.Tick(t.view.Plan.Retention), leastGrace))
+}
+
+// addExpiredTime adds to a view's statistics the event time up to which its retention has removed rows.
+func (v *view) addExpiredTime(st *internalv1.ViewStats, targets []*target) {
+	if !v.Plan.RetainsChanges() || v.Plan.RetainsByTick() {
+		return
+	}
+	for _, t := range targets {
+		if !t.plan.Last {
+			continue
+		}
+		t.mu.Lock()
+		cutoff, ok, err := int64(0), false, t.gone()
+		if err == nil {
+			cutoff, ok, err = ttl.StoredCutoff(t.data.State(), byte(len(t.plan.Ops)-1))
+		}
+		t.mu.Unlock()
+		if err != nil {
+			st.Partitions -= min(st.Partitions, 1) // the answer does not cover this partition
+		} else if ok && (st.ExpiredTime == nil || cutoff > *st.ExpiredTime) {
+			st.ExpiredTime = &cutoff
+		}
+	}
 }
 
 // deletable returns the highest tick whose rows may be deleted from an append-only view with a retention, or 0. done is the

@@ -58,6 +58,7 @@ func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewSt
 		addHeld(out[i], rt.recovery.heldOf(v.ID))
 		if v.ID == detail {
 			v.addKept(out[i], targets[v.ID])
+			v.addExpiredTime(out[i], targets[v.ID])
 		}
 	}
 	return out

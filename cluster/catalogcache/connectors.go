@@ -172,13 +172,22 @@ func (c *Snapshot) SinkReads(def *internalv1.SinkDef) *sql.Object {
 	return &queried
 }
 
-// ColumnsRead lists the columns of what a sink reads: when some are added, the target gets them too.
+// ColumnsRead lists the columns of what a sink reads, with their types. The sink restarts when they change.
 func (c *Snapshot) ColumnsRead(def *internalv1.SinkDef) proto.Message {
 	var columns []string
 	if reads := c.SinkReads(def); reads != nil {
-		columns = ColumnNames(reads.Columns)
+		for _, f := range reads.Columns {
+			columns = append(columns, f.Name, f.TypeName())
+		}
 	}
 	return wrapperspb.String(strings.Join(columns, "\x00"))
+}
+
+// RowsExpire reports whether a reader of a view may hold rows that the view has removed without retracting them. since is the reader's creation tick.
+func (c *Snapshot) RowsExpire(view uint64, since ids.Tick) bool {
+	id := ids.StreamID(c.Newest(view))
+	o, def := c.Objects[id], c.Views[id]
+	return o != nil && o.Plan != nil && o.Plan.Retention > 0 || def.GetExpired() != nil && since < ids.Tick(def.FirstTick)
 }
 
 // Newest returns the view that has taken the place of another one, or id.

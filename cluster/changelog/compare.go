@@ -2,6 +2,7 @@ package changelog
 
 import (
 	"context"
+	"encoding/json"
 	"hash/maphash"
 	"slices"
 
@@ -52,6 +53,7 @@ type comparison struct {
 	tick          ids.Tick
 	seeds         [2]maphash.Seed
 	share, shares uint64
+	oldest        *int64          // the lowest value of the rows in rows.expiry
 	known         map[hash]uint64 // by key, the hash of the row that the log has; by row without a key, how many of it there are
 }
 
@@ -90,6 +92,9 @@ func (c *comparison) writeRows(ctx context.Context) error {
 	var key, value []byte
 	return c.views.Read(ctx, c.at.View, c.at.Partition, c.tick, nil, func(d *record.Delta) error {
 		for i := range d.N {
+			if at := c.rows.expiry; at >= 0 && !d.Cols[at].Null(i) && (c.oldest == nil || d.Cols[at].Ints[i] < *c.oldest) {
+				c.oldest = new(d.Cols[at].Ints[i])
+			}
 			key, value = c.rows.appendKey(key[:0], d, i), c.rows.appendValue(value[:0], d, i)
 			row, times := c.hash(value), int(d.Weight(i))
 			id := row
@@ -130,8 +135,9 @@ func (c *comparison) writeGone(ctx context.Context) error {
 	err := c.each(0, func(r *recordbatch.Record) {
 		if id := c.hash(r.Key); c.mine(id) && r.Value != nil {
 			if _, left := c.known[id]; left {
-				delete(c.known, id)
-				gone = append(gone, slices.Clone(r.Key))
+				if delete(c.known, id); !c.mayHaveExpired(r.Value) {
+					gone = append(gone, slices.Clone(r.Key))
+				}
 			}
 		}
 	})
@@ -141,4 +147,19 @@ func (c *comparison) writeGone(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// mayHaveExpired reports whether the view's retention may be the reason why it lacks a row of the log. Such a row gets no tombstone.
+func (c *comparison) mayHaveExpired(value []byte) bool {
+	if !c.rows.expires || c.oldest == nil {
+		return c.rows.expires
+	}
+	field := c.rows.columns[c.rows.expiry]
+	var members map[string]json.RawMessage
+	var text string
+	if json.Unmarshal(value, &members) != nil || json.Unmarshal(members[field.Name], &text) != nil {
+		return true
+	}
+	at, err := record.ParseText(field.Type, text)
+	return err != nil || at.Int < *c.oldest
 }

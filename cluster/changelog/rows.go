@@ -9,12 +9,17 @@ type rows struct {
 	names   [][]byte // of these, as JSON, with what comes before the value
 	key     []int
 	keyed   bool // else all rows stay, and have no key
+	expires bool // the view has a retention
+	expiry  int  // the column in whose order its rows expire; -1 if there is none
 
 	parts []record.Value
 }
 
 func newRows(from Source) *rows {
-	r := &rows{columns: from.Columns, key: from.Plan.Key, keyed: from.Plan.Key != nil}
+	r := &rows{columns: from.Columns, key: from.Plan.Key, keyed: from.Plan.Key != nil, expires: from.Plan.Retention > 0, expiry: -1}
+	if column, _, ok := from.Plan.ExpiryColumn(); ok && r.expires {
+		r.expiry = column
+	}
 	var shown record.Schema
 	shown, r.shown = from.Columns.Shown()
 	for i, f := range shown {

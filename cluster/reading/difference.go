@@ -38,19 +38,21 @@ func difference(schema record.Schema, limit int64, scan func(add func(rows *reco
 		case err == nil && shares == 1:
 			return part.delta(), nil
 		case err == nil:
-			rows := part.delta()
-			for i := range rows.N {
-				result.add(result.encode(rows, i), rows, i, rows.Weight(i))
-			}
+			result.addAll(part.delta())
 			share++
 		case shares < maxShares && result.bytes < limit-limit/8:
 			result, share, shares = newNetChange(schema), 0, 4*shares
-		default: // with this reason, sinks and server-sent events continue from a new snapshot
-			return nil, fault.SQL(fault.Exhausted, "53200", "the view was replaced, and the difference between its old and new rows exceeds the %d MiB of --query-memory; subscribe again",
-				limit>>20).WithReason(views.ReasonTickNotRetained)
+		default:
+			return nil, differenceTooLarge(limit)
 		}
 	}
 	return result.delta(), nil
+}
+
+// differenceTooLarge has the reason that makes sinks and server-sent events continue from a new snapshot.
+func differenceTooLarge(limit int64) error {
+	return fault.SQL(fault.Exhausted, "53200", "the view was replaced, and the difference between its old and new rows exceeds the %d MiB of --query-memory; subscribe again",
+		limit>>20).WithReason(views.ReasonTickNotRetained)
 }
 
 // netChange sums the weights of equal rows. It ignores columns beyond those of its schema.
@@ -88,6 +90,12 @@ func (c *netChange) add(key []byte, d *record.Delta, i int, weight int64) {
 		c.weights = append(c.weights, 0)
 	}
 	c.weights[k] += weight
+}
+
+func (c *netChange) addAll(d *record.Delta) {
+	for i := range d.N {
+		c.add(c.encode(d, i), d, i, d.Weight(i))
+	}
 }
 
 // delta returns the rows whose weight is not zero, removals first.

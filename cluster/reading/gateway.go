@@ -98,7 +98,12 @@ func (gw Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted 
 	unseen := gw.n.awaits()
 	var alone error // why this node can't answer alone
 	var bulk error  // set while an input is applying a bulk transaction
-	for waited := false; ; {
+	// A replaced view has no newer tick to wait for, and its past does not become stale.
+	past := gw.readsReplaced(inputs)
+	if past {
+		unseen = 0
+	}
+	for waited := past; ; {
 		if time.Since(begun) >= catalogcache.StaleGrace || gw.n.Fresh(catalogcache.StaleGrace) != nil {
 			var l *Layout
 			if l, alone = gw.readableHere(inputs, minTick, maxStaleness); alone == nil {
@@ -134,7 +139,7 @@ func (gw Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted 
 			gw.n.WantTick()
 			continue
 		}
-		if err == nil {
+		if err == nil && !past {
 			if age := gw.n.TickAge(l.Tick); age > maxStaleness {
 				err = fault.New(fault.Unavailable, "the newest tick that can be read in all partitions, %d, is %v old, more than max_staleness (%v)",
 					l.Tick, age.Round(time.Second), maxStaleness).WithReason(catalogcache.ReasonTooStale)
@@ -159,6 +164,11 @@ func (gw Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted 
 			return nil, notReadable(err, alone, minTick)
 		}
 	}
+}
+
+// readsReplaced reports whether the only input is a replaced view as of a tick.
+func (gw Gateway) readsReplaced(inputs []Input) bool {
+	return len(inputs) == 1 && inputs[0].AsOf != 0 && gw.n.catalog().Views[ids.StreamID(inputs[0].Object)].GetReplacedBy() != 0
 }
 
 // notReadable is the error of a statement whose time is over: err is what the last try of the primaries met, alone why this

@@ -44,10 +44,17 @@ func (fo Follower) replaced(view *sql.Object, err error) bool {
 	return IsReplaced(err) || d == nil || d.ReplacedBy != 0
 }
 
-// successor returns the view that now has the name of a replaced view, or nil if the view was not replaced.
+// successor returns the view with which a reader of a replaced view continues, or nil if the view was not replaced.
 func (fo Follower) successor(ctx context.Context, view *sql.Object) (*sql.Object, error) {
 	find := func(c *catalogcache.Snapshot) *sql.Object {
 		newest := c.Newest(view.ID)
+		// A reader must pass through every version whose rows expire, because no later version has them.
+		for d := c.Views[ids.StreamID(view.ID)]; d.GetReplacedBy() != 0; {
+			next := c.Objects[ids.StreamID(d.ReplacedBy)]
+			if d = c.Views[ids.StreamID(d.ReplacedBy)]; next != nil && (next.Plan.Retention > 0 || d.GetExpired() != nil) {
+				return next
+			}
+		}
 		switch o := c.Objects[ids.StreamID(newest)]; {
 		case o == nil: // the replaced view has left the catalog
 			return c.ByName[view.Name]
@@ -94,16 +101,7 @@ func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeT
 		return fault.Wrap(fault.Unavailable, err, "the replacement of view %q has not taken effect yet", to.Name)
 	}
 	tick := max(first, out.done+1)
-	rows, err := difference(to.Columns, fo.n.cfg.QueryMemoryBytes, func(add func(*record.Delta, int64) error) error {
-		err := fo.rowsAt(ctx, from, out.done, func(d *record.Delta) error { return add(widened(to.Columns, d), -1) })
-		if IsReplaced(err) || fault.KindOf(err) == fault.NotFound {
-			return NotRetained(Input{Name: from.Name, AsOf: out.done}, first)
-		}
-		if err != nil {
-			return err
-		}
-		return fo.rowsAt(ctx, to, tick, func(d *record.Delta) error { return add(d, 1) })
-	})
+	rows, err := fo.swapDifference(ctx, from, to, out.done, tick)
 	if err != nil {
 		return err
 	}
@@ -112,19 +110,6 @@ func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeT
 	}
 	out.done, out.told = tick, time.Now()
 	return nil
-}
-
-// rowsAt passes the rows of a view as of a tick to fn.
-func (fo Follower) rowsAt(ctx context.Context, view *sql.Object, tick ids.Tick, fn func(*record.Delta) error) error {
-	p := ScanAll(view)
-	p.Stages[0].Ops[0].Scan.AsOf = uint64(tick)
-	wait, cancel := retry.WithinDeadline(ctx, fo.n.cfg.StatementTimeout)
-	defer cancel()
-	l, err := fo.n.gateway.Readable(wait, InputsOf(p), tick, 0, fo.n.cfg.MaxStaleness)
-	if err != nil {
-		return err
-	}
-	return fo.n.gateway.Query(ctx, p, l, fn)
 }
 
 func columnsChanged(view *sql.Object) error {
@@ -161,9 +146,7 @@ type narrowedChanges struct {
 func (n *narrowedChanges) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 	if rows != nil && len(rows.Cols) > len(n.schema) {
 		net := newNetChange(n.schema)
-		for i := range rows.N {
-			net.add(net.encode(rows, i), rows, i, rows.Weight(i))
-		}
+		net.addAll(rows)
 		rows = net.delta()
 	}
 	return n.subscriber.Change(tick, rows, last)

@@ -214,7 +214,7 @@ func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, gap ids.
 	req := func(parts []ids.PartitionID) *internalv1.ChangesRequest {
 		return &internalv1.ChangesRequest{
 			View: view.ID, Partitions: partitionNumbers(parts), AfterTick: uint64(out.done), Gap: uint64(gap), Columns: logColumns(view),
-			StreamPartitions: uint32(streamWidth(c, ids.StreamID(view.ID))),
+			StreamPartitions: uint32(streamWidth(c, ids.StreamID(view.ID))), Positions: out.positions,
 		}
 	}
 	if parts := nodes[fo.n.id]; len(nodes) == 1 && parts != nil { // nothing to merge
@@ -228,14 +228,25 @@ func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, gap ids.
 		parts := nodes[node]
 		ch, req := make(chan change, changeQueue), req(parts)
 		inputs = append(inputs, ch)
-		g.Go(fo.n.guarded(func() error {
+		g.Go(fo.n.guarded(func() (err error) {
 			if node == fo.n.id {
-				return fo.changesHere(ctx, req, parts, func(c change) error { return put(ctx, ch, c) })
+				err = fo.changesHere(ctx, req, parts, func(c change) error { return put(ctx, ch, c) })
+			} else {
+				err = fo.changesThere(ctx, node, view, req, ch)
 			}
-			return fo.changesThere(ctx, node, view, req, ch)
+			if IsReplaced(err) { // the other nodes must still deliver their changes up to the swap
+				close(ch)
+				return nil
+			}
+			return err
 		}))
 	}
-	g.Go(fo.n.guarded(func() error { return merge(ctx, inputs, out.done, take) }))
+	g.Go(fo.n.guarded(func() error {
+		if err := merge(ctx, inputs, out.done, take); !errors.Is(err, errInputEnded) {
+			return err
+		}
+		return wasReplaced(view.Name)
+	}))
 	return g.Wait()
 }
 
@@ -303,13 +314,21 @@ func (fo Follower) Serve(req *internalv1.ChangesRequest, stream internalv1.Query
 
 // changesHere takes the changes of partitions whose primary is here, in tick order.
 func (fo Follower) changesHere(ctx context.Context, req *internalv1.ChangesRequest, parts []ids.PartitionID, take func(change) error) error {
-	view, columns, after, gap := ids.StreamID(req.View), req.Columns, ids.Tick(req.AfterTick), ids.Tick(req.Gap)
-	if len(columns) == 0 {
+	view, after, gap := ids.StreamID(req.View), ids.Tick(req.AfterTick), ids.Tick(req.Gap)
+	if len(req.Columns) == 0 {
 		return notServedYet(fo.n.runtime.SubscribeEvery(ctx, view, parts, after, gap, func(tick ids.Tick, rows *record.Delta) error {
-			if last, ok := fo.n.LastReadable(view); ok && tick > last {
-				return wasReplaced(fo.n.catalog().Views[view].GetName())
+			last, replaced := fo.n.LastReadable(view)
+			if !replaced || tick <= last {
+				after = tick
+				return take(change{tick, rows})
 			}
-			return take(change{tick, rows})
+			// The subscriber must reach the view's last tick. A row that appears and expires before it would be in no difference.
+			if after <= last {
+				if err := take(change{tick: last}); err != nil {
+					return err
+				}
+			}
+			return wasReplaced(fo.n.catalog().Views[view].GetName())
 		}))
 	}
 	if err := fo.checkStreamWidth(view, int(req.StreamPartitions)); err != nil {
@@ -329,13 +348,16 @@ func (fo Follower) changesHere(ctx context.Context, req *internalv1.ChangesReque
 		g.Go(fo.n.guarded(func() error { return read(func(c change) error { return put(ctx, ch, c) }) }))
 	}
 	for _, p := range parts {
-		if err := fo.logChanges(ctx, view, columns, p, after, input); err != nil {
+		if err := fo.logChanges(ctx, req, p, input); err != nil {
 			return err
 		}
 	}
 	g.Go(fo.n.guarded(func() error { return merge(ctx, inputs, after, checked) }))
 	return g.Wait()
 }
+
+// errInputEnded is the error of merge when the input that is furthest behind has been closed.
+var errInputEnded = errors.New("an input has ended")
 
 // merge brings the inputs' changes in the order of their ticks, then the news how far all of them are done. There is one at
 // least, and each is in order. It reads only from the input that is furthest behind, so that the others wait in their bounded queues.
@@ -371,7 +393,10 @@ func merge(ctx context.Context, inputs []<-chan change, after ids.Tick, take fun
 			told = low
 		}
 		select {
-		case c := <-inputs[behind]:
+		case c, open := <-inputs[behind]:
+			if !open {
+				return errInputEnded
+			}
 			if c.rows != nil {
 				at, _ := slices.BinarySearch(origins[c.tick], behind+1)
 				waiting[c.tick], origins[c.tick] = slices.Insert(waiting[c.tick], at, c.rows), slices.Insert(origins[c.tick], at, behind)
@@ -412,6 +437,8 @@ type wholeTicks struct {
 	// columns are those that it was told. widens: it takes rows with more behind them, once the view has these.
 	columns record.Schema
 	widens  bool
+	// positions says that the subscriber of a stream also receives the rows that IsPosition describes.
+	positions bool
 
 	done  ids.Tick // all up to here was sent
 	tick  ids.Tick // of parts

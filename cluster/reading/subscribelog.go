@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -50,12 +51,21 @@ type logFollower struct {
 	number  int64 // of the stream's partition
 	decoder *formats.Decoder
 	buf     RawBuffer
+
+	positions bool // see IsPosition
 }
 
+// positioned is a subscriber of a stream that keeps offsets, and therefore accepts the rows that IsPosition describes.
+type positioned interface{ KeepsOffsets() }
+
+// IsPosition reports whether a change of a stream is no record, but only the last offset that has been read in a partition. That offset belongs to a
+// transaction's marker, an aborted record or a dead letter. A subscriber that did not pass it would later mistake its removal for lost records.
+func IsPosition(rows *record.Delta) bool { return rows != nil && rows.N == 1 && rows.Weight(0) == 0 }
+
 // logChanges hands over a reader for each log that a stream has in a partition whose primary is here.
-func (fo Follower) logChanges(ctx context.Context, stream ids.StreamID, columns []string, p ids.PartitionID, after ids.Tick, input func(func(put func(change) error) error)) error {
-	c := fo.n.catalog()
-	def := c.Streams[stream].GetStream()
+func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesRequest, p ids.PartitionID, input func(func(put func(change) error) error)) error {
+	c, after := fo.n.catalog(), ids.Tick(req.AfterTick)
+	def := c.Streams[ids.StreamID(req.View)].GetStream()
 	if def == nil {
 		return fault.New(fault.Unavailable, "the stream is not known yet on one of the nodes; retry").WithRetryAfter(retry.Soon)
 	}
@@ -65,7 +75,7 @@ func (fo Follower) logChanges(ctx context.Context, stream ids.StreamID, columns 
 		if !ok || at != p {
 			continue
 		}
-		decoder, err := dataflow.NewDecoder(def, append(slices.Clone(columns), plan.ColOffset))
+		decoder, err := dataflow.NewDecoder(def, append(slices.Clone(req.Columns), plan.ColOffset))
 		if err != nil {
 			return err
 		}
@@ -73,7 +83,7 @@ func (fo Follower) logChanges(ctx context.Context, stream ids.StreamID, columns 
 			decoder.AvroSource = fo.n.avro(ctx)
 		}
 		found = true
-		f := &logFollower{n: fo.n, p: p, log: log, number: int64(i), decoder: decoder}
+		f := &logFollower{n: fo.n, p: p, log: log, number: int64(i), decoder: decoder, positions: req.Positions}
 		input(func(put func(change) error) error { return f.follow(ctx, after, put) })
 	}
 	if !found { // the stream has fewer partitions than the cluster
@@ -139,7 +149,7 @@ func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(chang
 
 // read decodes some records up to a closed tick, and tells where to go on and whether these were all.
 func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (next ids.Offset, whole bool, err error) {
-	bytes := 0
+	bytes, reported := 0, from
 	var own error
 	next, err = f.n.host.ReadRecordsFrom(f.p, f.log, from, closed, func(b *logformat.Batch) (bool, error) {
 		rows := record.NewDelta(f.decoder.Schema(), int(b.Count))
@@ -155,13 +165,34 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 		} else if rows.N > 0 {
 			*found = append(*found, change{b.Tick, rows})
 		}
+		if rows.N > 0 {
+			reported = max(reported, ids.Offset(rows.Cols[len(rows.Cols)-1].Ints[rows.N-1])+1)
+		}
 		bytes += max(len(b.Payload), int(rows.Bytes())) // the payload may be compressed
 		return bytes < logBytes, nil
 	})
 	if err != nil && !errors.Is(err, own) {
 		err = f.n.reads.Spared(f.p, err)
 	}
-	return next, bytes < logBytes, err
+	whole = bytes < logBytes
+	if n := len(*found); f.positions && next > reported && n > 0 {
+		*found = append(*found, change{(*found)[n-1].tick, f.position(next - 1)})
+	} else if f.positions && next > reported && whole {
+		*found = append(*found, change{closed, f.position(next - 1)})
+	}
+	return next, whole, err
+}
+
+// position returns the row that IsPosition describes.
+func (f *logFollower) position(offset ids.Offset) *record.Delta {
+	columns := f.decoder.Schema()
+	d := widened(columns[:len(columns)-1], &record.Delta{N: 1, Weights: []int64{0}})
+	for _, value := range []int64{f.number, int64(offset)} {
+		column := record.NewColumn(record.BigInt, 1)
+		column.AppendInt(value)
+		d.Cols = append(d.Cols, column)
+	}
+	return d
 }
 
 // decode appends the records of a batch, but for those that don't decode: they are the stream's dead letters.
@@ -189,7 +220,8 @@ func (fo Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.
 	defer cancel()
 	ctx, release := fo.n.gateway.whileFresh(ctx)
 	defer release()
-	out := &wholeTicks{to: &scaledChanges{to, stream.Columns}, done: after, every: fo.n.cfg.SubscribeProgress}
+	_, positions := to.(positioned)
+	out := &wholeTicks{to: &scaledChanges{to, stream.Columns}, positions: positions, done: after, every: fo.n.cfg.SubscribeProgress}
 	for {
 		err := fo.subscribeOnce(ctx, stream, 0, out)
 		switch {

@@ -24,6 +24,7 @@ type ViewTotals struct {
 	Indexes                       map[uint64]*internalv1.IndexStats
 	DurableTick                   uint64           // see internalv1.ViewStats
 	Watermarks                    map[uint64]int64 // by stream; only in the details of one view
+	ExpiredTime                   *int64           // see internalv1.ViewStats
 }
 
 func (v *ViewTotals) add(s *internalv1.ViewStats) {
@@ -39,6 +40,9 @@ func (v *ViewTotals) add(s *internalv1.ViewStats) {
 	worse := rank[s.State] > rank[v.State]
 	if worse {
 		v.State = s.State
+	}
+	if s.ExpiredTime != nil && (v.ExpiredTime == nil || *s.ExpiredTime > *v.ExpiredTime) {
+		v.ExpiredTime = s.ExpiredTime
 	}
 	v.Progress += s.Progress * float64(s.Partitions)
 	v.Covered += s.Partitions

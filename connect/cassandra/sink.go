@@ -120,7 +120,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		}
 	}
 	// A deletion wins against a row with the same timestamp. It must not, because two spellings of a key, such as 1.0 and 1.00, can be the same row.
-	if !c.Whole {
+	if !c.HasAllRows() {
 		if _, err := s.write(ctx, c, true, int64(c.Tick)-1); err != nil {
 			return err
 		}

@@ -233,7 +233,7 @@ func (s *sink) deleteUnfinished(ctx context.Context) error {
 }
 
 func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
-	if c.Whole && c.Previous != 0 {
+	if c.Replaces() {
 		return connect.ErrCantReplace
 	}
 	// RESUME WITH (start = 'earliest') goes back behind the journal's tick. The files of the earlier round remain.

@@ -113,7 +113,7 @@ func (s *tableSink) Write(ctx context.Context, c *connect.Commit) error {
 		err = s.add(change, replace)
 		if _, unfit := errors.AsType[*unfitError](err); unfit {
 			err = c.Refuse(change, err)
-		} else if err == nil && c.Whole && s.full() {
+		} else if err == nil && c.HasAllRows() && s.full() {
 			err = s.makeRoom(ctx, c.Tick)
 		}
 		if err != nil {
@@ -121,7 +121,7 @@ func (s *tableSink) Write(ctx context.Context, c *connect.Commit) error {
 		}
 	}
 	s.roll.took(c.Tick, first, s.now())
-	if c.Whole || s.full() || s.roll.full(s.estimate(s.rows.largest+int64(len(s.keys.numbers)*len(digest{}))), s.estimate(s.rows.size)) {
+	if c.HasAllRows() || s.full() || s.roll.full(s.estimate(s.rows.largest+int64(len(s.keys.numbers)*len(digest{}))), s.estimate(s.rows.size)) {
 		return s.commit(ctx, c.Tick, replace)
 	}
 	return nil

@@ -45,7 +45,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 	}
 	w := &writer{sink: s, commit: c, tick: int64(c.Tick), deferred: map[connect.ChangeID]bool{}}
 	// Deletions finish first, because new rows may need their unique values.
-	if !c.Whole {
+	if !c.HasAllRows() {
 		if err := w.writeAll(ctx, true); err != nil {
 			return err
 		}

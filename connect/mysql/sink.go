@@ -163,7 +163,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		if _, _, err := s.Position(ctx); err != nil {
 			return err
 		}
-	} else if time.Since(s.boundAt) > rebindInterval || c.Whole {
+	} else if time.Since(s.boundAt) > rebindInterval || c.HasAllRows() {
 		if _, err := s.bind(ctx); err != nil { // a missing table fails the write
 			return err
 		}

@@ -201,6 +201,8 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		if _, _, err := s.Position(ctx); err != nil {
 			return err
 		}
+	} else if err := s.followTypes(ctx); err != nil {
+		return err
 	}
 	if c.Whole && c.Previous != 0 && len(s.key) == 0 {
 		return connect.ErrCantReplace // rows without a key may be anybody's
@@ -217,6 +219,17 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		s.to.target.createdKey = createdKey // the rollback has undone allowNullKeys
 	}
 	return explain(err, "cannot write to table %s", s.to.table)
+}
+
+// followTypes prepares the statements again if the target's columns have changed. Rows pass through a temporary table with the target's types, which
+// would otherwise refuse or round values that the target can store now.
+func (s *sink) followTypes(ctx context.Context) error {
+	t, err := s.conn.findTable(ctx, s.table)
+	if err != nil || t == nil || t.typesText() == s.to.target.typesText() { // a missing table fails the write
+		return err
+	}
+	_, err = s.find(ctx)
+	return err
 }
 
 func (s *sink) rollback(ctx context.Context) {

@@ -215,6 +215,19 @@ func TestSystemSinkWritesTickWithRows(t *testing.T) {
 	expect(t, ask(t, c, "SELECT count(*) FROM "+schema+"._millrace_sinks"), "0")
 }
 
+// The sink stages rows in the target's types, and must notice when those change.
+func TestSystemSinkFollowsTargetTypes(t *testing.T) {
+	given, c := server(t)
+	table := newSchema(t, c) + ".t"
+	ask(t, c, "CREATE TABLE "+table+" (id bigint PRIMARY KEY, n int, price numeric(5, 1))")
+	s := columns(t, "id bigint, n bigint, price numeric")
+	x := newTarget(t, given, table, s, 0)
+	x.write(true, changeOf(t, s, "1", "1", "1.5"))
+	ask(t, c, "ALTER TABLE "+table+" ALTER n TYPE bigint, ALTER price TYPE numeric(7, 3)")
+	x.write(false, changeOf(t, s, "1", "5000000000", "1.125"))
+	expect(t, ask(t, c, "SELECT * FROM "+table)+strings.Join(x.refused, ""), "1|5000000000|1.125")
+}
+
 // A view over a table whose keys all move by one: each key but the first and the last is both gone and there again, and is one change.
 func TestSystemSinkMovesAllKeys(t *testing.T) {
 	given, c := server(t)

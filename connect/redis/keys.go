@@ -42,7 +42,7 @@ func (t *transaction) writeKeys(c *connect.Commit) error {
 
 func (t *transaction) writeBatch(c *connect.Commit, batch []*row) error {
 	// Before a commit of all rows has taken effect anywhere, the sink's keys may hold rows that no longer exist.
-	if err := t.inspect(batch, c.Whole && !t.split); err != nil {
+	if err := t.inspect(batch, c.HasAllRows() && !t.split); err != nil {
 		return err
 	}
 	for _, r := range batch {

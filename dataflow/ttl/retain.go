@@ -43,6 +43,14 @@ type Retain struct {
 // Cutoff returns the time up to which rows have expired.
 func (r *Retain) Cutoff() int64 { return r.cutoff }
 
+// StoredCutoff returns the Cutoff of the Retain with an index from its state, unless its watermark is now(). ok is false if nothing has expired.
+func StoredCutoff(state opstate.State, index byte) (cutoff int64, ok bool, err error) {
+	var closed, resume int64
+	cutoff = operator.NoWatermark
+	_, err = opstate.LoadInts(state, []byte{index, 0}, &closed, &cutoff, &resume)
+	return cutoff, err == nil && cutoff != operator.NoWatermark, err
+}
+
 // expireChunks is how many chunks of rows a retain removes in one tick. All windows that a backfill finds closed expire
 // together, and need not fit into memory.
 const expireChunks = 4

@@ -2527,10 +2527,11 @@ func (x *RebuiltView) GetCheckedReads() []*CheckedRead {
 
 // RecordSwap stores between which ticks a SwapView took effect. Nodes otherwise know that only until they restart.
 type RecordSwap struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`                          // Raft index of the SwapView
-	LastTick      uint64                 `protobuf:"varint,2,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"`    // the old views had their names at this tick; 0 if unknown
-	FirstTick     uint64                 `protobuf:"varint,3,opt,name=first_tick,json=firstTick,proto3" json:"first_tick,omitempty"` // the new views had them at this tick
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	Index         uint64                  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`                                                                               // Raft index of the SwapView
+	LastTick      uint64                  `protobuf:"varint,2,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"`                                                         // the old views had their names at this tick; 0 if unknown
+	FirstTick     uint64                  `protobuf:"varint,3,opt,name=first_tick,json=firstTick,proto3" json:"first_tick,omitempty"`                                                      // the new views had them at this tick
+	Expired       map[uint64]*ExpiredRows `protobuf:"bytes,4,rep,name=expired,proto3" json:"expired,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by the ID of a new view
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2584,6 +2585,13 @@ func (x *RecordSwap) GetFirstTick() uint64 {
 		return x.FirstTick
 	}
 	return 0
+}
+
+func (x *RecordSwap) GetExpired() map[uint64]*ExpiredRows {
+	if x != nil {
+		return x.Expired
+	}
+	return nil
 }
 
 // CancelReplacement drops the pending replacement of a materialized view or alert, and the dependents that are being rebuilt for it.
@@ -7872,13 +7880,17 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
 	"\n" +
 	"depends_on\x18\x03 \x03(\x04R\tdependsOn\x12F\n" +
-	"\rchecked_reads\x18\x04 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\"^\n" +
+	"\rchecked_reads\x18\x04 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\"\x86\x02\n" +
 	"\n" +
 	"RecordSwap\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1b\n" +
 	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\x12\x1d\n" +
 	"\n" +
-	"first_tick\x18\x03 \x01(\x04R\tfirstTick\"z\n" +
+	"first_tick\x18\x03 \x01(\x04R\tfirstTick\x12G\n" +
+	"\aexpired\x18\x04 \x03(\v2-.millrace.internal.v1.RecordSwap.ExpiredEntryR\aexpired\x1a]\n" +
+	"\fExpiredEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x127\n" +
+	"\x05value\x18\x02 \x01(\v2!.millrace.internal.v1.ExpiredRowsR\x05value:\x028\x01\"z\n" +
 	"\x11CancelReplacement\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x04kind\x18\x02 \x01(\x0e2 .millrace.internal.v1.ObjectKindR\x04kind\x12\x1b\n" +
@@ -8338,7 +8350,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -8440,52 +8452,54 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*KnownPeers)(nil),               // 97: millrace.internal.v1.KnownPeers
 	(*GossipMeta)(nil),               // 98: millrace.internal.v1.GossipMeta
 	nil,                              // 99: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 100: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 101: millrace.internal.v1.RecordEventTimes.HighestEntry
-	nil,                              // 102: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 103: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 104: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 105: millrace.internal.v1.TickNotice.AppendSharesEntry
-	(*Origin)(nil),                   // 106: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 107: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 108: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 109: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 110: millrace.internal.v1.DropDashboard
-	(*Job)(nil),                      // 111: millrace.internal.v1.Job
-	(*JobError)(nil),                 // 112: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 113: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 114: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 115: millrace.internal.v1.Member
-	(*Access)(nil),                   // 116: millrace.internal.v1.Access
-	(MemberState)(0),                 // 117: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 118: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 119: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 120: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 121: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 122: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 123: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 124: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 125: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 126: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 127: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 128: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 129: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 130: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 131: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 132: millrace.v1.Check
-	(*v1.Column)(nil),                // 133: millrace.v1.Column
-	(v1.Identity)(0),                 // 134: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 135: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 136: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 137: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 138: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 139: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 140: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 141: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 142: millrace.internal.v1.SinkDef
+	nil,                              // 100: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 101: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 102: millrace.internal.v1.RecordEventTimes.HighestEntry
+	nil,                              // 103: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 104: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 105: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 106: millrace.internal.v1.TickNotice.AppendSharesEntry
+	(*Origin)(nil),                   // 107: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 108: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 109: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 110: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 111: millrace.internal.v1.DropDashboard
+	(*Job)(nil),                      // 112: millrace.internal.v1.Job
+	(*JobError)(nil),                 // 113: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 114: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 115: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 116: millrace.internal.v1.Member
+	(*Access)(nil),                   // 117: millrace.internal.v1.Access
+	(MemberState)(0),                 // 118: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 119: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 120: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 121: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 122: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 123: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 124: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 125: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 126: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 127: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 128: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 129: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 130: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 131: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 132: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 133: millrace.v1.Check
+	(*v1.Column)(nil),                // 134: millrace.v1.Column
+	(v1.Identity)(0),                 // 135: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 136: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 137: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 138: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 139: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 140: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 141: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 142: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 143: millrace.internal.v1.SinkDef
+	(*ExpiredRows)(nil),              // 144: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	106, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	107, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	15,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	16,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	17,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
@@ -8523,7 +8537,7 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	66,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
 	67,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
 	68,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	107, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	108, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	45,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	44,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	33,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -8542,9 +8556,9 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	13,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	14,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
 	60,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	108, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	109, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	110, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	109, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	110, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	111, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
 	22,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
 	23,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	12,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
@@ -8554,7 +8568,7 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	27,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
 	4,   // 67: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
 	10,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	111, // 69: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	112, // 69: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
 	5,   // 70: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
 	6,   // 71: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
 	99,  // 72: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
@@ -8563,97 +8577,99 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	9,   // 75: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
 	3,   // 76: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
 	3,   // 77: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	112, // 78: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	113, // 78: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
 	1,   // 79: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	113, // 80: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	114, // 80: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
 	3,   // 81: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	112, // 82: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	113, // 82: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
 	2,   // 83: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	114, // 84: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	115, // 85: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	116, // 86: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	115, // 87: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	117, // 88: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	117, // 89: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	118, // 90: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	119, // 91: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	115, // 84: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	116, // 85: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	117, // 86: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	116, // 87: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	118, // 88: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	118, // 89: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	119, // 90: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	120, // 91: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
 	21,  // 92: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	120, // 93: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	0,   // 94: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	100, // 95: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	101, // 96: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	121, // 97: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	122, // 98: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 99: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	123, // 100: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	124, // 101: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	124, // 102: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	125, // 103: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	126, // 104: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	127, // 105: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	128, // 106: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	129, // 107: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	129, // 108: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	130, // 109: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 110: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 111: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	48,  // 112: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	131, // 113: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	124, // 114: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	47,  // 115: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	132, // 116: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	133, // 117: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	132, // 118: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	134, // 119: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	135, // 120: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	136, // 121: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	137, // 122: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	102, // 123: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	138, // 124: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	139, // 125: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	140, // 126: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	141, // 127: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	142, // 128: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 129: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	103, // 130: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	118, // 131: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	124, // 132: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 133: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	73,  // 134: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	114, // 135: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	114, // 136: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	114, // 137: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	78,  // 138: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	115, // 139: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	3,   // 140: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	77,  // 141: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	82,  // 142: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	83,  // 143: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	104, // 144: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	105, // 145: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	91,  // 146: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	92,  // 147: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	117, // 148: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	81,  // 149: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	79,  // 150: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	81,  // 151: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	85,  // 152: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	89,  // 153: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	87,  // 154: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	95,  // 155: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	93,  // 156: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	80,  // 157: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	84,  // 158: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	86,  // 159: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	90,  // 160: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	88,  // 161: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	80,  // 162: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	94,  // 163: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	157, // [157:164] is the sub-list for method output_type
-	150, // [150:157] is the sub-list for method input_type
-	150, // [150:150] is the sub-list for extension type_name
-	150, // [150:150] is the sub-list for extension extendee
-	0,   // [0:150] is the sub-list for field type_name
+	121, // 93: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	100, // 94: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 95: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	101, // 96: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	102, // 97: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	122, // 98: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	123, // 99: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 100: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	124, // 101: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	125, // 102: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	125, // 103: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	126, // 104: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	127, // 105: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	128, // 106: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	129, // 107: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	130, // 108: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	130, // 109: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	131, // 110: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 111: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 112: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	48,  // 113: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	132, // 114: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	125, // 115: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	47,  // 116: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	133, // 117: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	134, // 118: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	133, // 119: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	135, // 120: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	136, // 121: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	137, // 122: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	138, // 123: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	103, // 124: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	139, // 125: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	140, // 126: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	141, // 127: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	142, // 128: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	143, // 129: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 130: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	104, // 131: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	119, // 132: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	125, // 133: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 134: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	73,  // 135: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	115, // 136: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	115, // 137: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	115, // 138: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	78,  // 139: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	116, // 140: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	3,   // 141: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	77,  // 142: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	82,  // 143: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	83,  // 144: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	105, // 145: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	106, // 146: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	91,  // 147: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	92,  // 148: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	118, // 149: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	81,  // 150: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	144, // 151: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	79,  // 152: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	81,  // 153: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	85,  // 154: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	89,  // 155: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	87,  // 156: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	95,  // 157: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	93,  // 158: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	80,  // 159: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	84,  // 160: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	86,  // 161: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	90,  // 162: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	88,  // 163: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	80,  // 164: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	94,  // 165: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	159, // [159:166] is the sub-list for method output_type
+	152, // [152:159] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -8757,7 +8773,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   103,
+			NumMessages:   104,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1306,6 +1306,7 @@ type ChangesRequest struct {
 	Columns          []string `protobuf:"bytes,4,rep,name=columns,proto3" json:"columns,omitempty"`
 	Gap              uint64   `protobuf:"varint,5,opt,name=gap,proto3" json:"gap,omitempty"`                                                     // of a view: it is enough to answer when it has passed a multiple of so many ticks; 0: at once
 	StreamPartitions uint32   `protobuf:"varint,150,opt,name=stream_partitions,json=streamPartitions,proto3" json:"stream_partitions,omitempty"` // of a stream: its width as the subscriber knows it; 0: do not check
+	Positions        bool     `protobuf:"varint,151,opt,name=positions,proto3" json:"positions,omitempty"`                                       // of a stream: also report offsets that have no record; see reading.Position
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1380,6 +1381,13 @@ func (x *ChangesRequest) GetStreamPartitions() uint32 {
 		return x.StreamPartitions
 	}
 	return 0
+}
+
+func (x *ChangesRequest) GetPositions() bool {
+	if x != nil {
+		return x.Positions
+	}
+	return false
 }
 
 type ChangesResponse struct {
@@ -2043,6 +2051,7 @@ type ViewStats struct {
 	Indexes       []*IndexStats          `protobuf:"bytes,12,rep,name=indexes,proto3" json:"indexes,omitempty"`
 	DurableTick   uint64                 `protobuf:"varint,150,opt,name=durable_tick,json=durableTick,proto3" json:"durable_tick,omitempty"`                                                       // while an input is being widened: no replica would resume the view from an earlier tick
 	Watermarks    map[uint64]int64       `protobuf:"bytes,151,rep,name=watermarks,proto3" json:"watermarks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by stream; only when asked for
+	ExpiredTime   *int64                 `protobuf:"varint,152,opt,name=expired_time,json=expiredTime,proto3,oneof" json:"expired_time,omitempty"`                                                 // the view's retention has removed the rows that became final up to this event time; only when asked for
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2173,6 +2182,13 @@ func (x *ViewStats) GetWatermarks() map[uint64]int64 {
 		return x.Watermarks
 	}
 	return nil
+}
+
+func (x *ViewStats) GetExpiredTime() int64 {
+	if x != nil && x.ExpiredTime != nil {
+		return *x.ExpiredTime
+	}
+	return 0
 }
 
 // IndexStats is the figures of one index of a view, in the partitions that the answer covers.
@@ -4185,7 +4201,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x0eblocks_counted\x18\x05 \x01(\x04R\rblocksCounted\x12!\n" +
 	"\frecords_read\x18\x06 \x01(\x04R\vrecordsRead\x12\x1d\n" +
 	"\n" +
-	"bytes_read\x18\a \x01(\x04R\tbytesRead\"\xbd\x01\n" +
+	"bytes_read\x18\a \x01(\x04R\tbytesRead\"\xdc\x01\n" +
 	"\x0eChangesRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x1e\n" +
 	"\n" +
@@ -4195,7 +4211,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"after_tick\x18\x03 \x01(\x04R\tafterTick\x12\x18\n" +
 	"\acolumns\x18\x04 \x03(\tR\acolumns\x12\x10\n" +
 	"\x03gap\x18\x05 \x01(\x04R\x03gap\x12,\n" +
-	"\x11stream_partitions\x18\x96\x01 \x01(\rR\x10streamPartitions\"m\n" +
+	"\x11stream_partitions\x18\x96\x01 \x01(\rR\x10streamPartitions\x12\x1d\n" +
+	"\tpositions\x18\x97\x01 \x01(\bR\tpositions\"m\n" +
 	"\x0fChangesResponse\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04tick\x18\x02 \x01(\x04R\x04tick\x12\x14\n" +
@@ -4263,7 +4280,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\revicted_bytes\x18\n" +
 	" \x01(\x04R\fevictedBytes\x12%\n" +
 	"\x0earchived_bytes\x18\v \x01(\x04R\rarchivedBytes\x12\x18\n" +
-	"\aremoved\x18\f \x01(\x04R\aremoved\"\xb0\x04\n" +
+	"\aremoved\x18\f \x01(\x04R\aremoved\"\xea\x04\n" +
 	"\tViewStats\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1a\n" +
@@ -4285,10 +4302,12 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\fdurable_tick\x18\x96\x01 \x01(\x04R\vdurableTick\x12P\n" +
 	"\n" +
 	"watermarks\x18\x97\x01 \x03(\v2/.millrace.internal.v1.ViewStats.WatermarksEntryR\n" +
-	"watermarks\x1a=\n" +
+	"watermarks\x12'\n" +
+	"\fexpired_time\x18\x98\x01 \x01(\x03H\x00R\vexpiredTime\x88\x01\x01\x1a=\n" +
 	"\x0fWatermarksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"N\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\x0f\n" +
+	"\r_expired_time\"N\n" +
 	"\n" +
 	"IndexStats\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
@@ -4634,6 +4653,7 @@ func file_millrace_internal_v1_query_proto_init() {
 		return
 	}
 	file_millrace_internal_v1_segment_proto_init()
+	file_millrace_internal_v1_query_proto_msgTypes[27].OneofWrappers = []any{}
 	file_millrace_internal_v1_query_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

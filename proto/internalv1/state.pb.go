@@ -2849,7 +2849,9 @@ type ViewDef struct {
 	Widening         *ViewWidening `protobuf:"bytes,152,opt,name=widening,proto3" json:"widening,omitempty"`                                          // set if the view was created by WidenView
 	NotWidened       string        `protobuf:"bytes,153,opt,name=not_widened,json=notWidened,proto3" json:"not_widened,omitempty"`                    // why the last attempt to widen the view was abandoned
 	// The privileges that planning required, if the view reads a plain view. Views from before cluster version 18 have none.
-	CheckedReads  []*CheckedRead `protobuf:"bytes,170,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
+	CheckedReads []*CheckedRead `protobuf:"bytes,170,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
+	// Set by RecordSwap if the view, or one that it has succeeded, has a retention.
+	Expired       *ExpiredRows `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3094,6 +3096,74 @@ func (x *ViewDef) GetCheckedReads() []*CheckedRead {
 	return nil
 }
 
+func (x *ViewDef) GetExpired() *ExpiredRows {
+	if x != nil {
+		return x.Expired
+	}
+	return nil
+}
+
+// ExpiredRows describes the rows that had expired when a view replaced another one. Its readers keep the versions that they have seen.
+type ExpiredRows struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tick          uint64                 `protobuf:"varint,1,opt,name=tick,proto3" json:"tick,omitempty"`    // the append-only rows that appeared up to this tick; 0: none
+	Column        string                 `protobuf:"bytes,2,opt,name=column,proto3" json:"column,omitempty"` // the rows whose value in this column is at most time; empty: none
+	Time          int64                  `protobuf:"varint,3,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpiredRows) Reset() {
+	*x = ExpiredRows{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpiredRows) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpiredRows) ProtoMessage() {}
+
+func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
+func (*ExpiredRows) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ExpiredRows) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *ExpiredRows) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+func (x *ExpiredRows) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
 // CheckedRead is a relation on which a view needs SELECT.
 type CheckedRead struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3106,7 +3176,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3188,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3201,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -3168,7 +3238,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3180,7 +3250,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3193,7 +3263,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -3236,7 +3306,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3248,7 +3318,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3261,7 +3331,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -3302,7 +3372,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3314,7 +3384,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3327,7 +3397,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -3400,7 +3470,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3482,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3495,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -3478,7 +3548,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3560,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3573,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -3566,7 +3636,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3648,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3661,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -3669,7 +3739,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3681,7 +3751,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +3764,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -3731,7 +3801,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3743,7 +3813,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3756,7 +3826,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -4112,7 +4182,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\xc9\t\n" +
+	" \x01(\bR\tunchecked\"\x87\n" +
+	"\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4154,10 +4225,15 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\bwidening\x18\x98\x01 \x01(\v2\".millrace.internal.v1.ViewWideningR\bwidening\x12 \n" +
 	"\vnot_widened\x18\x99\x01 \x01(\tR\n" +
 	"notWidened\x12G\n" +
-	"\rchecked_reads\x18\xaa\x01 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\x1a;\n" +
+	"\rchecked_reads\x18\xaa\x01 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\x12<\n" +
+	"\aexpired\x18\xb9\x01 \x01(\v2!.millrace.internal.v1.ExpiredRowsR\aexpired\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"W\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
+	"\vExpiredRows\x12\x12\n" +
+	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x16\n" +
+	"\x06column\x18\x02 \x01(\tR\x06column\x12\x12\n" +
+	"\x04time\x18\x03 \x01(\x03R\x04time\"W\n" +
 	"\vCheckedRead\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\x04R\athrough\x12\x16\n" +
@@ -4249,7 +4325,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(Job_Kind)(0),            // 1: millrace.internal.v1.Job.Kind
@@ -4279,54 +4355,55 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*UniqueDef)(nil),        // 25: millrace.internal.v1.UniqueDef
 	(*ForeignKeyDef)(nil),    // 26: millrace.internal.v1.ForeignKeyDef
 	(*ViewDef)(nil),          // 27: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),      // 28: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 29: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 30: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 31: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 32: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 33: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 34: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 35: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 36: millrace.internal.v1.IndexDef
-	nil,                      // 37: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 38: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 39: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 40: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 41: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 42: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 43: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 44: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 45: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 46: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 47: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 48: millrace.internal.v1.Access
-	(*Change)(nil),           // 49: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 50: millrace.internal.v1.DashboardDef
-	(*v1.Check)(nil),         // 51: millrace.v1.Check
-	(*v1.Stream)(nil),        // 52: millrace.v1.Stream
-	(*v1.Column)(nil),        // 53: millrace.v1.Column
+	(*ExpiredRows)(nil),      // 28: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),      // 29: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 30: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 31: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 32: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 33: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 34: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 35: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),           // 36: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 37: millrace.internal.v1.IndexDef
+	nil,                      // 38: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 39: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 40: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 41: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 42: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 43: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 44: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 45: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 46: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 47: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 48: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 49: millrace.internal.v1.Access
+	(*Change)(nil),           // 50: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 51: millrace.internal.v1.DashboardDef
+	(*v1.Check)(nil),         // 52: millrace.v1.Check
+	(*v1.Stream)(nil),        // 53: millrace.v1.Stream
+	(*v1.Column)(nil),        // 54: millrace.v1.Column
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	18, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
 	19, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	20, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
 	27, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	34, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	32, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	33, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	35, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	33, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	34, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
 	17, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
 	13, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	14, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	16, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	48, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	49, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	49, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	50, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	10, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	11, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	12, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
 	24, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	9,  // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	8,  // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	50, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	51, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	6,  // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	6,  // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	5,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
@@ -4334,47 +4411,48 @@ var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	2,  // 24: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
 	7,  // 25: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
 	23, // 26: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	35, // 27: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	51, // 28: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	37, // 29: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	38, // 30: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	39, // 31: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	40, // 32: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	36, // 27: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	52, // 28: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	38, // 29: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	39, // 30: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	40, // 31: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	41, // 32: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
 	15, // 33: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
 	0,  // 34: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	52, // 35: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	41, // 36: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	53, // 35: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	42, // 36: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
 	15, // 37: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	42, // 38: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	43, // 38: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
 	25, // 39: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
 	26, // 40: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
 	23, // 41: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	43, // 42: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	44, // 42: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
 	22, // 43: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
 	21, // 44: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
 	3,  // 45: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
 	23, // 46: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	51, // 47: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	53, // 48: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	36, // 49: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	35, // 50: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	31, // 51: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	44, // 52: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	52, // 47: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	54, // 48: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	37, // 49: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	36, // 50: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	32, // 51: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	45, // 52: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
 	9,  // 53: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	29, // 54: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	30, // 55: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	28, // 56: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	45, // 57: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	46, // 58: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	53, // 59: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	35, // 60: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	47, // 61: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	23, // 62: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	30, // 54: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	31, // 55: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	29, // 56: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	28, // 57: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	46, // 58: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	47, // 59: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	54, // 60: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	36, // 61: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	48, // 62: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	23, // 63: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -4390,7 +4468,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -150,8 +150,12 @@ func (r *Replacer) recordSwap(ctx context.Context, d *internalv1.ViewDef) {
 		return // no tick was issued; the next pass tries again
 	}
 	last, _, _ := r.Applied.Clock.Change(d.SwapIndex)
+	expired, err := r.expiredAtSwap(ctx, d.SwapIndex)
+	if err != nil {
+		return // a partition is unavailable; the next pass tries again
+	}
 	r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_RecordSwap{RecordSwap: &internalv1.RecordSwap{
-		Index: d.SwapIndex, LastTick: uint64(last), FirstTick: uint64(first),
+		Index: d.SwapIndex, LastTick: uint64(last), FirstTick: uint64(first), Expired: expired,
 	}}})
 }
 

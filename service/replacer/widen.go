@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/views"
 )
 
@@ -27,8 +28,9 @@ const (
 	readerLag = 20_000_000
 )
 
-// Rows compares the rows of views.
+// Rows reads and compares the rows of views.
 type Rows interface {
+	TimeRange(ctx context.Context, view *sql.Object, column int, tick ids.Tick) (lowest, highest int64, ok bool, err error)
 	Readable(ctx context.Context, inputs []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Layout, error)
 	Checksum(ctx context.Context, l *reading.Layout, view uint64) (reading.Checksum, error)
 }

@@ -130,6 +130,8 @@ func (f followed) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 
 func (f followed) Widens() {}
 
+func (f followed) KeepsOffsets() {}
+
 func (f followed) Progress(tick ids.Tick) error { return f.to.Progress(tick) }
 
 // sameColumns holds back the change that adds columns until the Runner restarts the sink with them. Otherwise the existing rows would never get

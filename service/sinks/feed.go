@@ -53,10 +53,14 @@ type Work struct {
 	Ends func(ctx context.Context) (map[int64]Extent, error)
 	// Duplicates, if set, returns some of the keys that several rows have now.
 	Duplicates func(ctx context.Context) ([][]record.Value, error)
+	// Expires, if set, reports whether the target may have rows that the view's retention has removed. The sink must not delete those.
+	Expires func() bool
 	// Round is raised to begin anew at Start: Earliest or Latest.
 	Round uint64
 	Start string
 }
+
+func (w *Work) expires() bool { return w.Expires != nil && w.Expires() }
 
 // Extent is what a partition of a stream has: the records from one offset up to before another.
 type Extent struct{ Start, End int64 }

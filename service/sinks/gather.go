@@ -3,10 +3,10 @@ package sinks
 import (
 	"cmp"
 	"context"
-	"maps"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
@@ -16,7 +16,7 @@ type gathering struct {
 	ctx    context.Context
 	work   *Work
 	parts  []*record.Delta // of a tick that isn't whole
-	behind map[int64]int64 // that the work's query was given of it: the offsets behind the records, by partition
+	behind map[int64]int64 // of that tick, by partition: the offsets after what the work's query or reading.IsPosition has consumed
 	note   func(failed string)
 
 	mu    sync.Mutex
@@ -69,6 +69,10 @@ func (g *gathering) full() bool { return g.until == 0 && g.large() }
 
 // Change implements Changes.
 func (g *gathering) Change(tick ids.Tick, rows *record.Delta, last bool) error {
+	if g.work.Stream && reading.IsPosition(rows) {
+		passed(g.behind, rows)
+		rows = nil
+	}
 	if rows != nil && rows.N > 0 && g.work.Query != nil {
 		passed(g.behind, rows)
 		made, failed, err := g.work.Query(tick, rows)
@@ -98,7 +102,9 @@ func (g *gathering) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 	g.next.tick = tick
 	clear(g.parts)
 	g.parts = g.parts[:0]
-	maps.Copy(g.next.next, g.behind) // also of records that the query gave no row for
+	for partition, offset := range g.behind { // also of offsets that gave no row
+		g.next.next[partition] = max(g.next.next[partition], offset)
+	}
 	clear(g.behind)
 	if g.reached(tick); g.large() {
 		g.next.pack()

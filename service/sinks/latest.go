@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -34,10 +35,7 @@ func latestFirst(p *plan.Plan, view *sql.Object) (order []plan.SortKey) {
 		}
 		return order
 	}
-	width := len(p.Output)
-	p.Output = append(slices.Clone(p.Output), record.Field{Name: plan.ColTick, Type: record.BigInt}, record.Field{Name: plan.ColOffset, Type: record.BigInt})
-	scan, input := &p.Stages[0].Ops[0], &p.Stages[1].Ops[0]
-	scan.Scan.Arrivals, scan.Schema, input.Schema = true, p.Output, p.Output
+	width := reading.AddArrivals(p)
 	return []plan.SortKey{{Col: width, Desc: true}, {Col: width + 1, Desc: true}}
 }
 

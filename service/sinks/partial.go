@@ -67,7 +67,7 @@ func (s *session) interrupted(whole bool) ids.Tick {
 
 // ledgerFor returns the ledger of a commit, which is empty unless the commit was interrupted.
 func (s *session) ledgerFor(c *connect.Commit) *connect.Ledger {
-	if id := (commitID{ids.Tick(c.Tick), c.Whole, s.Round, s.target}); id != s.partial.commitID || s.partial.ledger == nil || c.Resync {
+	if id := (commitID{ids.Tick(c.Tick), c.HasAllRows(), s.Round, s.target}); id != s.partial.commitID || s.partial.ledger == nil || c.Resync {
 		s.dropPartial()
 		s.partial = partial{id, connect.NewLedger(connect.Checkpoint{})}
 	}

@@ -254,6 +254,7 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 		feed.key = append(feed.key, w.Pick[column])
 	}
 	w.Feed, w.Duplicates = feed, r.duplicateSearch(feed, w)
+	w.Expires = func() bool { return r.Applied.Snapshot().RowsExpire(feed.current().ID, w.Created) }
 	return w, nil
 }
 

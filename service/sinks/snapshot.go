@@ -75,9 +75,15 @@ func (s *session) unpin() {
 // writeWhole completes a commit with all rows as of its tick, writes it, and saves the progress.
 func (s *session) writeWhole(ctx context.Context, c *connect.Commit) error {
 	s.health.Set(connect.Snapshot)
-	c.Whole, c.Changes = true, s.allRows(ctx, ids.Tick(c.Tick))
+	// A row that only the target has may have expired, and the view cannot say. Only RESYNC deletes it.
+	c.Refresh = c.Previous != 0 && !c.Resync && len(s.Sink.Key) > 0 && s.expires()
+	c.Whole, c.Changes = !c.Refresh, s.allRows(ctx, ids.Tick(c.Tick))
 	if err := s.write(ctx, c); err != nil {
 		return err
+	}
+	if c.Refresh {
+		s.health.Note("all rows of the view were written again; because its rows expire, the target keeps every other row, also one that was deleted " +
+			"or that a restore has lost, and it lacks any row that expired before it was written")
 	}
 	if err := s.sameTarget(ctx); err != nil {
 		return err

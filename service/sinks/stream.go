@@ -3,8 +3,11 @@ package sinks
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 )
 
 // beginStream is begin for a stream: all its records come as changes, unless the target has them or they are passed over. What can be missing are those that
@@ -43,9 +46,13 @@ func (s *session) beginStream(ctx context.Context) error {
 
 // missed returns an error if records are gone that the target hasn't taken.
 func (s *session) missed(ends map[int64]Extent) error {
-	for partition, next := range s.progress.Offsets {
-		if start := ends[partition].Start; start > next {
-			return fault.New(fault.Conflict, "retention deleted records %d to %d of partition %d before they were written to the target; ALTER SINK ... "+
+	// The first session notes all partitions, so one without an offset was added since, and the sink needs all its records.
+	if _, begun := s.progress.Offsets[0]; !begun {
+		return nil
+	}
+	for _, partition := range slices.Sorted(maps.Keys(ends)) {
+		if start, next := ends[partition].Start, s.progress.Offsets[partition]; start > next {
+			return fault.New(fault.Conflict, "TRUNCATE or retention deleted records %d to %d of partition %d before they were written to the target; ALTER SINK ... "+
 				"RESUME WITH (start = 'earliest') continues with the oldest remaining records", next, start-1, partition)
 		}
 	}
@@ -67,5 +74,19 @@ func (s *session) passed(next map[int64]int64) {
 	}
 	for partition, offset := range next {
 		s.progress.Offsets[partition] = max(s.progress.Offsets[partition], offset)
+	}
+	s.unsaved = true
+}
+
+// saveOffsets stores the offsets that the target has reached when the sink stops. If their records were deleted before it resumes, it would
+// otherwise report them as missed.
+func (s *session) saveOffsets(ctx context.Context) {
+	if !s.unsaved || ctx.Err() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastSaveLimit)
+	defer cancel()
+	if err := s.save(ctx, max(s.progress.Tick, ids.Tick(s.tick.Load()))); err != nil {
+		s.Writer.Log.Debug("could not store the offsets of a sink that stops", "error", err)
 	}
 }

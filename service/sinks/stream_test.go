@@ -38,7 +38,9 @@ func TestBeginStream(t *testing.T) {
 		{"going on", "", 0, Progress{Tick: 50, Offsets: map[int64]int64{0: 12, 1: 0, 2: 7}}, 50, "at 50, next map[0:12 1:0 2:7]"},
 		{"missed", "", 0, Progress{Tick: 50, Offsets: map[int64]int64{0: 12, 1: 0, 2: 3}}, 50, "records 3 to 6 of partition 2"},
 		{"missed before the first write", "", 0, Progress{Offsets: map[int64]int64{0: 0}}, 0, "records 0 to 4 of partition 0"},
-		{"all again", Earliest, 1, Progress{Tick: 50, Offsets: map[int64]int64{0: 12}}, 50, "at 0, next map[0:5 1:0 2:7]"},
+		{"missed in an added partition", "", 0, Progress{Tick: 50, Offsets: map[int64]int64{0: 12, 1: 0}}, 50, "records 0 to 6 of partition 2"},
+		{"an interrupted commit", "", 0, Progress{Tick: 50, Offsets: map[int64]int64{0: 12, 2: 7, partialSumKey: -4}}, 50, "at 50"},
+		{"all again", Earliest, 1, Progress{Tick: 50, Offsets: map[int64]int64{0: 12, 2: 7}}, 50, "at 0, next map[0:5 1:0 2:7]"},
 		{"what is left", Earliest, 1, Progress{Tick: 50, Offsets: map[int64]int64{0: 12, 2: 3}}, 50, "at 50, next map[0:12 1:0 2:7]"},
 		{"what comes", Latest, 1, Progress{Tick: 50, Offsets: map[int64]int64{0: 12, 2: 3}}, 50, "at 90, next map[0:20 1:0 2:7]"},
 	} {

@@ -3,7 +3,9 @@ package sinks
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
@@ -91,6 +93,11 @@ func (r *Runner) Verify(ctx context.Context, req *internalv1.SinkRequest) (*inte
 	}
 	if err != nil {
 		return nil, q.explain(err)
+	}
+	if d.Extra.Count > 0 && q.work.expires() {
+		res.Notice = strings.TrimPrefix(fmt.Sprintf("%s; the target has %d rows that the view does not have, which are not counted as extra because the view's "+
+			"rows expire; ALTER SINK ... RESYNC would delete them", res.Notice, d.Extra.Count), "; ")
+		d.Extra = connect.Difference{}
 	}
 	difference := func(d connect.Difference) *internalv1.VerifySinkResponse_Difference {
 		return &internalv1.VerifySinkResponse_Difference{Count: d.Count, Keys: d.Keys}

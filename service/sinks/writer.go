@@ -116,6 +116,7 @@ type session struct {
 
 	keepsTick  bool     // the target stores the sink's position
 	pending    *request // received but not answered yet
+	unsaved    bool     // the offsets of a stream have advanced since the last save
 	stopped    bool     // a row was refused with on_error = 'stop'
 	duplicates duplicates
 	unreadable error // the feed's error while reading all rows
@@ -164,6 +165,7 @@ func (w *Writer) run(ctx context.Context) error {
 		return err
 	}
 	w.tick.Store(uint64(s.progress.Tick))
+	defer s.saveOffsets(ctx)
 	return s.follow(ctx)
 }
 
@@ -322,7 +324,7 @@ func (s *session) writeBatch(ctx context.Context, b *batch) error {
 func (s *session) write(ctx context.Context, c *connect.Commit) error {
 	r, d := &refuser{session: s, ctx: ctx, commit: c}, s.newWatchdog()
 	c.Refuse, c.Ledger = r.refuse, s.ledgerFor(c)
-	if d.each = s.partialSaver(); c.Whole && s.keepsTick {
+	if d.each = s.partialSaver(); c.HasAllRows() && s.keepsTick {
 		d.limit = 0 // one statement may have to process all rows, and canceling it would undo the whole snapshot
 	}
 	var rows uint64
@@ -388,5 +390,7 @@ func (s *session) save(ctx context.Context, tick ids.Tick) error {
 	if s.target != 0 {
 		s.progress.Offsets[identityKey] = s.target
 	}
-	return s.Store.Save(ctx, s.progress)
+	err := s.Store.Save(ctx, s.progress)
+	s.unsaved = s.unsaved && err != nil
+	return err
 }

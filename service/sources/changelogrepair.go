@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/views/progress"
@@ -63,13 +65,26 @@ func (w *changelogWriter) sendDifference(stream, relation string, tick ids.Tick)
 		fmt.Sprintf("SELECT %s1 FROM %s AS OF TICK %d", &columns, quoted(relation), tick),
 		fmt.Sprintf("SELECT %sCASE WHEN %s IN (%d, %d) THEN -1 ELSE 1 END FROM %s AS OF TICK %d", &columns, define.ChangelogOp, opInsert, opUpdateInsert, quoted(stream), w.source.committed),
 	}
-	key := w.key()
+	key, deletes := w.key(), true
+	// The changelog keeps expired rows, so only rows that cannot have expired are compared. Without a column that tells, no row is deleted.
+	if def := c.Streams[w.source.stream]; c.RowsExpire(def.GetChangelogOf(), ids.Tick(def.GetCreatedTick())) {
+		column, since, err := w.oldestRow(c.Objects[ids.StreamID(c.Newest(def.ChangelogOf))], quoted(relation), tick)
+		if err != nil {
+			return err
+		}
+		if deletes = column != ""; deletes {
+			queries[1] += fmt.Sprintf(" WHERE %[1]s IS NULL OR %[1]s >= %s", syntax.Quoted(column), syntax.Literal(since))
+		}
+	}
 	for todo := []share{{0, 1}}; len(todo) > 0; todo = todo[1:] {
 		s := todo[0]
 		fits, err := w.sum(queries, key, s)
 		switch {
 		case err != nil:
 		case fits:
+			if !deletes {
+				w.dropDeletions()
+			}
 			err = w.flush(tick)
 		case s.divisor >= maxDivisor:
 			err = fault.New(fault.TooLarge, "the changelog of %q is too large to repair; raise the node's --memory, or drop the stream", relation)
@@ -84,6 +99,31 @@ func (w *changelogWriter) sendDifference(stream, relation string, tick ids.Tick)
 	}
 	w.reached(tick, tickComplete)
 	return nil
+}
+
+// oldestRow returns the column in whose order the rows of a view expire, and its lowest value at a tick as text. column is empty if there is no such
+// column in the changelog, or no row.
+func (w *changelogWriter) oldestRow(view *sql.Object, quoted string, tick ids.Tick) (column, value string, err error) {
+	at, _, ok := view.Plan.ExpiryColumn()
+	if !ok || w.columns.Index(view.Columns[at].Name) < 0 {
+		return "", "", nil
+	}
+	query := fmt.Sprintf("SELECT min(%s)::text FROM %s AS OF TICK %d", syntax.Quoted(view.Columns[at].Name), quoted, tick)
+	_, err = w.source.runner.OwnSQL(w.ctx, query, func(d *record.Delta, i int) {
+		if v := d.Cols[0].Value(i); !v.Null {
+			column, value = view.Columns[at].Name, string(v.Bytes)
+		}
+	})
+	return column, value, err
+}
+
+// dropDeletions discards the buffered removals that are not half of an update.
+func (w *changelogWriter) dropDeletions() {
+	updated := map[string]bool{}
+	for _, c := range w.changes {
+		updated[c.key] = updated[c.key] || c.weight > 0 && c.key != ""
+	}
+	w.changes = slices.DeleteFunc(w.changes, func(c rowChange) bool { return c.weight < 0 && !updated[c.key] })
 }
 
 // sum buffers one share of the rows of queries, whose last column is a weight. It reports whether they fit in memory.

@@ -55,10 +55,13 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 	}
 	var planned viewPlan
 	res, err := ex.proposeView(ctx, st, nil, out, func(c sql.Catalog) (_ viewPlan, err error) {
-		if old, ok := c.Lookup(st.Name); ok && st.Replace && old.Kind == syntax.ObjectView && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
-			planned.plan, planned.depends, err = compile.PlanReplacement(st, old, c)
+		view := *st
+		old, replaces := c.Lookup(st.Name)
+		replaces = replaces && st.Replace && old.Kind == syntax.ObjectView
+		if view.Stamps = replaces && needsStamps(ex.catalog.Snapshot(), old); replaces && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
+			planned.plan, planned.depends, err = compile.PlanReplacement(&view, old, c)
 		} else {
-			planned.plan, planned.depends, err = compile.PlanView(st, c)
+			planned.plan, planned.depends, err = compile.PlanView(&view, c)
 		}
 		return planned, err
 	})
@@ -83,6 +86,15 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 		}
 	}
 	return "CREATE MATERIALIZED VIEW", ex.tx.EndCreate(res, "CREATE MATERIALIZED VIEW", st.Name, out)
+}
+
+// needsStamps reports whether the replacement of a view must date the rows of its backfill. Otherwise its readers, or those of a view above it,
+// would receive expired rows again.
+func needsStamps(c *catalogcache.Snapshot, old *sql.Object) bool {
+	expires := func(o *sql.Object) bool {
+		return o != nil && o.Plan != nil && (o.Plan.Retention > 0 || o.Plan.Stamped())
+	}
+	return expires(old) || slices.ContainsFunc(c.ReadersOf(old), func(r catalogcache.Reader) bool { return expires(r.View) })
 }
 
 // newColumnsWait is how long a view that cannot be planned waits for the replacement of an input, whose new columns it may use.

@@ -10,9 +10,12 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 )
 
 // removedTimeout bounds the wait for the nodes to report which streams have lost records.
@@ -34,7 +37,7 @@ func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out resu
 				return err
 			}
 		}
-		warnings = slices.Concat(warnings, lostInputWarnings(c, def, removed), keylessWarnings(c, def))
+		warnings = slices.Concat(warnings, lostInputWarnings(c, def, removed), keylessWarnings(c, def), undatedWarnings(c, def))
 	}
 	if len(names) > 0 {
 		if err := out.Notice("00000", fmt.Sprintf("the replacement of %q also rebuilds %s; all switch at one tick when they have caught up",
@@ -124,4 +127,24 @@ func keylessWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef) (out []s
 		out = append(out, fmt.Sprintf("%q has no key, so its Kafka topic keeps the rows that the view no longer has", def.Name))
 	}
 	return out
+}
+
+// undatedWarnings reports that the readers of a view may receive an inexact difference, because it is not known which of its rows have expired.
+func undatedWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef) []string {
+	old := c.Objects[ids.StreamID(cmp.Or(def.Replaces, c.Predecessor(def.Id).GetId()))]
+	view := c.Objects[ids.StreamID(def.Id)]
+	if old == nil || reading.ExpiryIsKnown(old, view) || old.Plan.Retention != view.Plan.Retention && queryText(old) == queryText(view) {
+		return nil
+	}
+	return []string{fmt.Sprintf("it is not known which rows of the new %q correspond to expired ones, so its sinks, subscribers and changelog may miss, "+
+		"repeat or delete rows from before the replacement", def.Name)}
+}
+
+// queryText returns the definition of a materialized view without its name and options.
+func queryText(view *sql.Object) string {
+	v, err := parser.StoredView(view.Text)
+	if err != nil {
+		return view.Text
+	}
+	return view.Text[min(v.Query.At, len(view.Text)):]
 }

@@ -560,5 +560,5 @@ func scanned(o *sql.Object) *tree.Scanned {
 	topic := o.Stream.GetTopic()
 	primary, _ := o.PrimaryKey()
 	return &tree.Scanned{Primary: primary, ID: o.ID, Name: o.Name, Table: o.Kind == syntax.ObjectTable, Columns: o.Columns, Key: o.Key, Plan: o.Plan, Indexes: o.Indexes,
-		Partitions: topic.GetPartitions(), Lanes: topic.GetLanes()}
+		Partitions: topic.GetPartitions(), Lanes: topic.GetLanes(), Widened: len(topic.GetExtents()) > 0}
 }

@@ -13,7 +13,9 @@ import (
 // Fingerprint returns the encoded plan of a view's stored text in a catalog. If a change to a column leaves it the same, the view does not read that
 // column.
 func Fingerprint(view *sql.Object, c sql.Catalog) ([]byte, error) {
-	p, _, err := Replan(view, c)
+	text := *view
+	text.Plan = nil // the result must not depend on the stamps that the stored plan has inherited
+	p, _, err := Replan(&text, c)
 	if err != nil {
 		return nil, err
 	}
@@ -31,6 +33,7 @@ func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, 
 	switch st := statements[0].(type) {
 	case *syntax.CreateView:
 		view.PinSource(st.Src)
+		st.Stamps = view.Plan != nil && view.Plan.Stamped()
 		return planView(st, c, view.Columns)
 	case *syntax.CreateAlert:
 		view.PinSource(st.Src)

@@ -21,28 +21,47 @@ func PlanView(v *syntax.CreateView, c sql.Catalog) (p *plan.Plan, dependsOn []ui
 // planView is PlanView for a view that must keep the integer types of some existing columns.
 func planView(v *syntax.CreateView, c sql.Catalog, kept record.Schema) (p *plan.Plan, dependsOn []uint64, err error) {
 	a := bind.NewAnalyzer(v.Src, c, nil)
-	a.Live, a.View = true, viewOptions(v)
+	p, unordered, err := planWith(a, v, viewOptions(v), kept)
+	if err != nil || !v.Stamps && !unordered || a.Unrevised || p.Retention > 0 || !p.Appends() {
+		return p, a.DependsOn(), err
+	}
+	// Only the plan shows whether the view is append-only, so the stamps need a second pass.
+	options := viewOptions(v)
+	options.Stamps = true
+	stamped, _, err := planWith(bind.NewAnalyzer(v.Src, c, nil), v, options, kept)
+	if err == nil && stamped.Stamped() && stamped.Appends() {
+		p = stamped
+	}
+	return p, a.DependsOn(), err
+}
+
+// planWith plans a view with options. unordered reports that it reads a widened stream, in which the records of a key can be in several partitions.
+func planWith(a *bind.Analyzer, v *syntax.CreateView, options tree.ViewOptions, kept record.Schema) (p *plan.Plan, unordered bool, err error) {
+	a.Live, a.View = true, options
 	q, err := a.Query(v.Query)
 	if err != nil {
-		return nil, nil, err
+		return nil, false, err
 	}
 	if err := nameOutputs(v, q); err != nil {
-		return nil, nil, err
+		return nil, false, err
 	}
+	a.WalkAll(q.Rel, func(r *tree.Rel) {
+		unordered = unordered || r.Kind == tree.RelScan && r.Scan.Kind == plan.ScanStream && r.Scan.Object.Widened
+	})
 	a.ApplyCut(q)
 	if err := keepWidths(a, q, kept); err != nil {
-		return nil, nil, err
+		return nil, false, err
 	}
 	if a.View.FinalOver = a.FinalOver(q); v.EmitFinal && !a.View.FinalOver {
 		if err := emitFinal(a, v, q); err != nil {
-			return nil, nil, err
+			return nil, false, err
 		}
 	}
 	reported := ReportedWhenStored(a, q)
 	if p, err = planner.View(&a.Analysis, q); err == nil {
 		p.Reported = reported
 	}
-	return p, a.DependsOn(), err
+	return p, unordered, err
 }
 
 func viewOptions(v *syntax.CreateView) tree.ViewOptions {

@@ -227,6 +227,8 @@ func View(a *tree.Analysis, q *tree.Query) (*plan.Plan, error) {
 		var st *stream
 		if a.View.Retention > 0 {
 			st = p.retained(q)
+		} else if a.View.Stamps {
+			st = p.appended(q)
 		} else {
 			st = p.build(q.Rel, tree.SetOf(q.IDs()))
 			p.result(st, q.IDs(), q.Names())

@@ -19,16 +19,22 @@ type finality struct {
 	closes   []bound
 }
 
+// appended plans the result of an append-only view whose rows are stored by tick, with their stamps if those are known.
+func (p *planner) appended(q *tree.Query) *stream {
+	ids, names := q.IDs(), q.Names()
+	if st := p.a.stamp; st.Known() {
+		ids, names = append(ids, st.Tick), append(names, plan.ColTick)
+	}
+	s := p.build(q.Rel, tree.SetOf(ids))
+	p.result(s, ids, names)
+	s.keys = nil // rows that are stored by tick can be deleted by tick
+	return s
+}
+
 // retained plans the result of a view that has a retention.
 func (p *planner) retained(q *tree.Query) (s *stream) {
-	ids, names := q.IDs(), q.Names()
 	if p.a.AppendOnly(q.Rel) {
-		if st := p.a.stamp; st.Known() {
-			ids, names = append(ids, st.Tick), append(names, plan.ColTick)
-		}
-		if s = p.build(q.Rel, tree.SetOf(ids)); s.appendOnly {
-			p.result(s, ids, names)
-			s.keys = nil // rows that are stored by tick can be deleted by tick
+		if s = p.appended(q); s.appendOnly {
 			return s
 		}
 	}
@@ -38,7 +44,7 @@ func (p *planner) retained(q *tree.Query) (s *stream) {
 			"use state_ttl to remove the rows of idle keys, or group by a window over event time or _time",
 			"retention requires rows that become final, but the rows of this view can change at any time"))
 	}
-	ids, names = append(ids, f.col), append(names, "final_at")
+	ids, names := append(q.IDs(), f.col), append(q.Names(), "final_at")
 	p.final = f
 	s = p.build(q.Rel, tree.SetOf(ids))
 	p.result(s, ids, names)

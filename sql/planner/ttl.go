@@ -22,7 +22,7 @@ type stamper struct {
 
 // applyTTL runs after all other rewrites, so that it sees the operators that are planned.
 func (a *rewriter) applyTTL(q *tree.Query) (err error) {
-	if a.View.StateTTL == 0 && a.View.Retention == 0 {
+	if a.View.StateTTL == 0 && a.View.Retention == 0 && !a.View.Stamps {
 		return nil
 	}
 	s := &stamper{a: a, shared: map[*tree.SharedDef]tree.Stamp{}}

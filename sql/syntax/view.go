@@ -14,6 +14,8 @@ type CreateView struct {
 	StateTTL    int64 // how long the state of an idle key is kept, in microseconds; 0: permanently
 	StartNow    bool  // start = 'now': only records appended later; otherwise from the stream's beginning
 	Partitions  int   // 0: not given
+	// Stamps is not part of the text. It asks for a plan.Plan.Stamped plan if the view is append-only.
+	Stamps bool
 
 	NameAt      int
 	NameEnd     int

@@ -92,6 +92,7 @@ type Scanned struct {
 	// Of a topic with more partitions than the cluster: how many they are, and the streams beside this one that have its records.
 	Partitions uint32
 	Lanes      []uint64
+	Widened    bool // of a stream: it has gained partitions
 }
 
 // ScanRel reads a stream, view or table, the records that a stream couldn't decode, or a relation of PostgreSQL's catalog.

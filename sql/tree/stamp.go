@@ -8,6 +8,8 @@ type ViewOptions struct {
 	Final               bool // emit = 'final'
 	// FinalOver says that emit = 'final' applies to the query's window functions, and not to windows in FROM.
 	FinalOver bool
+	// Stamps asks for a plan.Plan.Stamped plan without a retention. The view must be append-only and have no key.
+	Stamps bool
 	// The positions of the options in the statement.
 	StateTTLAt, RetentionAt, FinalAt int
 }

@@ -20,7 +20,7 @@ import (
 // that a read at an earlier tick can undo them, and Between hides them.
 
 func (c *Codec) setRetention(p *plan.Plan) {
-	switch c.stamped, c.expiring = p.RetainsByStamp(), p.RetainsChanges(); {
+	switch c.stamped, c.expiring = p.Stamped(), p.RetainsChanges(); {
 	case c.expiring:
 		c.changes = append(slices.Clone(c.schema), record.Field{Type: record.Boolean})
 	case c.layout == appended:
