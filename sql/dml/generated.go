@@ -32,7 +32,7 @@ func numberColumn(s *syntax.Insert, ch *Change, targets []int, col int) error {
 		return nil
 	}
 	if s.Query != nil {
-		if at >= 0 { // a query without a list of columns may have fewer, which INSERT ... SELECT of all of them hasn't
+		if at >= 0 {
 			if always {
 				return refused(s.StreamAt)
 			}

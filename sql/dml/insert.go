@@ -40,8 +40,10 @@ func planInsert(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog) (*Change
 		return nil, err
 	}
 	ch := &Change{Table: obj, Kind: ChangeInsert, OnConflict: s.OnConflict}
-	if err := numberRows(s, ch, targets); err != nil {
-		return nil, err
+	if s.Query == nil {
+		if err := numberRows(s, ch, targets); err != nil {
+			return nil, err
+		}
 	}
 	if err := markRandomColumns(s, ch, targets); err != nil {
 		return nil, err
@@ -50,6 +52,10 @@ func planInsert(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog) (*Change
 		query := typedQuery(s, obj, targets)
 		ch.Plan, err = planRows(ps, c, &bind.Change{Query: query, Statement: "INSERT",
 			Edit: func(a *bind.Analyzer, b *bind.Binder, outs []bind.Output) ([]bind.Output, error) {
+				ch.Numbered = nil // the query may be bound again
+				if err := numberRows(s, ch, targets[:min(len(outs), len(targets))]); err != nil {
+					return nil, err
+				}
 				return fillTargets(s, a, b, outs, obj, targets)
 			}})
 	} else {
