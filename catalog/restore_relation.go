@@ -23,7 +23,7 @@ func ExtractRelation(encoded []byte, name string) ([]byte, error) {
 	st := &internalv1.ClusterState{
 		Version: old.Version, ClusterId: old.ClusterId, Index: old.Index, PartitionCount: old.PartitionCount, Replicas: 1, Partitions: old.Partitions,
 		TickCeiling: old.TickCeiling, NextObjectId: old.NextObjectId, HadBuiltIn: true, Archive: old.Archive, OriginalPartitions: old.OriginalPartitions, Growths: old.Growths,
-		Access: old.Access, // the copy keeps the same privileges
+		Schemas: old.Schemas, Access: old.Access, // the copy keeps the same privileges
 	}
 	wanted := old.Streams[i].Stream
 	keep := append([]uint64{wanted.Id, wanted.Log}, wanted.Topic.GetLanes()...)

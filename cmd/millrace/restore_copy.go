@@ -34,7 +34,9 @@ type objectCopy struct {
 	from, to *client.Client
 	catalog  *catalogcache.Snapshot // of the temporary node
 	object   *sql.Object            // the original
-	temp     string
+	schema   string                 // of the copy
+	bare     string                 // the copy's final name, without the schema
+	temp     string                 // its stored name until then
 	out      *restoredObject
 }
 
@@ -48,6 +50,14 @@ func copyObject(ctx context.Context, from, to *client.Client, st *internalv1.Clu
 		return fault.SQL(fault.Exists, "42P07", "%q already exists; choose another name with --as", out.As)
 	}
 	c := &objectCopy{from: from, to: to, catalog: catalog, object: catalog.ByName[out.Name], out: out}
+	c.schema, c.bare = syntax.SplitName(out.As, func(schema string) bool {
+		var found string
+		found, err = queryText(ctx, to, "SELECT oid FROM pg_namespace WHERE nspname = "+literal(schema))
+		return found != ""
+	})
+	if err != nil {
+		return err
+	}
 	out.Kind = string(c.object.Kind)
 	err = c.run(ctx, c.object.Stream.Format)
 	if errors.Is(err, errCannotEncode) && c.object.Stream.Format != formats.JSON {
@@ -59,9 +69,8 @@ func copyObject(ctx context.Context, from, to *client.Client, st *internalv1.Clu
 
 // run creates, fills and renames the copy. It drops the copy if that fails.
 func (c *objectCopy) run(ctx context.Context, format string) error {
-	kind, prefix := strings.ToUpper(c.out.Kind), c.out.As
-	prefix = strings.ToValidUTF8(prefix[:min(len(prefix), strings.LastIndexByte(prefix, '.')+1+tempNameBytes)], "")
-	c.temp = prefix + "_restoring_" + strings.ToLower(rand.Text()[:8])
+	kind, prefix := strings.ToUpper(c.out.Kind), strings.ToValidUTF8(c.bare[:min(len(c.bare), tempNameBytes)], "")
+	c.temp = syntax.StoredName(c.schema, prefix+"_restoring_"+strings.ToLower(rand.Text()[:8]))
 	definition, err := c.definition(format)
 	if err != nil {
 		return err
@@ -70,7 +79,7 @@ func (c *objectCopy) run(ctx context.Context, format string) error {
 		err = c.fill(ctx)
 	}
 	if err == nil {
-		_, err = c.to.Exec(ctx, fmt.Sprintf("ALTER %s %s RENAME TO %s", kind, quoted(c.temp), quoted(c.out.As)))
+		_, err = c.to.Exec(ctx, fmt.Sprintf("ALTER %s %s RENAME TO %s", kind, c.qualifiedTemp(), quoted(c.bare)))
 	}
 	if err == nil {
 		return nil
@@ -84,8 +93,10 @@ func (c *objectCopy) run(ctx context.Context, format string) error {
 	return interrupted(ctx, err)
 }
 
-// finalName returns the name of the finished copy without its schema.
-func (c *objectCopy) finalName() string { return c.out.As[strings.LastIndexByte(c.out.As, '.')+1:] }
+// qualifiedTemp returns the copy's temporary name with its schema, as SQL.
+func (c *objectCopy) qualifiedTemp() string {
+	return quoted(c.schema) + "." + quoted(strings.TrimPrefix(c.temp, syntax.StoredName(c.schema, "")))
+}
 
 // definition returns the statement that creates the copy under its temporary name.
 func (c *objectCopy) definition(format string) (string, error) {
@@ -97,7 +108,7 @@ func (c *objectCopy) definition(format string) (string, error) {
 	}
 	_, key := c.object.PrimaryKey()
 	if c.out.As != c.out.Name { // the original's key may still have its name
-		key = syntax.KeyName(c.finalName())
+		key = syntax.KeyName(c.bare)
 	}
 	o.Name, o.Schema, o.KeyName, o.Uniques = c.temp, "", key, slices.Clone(o.Uniques)
 	for i := range o.Uniques { // the backup's catalog was reduced to an added primary key

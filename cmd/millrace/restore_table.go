@@ -76,7 +76,7 @@ func (c *objectCopy) continueIdentities(ctx context.Context) error {
 		if last == "" || q.Cycle {
 			value, taken = strconv.FormatInt(q.Next, 10), q.Exhausted
 		}
-		sequence, err := queryText(ctx, c.to, fmt.Sprintf("SELECT pg_get_serial_sequence(%s, %s)", literal(quoted(c.temp)), literal(column)))
+		sequence, err := queryText(ctx, c.to, fmt.Sprintf("SELECT pg_get_serial_sequence(%s, %s)", literal(c.qualifiedTemp()), literal(column)))
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (c *objectCopy) continueIdentities(ctx context.Context) error {
 			return err
 		}
 		// A counter of the table itself is no sequence, and follows the table's name. A sequence keeps its name if the final one is taken.
-		_, err = c.to.Exec(ctx, fmt.Sprintf("ALTER SEQUENCE IF EXISTS %s RENAME TO %s", sequence, quoted(syntax.OwnedName(c.finalName(), column, "seq"))))
+		_, err = c.to.Exec(ctx, fmt.Sprintf("ALTER SEQUENCE IF EXISTS %s RENAME TO %s", sequence, quoted(syntax.OwnedName(c.bare, column, "seq"))))
 		if err != nil && fault.KindOf(err) != fault.Exists {
 			return err
 		}
@@ -92,8 +92,11 @@ func (c *objectCopy) continueIdentities(ctx context.Context) error {
 	return nil
 }
 
-// rowsAtOnce is how many rows one INSERT has.
-const rowsAtOnce = 500
+// These bound one INSERT, unless it has a single row. The text of a statement is limited to 1 MiB.
+const (
+	rowsAtOnce  = 500
+	bytesAtOnce = 256 << 10
+)
 
 // copyRows inserts all rows of the table into the copy.
 func (c *objectCopy) copyRows(ctx context.Context) (n int64, err error) {
@@ -111,13 +114,14 @@ func (c *objectCopy) copyRows(ctx context.Context) (n int64, err error) {
 	defer rows.Close()
 	into := fmt.Sprintf("INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE VALUES ", quoted(c.temp), list)
 	var tuples []string
+	size := 0
 	flush := func() error {
 		if len(tuples) == 0 {
 			return nil
 		}
 		_, err := c.to.Exec(ctx, into+strings.Join(tuples, ", "))
 		n += int64(len(tuples))
-		tuples = tuples[:0]
+		tuples, size = tuples[:0], 0
 		return err
 	}
 	for rows.Next() {
@@ -128,11 +132,13 @@ func (c *objectCopy) copyRows(ctx context.Context) (n int64, err error) {
 				values[i] = literal(string(record.AppendTextValue(nil, v)))
 			}
 		}
-		if tuples = append(tuples, "("+strings.Join(values, ", ")+")"); len(tuples) == rowsAtOnce {
+		tuple := "(" + strings.Join(values, ", ") + ")"
+		if len(tuples) == rowsAtOnce || size+len(tuple) > bytesAtOnce {
 			if err := flush(); err != nil {
 				return n, err
 			}
 		}
+		tuples, size = append(tuples, tuple), size+len(tuple)
 	}
 	return n, errors.Join(rows.Err(), flush())
 }

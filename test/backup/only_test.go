@@ -78,6 +78,7 @@ func TestRestoreOnly(t *testing.T) {
 		}
 	}
 	each(n, "CREATE TABLE big (id BIGINT PRIMARY KEY)", "INSERT INTO big SELECT generate_series(1, 50000)")
+	each(n, "CREATE SCHEMA app", "CREATE TABLE app.wide (id BIGINT PRIMARY KEY, v TEXT)", "INSERT INTO app.wide SELECT generate_series(1, 4), repeat('x', 600000)")
 	take(t, n, archive)
 
 	restoreOnly := func(t *testing.T, name string) (stdout string) {
@@ -110,6 +111,15 @@ func TestRestoreOnly(t *testing.T) {
 				}
 			})
 		}
+	})
+	t.Run("under its own name, with large rows", func(t *testing.T) {
+		definition := fmt.Sprint(n.SQL("SHOW CREATE TABLE app.wide"))
+		const digest = "SELECT id, md5(wide::text) FROM app.wide ORDER BY id"
+		rows := fmt.Sprint(n.SQL(digest))
+		n.SQL("DROP TABLE app.wide")
+		run(t, 0, "restore", archive, "--only", "app.wide", "--as", "app.wide", "--addr", n.GRPC)
+		expect(t, n, digest, rows)
+		expect(t, n, "SHOW CREATE TABLE app.wide", definition)
 	})
 	t.Run("interrupted", func(t *testing.T) {
 		const copies = "SELECT count(*) FILTER (WHERE relname = 'half'), count(*) FROM pg_class WHERE relname LIKE 'half%' AND relkind = 'r'"
