@@ -158,4 +158,12 @@ func (w *world) checkHealth() {
 
 // awaitJobs waits until no change is under way.
 func (w *world) awaitJobs() {
+	w.eventually("health", func() string {
+		for _, job := range w.query("SHOW JOBS") {
+			if job["finished"] == "" {
+				return fmt.Sprintf("a job has not ended: %v", job)
+			}
+		}
+		return ""
+	})
 }

@@ -20,7 +20,6 @@ import (
 var exempt = map[string]string{
 	"CreateToken": "needs a role with LOGIN, which turns authentication on for all of the simulation's clients",
 	"ObjectToken": "as CreateToken",
-	"CancelJob":   "test/jobs cancels each kind of job before each of its steps",
 
 	"ObjectSystem": "a relation of pg_catalog, which cannot be created or changed",
 	"Provided":     "accepted for compatibility, and has no effect",

@@ -14,7 +14,7 @@ var faultArguments = []string{"fault", "after", "victim", "for"}
 
 var (
 	machineFaults   = []string{"kill", "kill", "power", "power", "stop", "isolate", "cut", "reset"}
-	statementFaults = []string{"cancel", "timeout", "cancel-statement"}
+	statementFaults = []string{"cancel", "timeout", "cancel-statement", "cancel-job"}
 )
 
 func drawFault(g *generator) string {
@@ -41,6 +41,9 @@ func (w *world) disturb(c *session) (finish func()) {
 	if c != nil && s.text("fault") == "timeout" {
 		_, _ = c.exec(fmt.Sprintf("SET statement_timeout = %d", max(s.duration("after").Milliseconds(), 1))) // if the node is lost, the statement fails too
 		return func() {}
+	}
+	if s.text("fault") == "cancel-job" {
+		w.earlierJobs = w.query("SHOW JOBS").column("id")
 	}
 	finished := make(chan struct{})
 	var striking sync.WaitGroup
@@ -76,11 +79,21 @@ func (w *world) interrupt(c *session, how string) {
 		return
 	}
 	defer other.close()
-	if running, err := other.exec("SHOW STATEMENTS"); err == nil {
-		for _, r := range running {
-			if r["application"] == driverApplication {
-				_, _ = other.exec(fmt.Sprintf("CANCEL STATEMENT '%s'", r["id"]))
+	if how == "cancel-job" {
+		jobs, _ := other.exec("SHOW JOBS")
+		for _, job := range jobs {
+			// The jobs of earlier steps are spared, because the model already contains their results.
+			if job["cancelable"] == "t" && !slices.Contains(w.earlierJobs, job["id"]) {
+				_, err := other.exec("CANCEL JOB " + job["id"])
+				w.jobCanceled = w.jobCanceled || err == nil || transient(err)
 			}
+		}
+		return
+	}
+	running, _ := other.exec("SHOW STATEMENTS")
+	for _, r := range running {
+		if r["application"] == driverApplication {
+			_, _ = other.exec(fmt.Sprintf("CANCEL STATEMENT '%s'", r["id"]))
 		}
 	}
 }

@@ -60,9 +60,6 @@ func Generate(seed uint64) Workload {
 			fault, _ := parseStep("- " + drawFault(g))
 			maps.Copy(s.Args, fault.Args)
 		}
-		if triggersKnownDefect(s) {
-			continue
-		}
 		g.track(s)
 		s.Args["via"] = strconv.Itoa(g.IntN(g.nodes))
 		w.Steps = append(w.Steps, s)

@@ -158,6 +158,7 @@ func transaction(w *world, s Step) {
 		e.rows[into] = into.rows
 	}
 	e.rows[into] = slices.Concat(e.rows[into], rows)
+	into.marked = true
 	begin, end := "BEGIN", "COMMIT"
 	switch s.text("how") {
 	case "serializable":
@@ -179,6 +180,7 @@ func truncate(w *world, _ Step) {
 		w.write(effect{"TRUNCATE " + w.qualified(o), map[*object][]row{o: nil}})
 		return
 	}
+	w.skipKnownDefect(o.marked && len(w.users(o, sink)) > 0) // sink-after-truncated-marker
 	// TRUNCATE does not wait for sinks. One that has written everything must continue, and one that has not must fail.
 	for _, k := range w.users(o, sink) {
 		if !k.paused {

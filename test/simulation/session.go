@@ -211,7 +211,7 @@ func is(err error, codes ...string) bool {
 func transient(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	return !ok || strings.HasPrefix(pg.Code, "08") ||
-		is(err, "57P01", "57P03", "57014", "40001", "40003", "OUTCOME_UNKNOWN", "TABLE_BUSY", "RECORDS_IN_USE", "BEING_REPLACED", "TRANSACTION_ABORTED")
+		is(err, "57P01", "57P03", "57014", "40001", "40003", "OUTCOME_UNKNOWN", "TABLE_BUSY", "RECORDS_IN_USE", "BEING_REPLACED", "TRANSACTION_ABORTED", "JOB_CONTINUES")
 }
 
 // tolerate fails the run unless an error is transient.
@@ -277,6 +277,9 @@ func (w *world) apply(ch change) bool {
 		seen := err == nil && c.noteTick() == nil
 		finish()
 		c.close()
+		if attempt == 1 && w.jobCanceled { // some statements return before their job ends, so their result says nothing
+			err, w.jobCanceled = errors.New("its job was canceled"), false
+		}
 		switch {
 		case err == nil || attempt > 1 && ch.happened == nil && is(err, alreadyDone...):
 			if !seen {

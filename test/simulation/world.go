@@ -32,9 +32,11 @@ type world struct {
 	lastID  atomic.Int64 // ids are never reused, not even after a restore
 	minTick atomic.Int64 // includes every write that the model contains
 
-	step      Step
-	position  atomic.Int64 // the number of steps that were started
-	disturbed bool         // the step's fault was scheduled
+	step        Step
+	position    atomic.Int64 // the number of steps that were started
+	jobCanceled bool         // the fault may have canceled a job
+	earlierJobs []string     // the IDs of the jobs that existed when the fault was scheduled
+	disturbed   bool         // the step's fault was scheduled
 
 	subscribers map[string]*subscriber
 	kafka       kafkaClient
@@ -80,7 +82,7 @@ func Run(workload Workload, dir string, trace io.Writer) Outcome {
 type skipped struct{}
 
 func (w *world) perform(s Step) {
-	w.step, w.disturbed = s, false
+	w.step, w.disturbed, w.jobCanceled = s, false, false
 	finishWriter := w.startWriter(s)
 	defer func() {
 		if r := recover(); r == (skipped{}) {
@@ -100,6 +102,10 @@ func (w *world) skipIf(condition bool) {
 		panic(skipped{})
 	}
 }
+
+// skipKnownDefect abandons a step that could trigger a defect from testdata/known, which would hide new ones. The workloads there set
+// known=true, and so still show theirs.
+func (w *world) skipKnownDefect(triggers bool) { w.skipIf(triggers && !w.settings.flag("known")) }
 
 // arg returns the object that an argument of the step names, and skips the step if it does not exist.
 func (w *world) arg(name string) *object {
