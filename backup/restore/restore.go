@@ -64,6 +64,8 @@ type Result struct {
 	Suspended []Suspended `json:"retention_suspended"`
 	// Catalog is the state with which the cluster starts.
 	Catalog *internalv1.ClusterState `json:"-"`
+	// Jobs lists the jobs that were unfinished at the backup's tick. With Plan.Only, Catalog has none of them.
+	Jobs []*internalv1.Job `json:"-"`
 }
 
 // Suspended is a stream whose retention is suspended.
@@ -93,12 +95,16 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	if err != nil {
 		return nil, err
 	}
+	whole, err := catalog.DecodeState(m.Catalog)
+	if err != nil {
+		return nil, err
+	}
 	// What can be refused has been by now: from here on there is a directory to clean up.
 	if r.folder, err = openFolder(plan.Data, false, r.size(), log); err != nil {
 		return nil, err
 	}
 	res := r.describe(plan)
-	r.finish = true
+	res.Jobs, r.finish = whole.Jobs, true
 	progress.Total.Add(r.size())
 	if r.cluster.StaleNumbers && !plan.Compare {
 		err = r.continueNumbers(ctx)

@@ -11,10 +11,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/backup/restore"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
-	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -40,16 +40,19 @@ type objectCopy struct {
 	out      *restoredObject
 }
 
-// copyObject copies the object that out names, and completes out. st is the catalog of the node from.
-func copyObject(ctx context.Context, from, to *client.Client, st *internalv1.ClusterState, out *restoredObject) error {
-	catalog, err := catalogcache.New(st, nil, time.Now)
+// copyObject copies the object that out names, and completes out. res describes the data of the node from.
+func copyObject(ctx context.Context, from, to *client.Client, res *restore.Result, out *restoredObject) error {
+	catalog, err := catalogcache.New(res.Catalog, nil, time.Now)
 	if err != nil {
 		return err
 	}
 	if _, err := to.Stream(ctx, out.As); err == nil || client.Reason(err) == "NOT_A_STREAM" { // the rename would find that out only after the copying
 		return fault.SQL(fault.Exists, "42P07", "%q already exists; choose another name with --as", out.As)
 	}
-	c := &objectCopy{from: from, to: to, catalog: catalog, object: catalog.ByName[out.Name], out: out}
+	c := &objectCopy{from: from, to: to, catalog: catalog, out: out}
+	if c.object, err = withoutUnfinishedChanges(catalog.ByName[out.Name], res.Jobs); err != nil {
+		return err
+	}
 	c.schema, c.bare = syntax.SplitName(out.As, func(schema string) bool {
 		var found string
 		found, err = queryText(ctx, to, "SELECT oid FROM pg_namespace WHERE nspname = "+literal(schema))

@@ -112,7 +112,7 @@ func (a *app) restoreOne(c *cobra.Command, from backup.Store, plan restore.Plan,
 		return interrupted(ctx, orOlder(err))
 	}
 	out := restoredObject{Backup: res.Backup, Name: only, As: as}
-	if err := copyObject(ctx, spare.client, to, res.Catalog, &out); err != nil {
+	if err := copyObject(ctx, spare.client, to, res, &out); err != nil {
 		return err
 	}
 	out.Seconds = time.Since(began).Seconds()

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
@@ -14,9 +17,40 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
 )
+
+// withoutUnfinishedChanges returns a table without the columns that a job had not filled yet, and without the checks that it had not validated.
+// The statement had not succeeded at the backup's tick, and the rows may violate its definitions.
+func withoutUnfinishedChanges(table *sql.Object, jobs []*internalv1.Job) (*sql.Object, error) {
+	o, s := *table, proto.CloneOf(table.Stream)
+	o.Stream = s
+	for _, job := range jobs {
+		if job.Object != s.Id {
+			continue
+		}
+		var plan internalv1.JobPlan
+		if err := proto.Unmarshal(job.Plan, &plan); err != nil {
+			return nil, fault.Wrap(fault.Corrupted, err, "the plan of job %d", job.Id)
+		}
+		for _, step := range plan.Steps[min(int(job.Step), len(plan.Steps)):] {
+			for _, b := range step.Backfills {
+				if at := o.Columns.Index(b.Column); at >= 0 { // the job has added this column and all later ones
+					o.Columns, s.Columns = o.Columns[:at], s.Columns[:at]
+				}
+			}
+		}
+		s.Checks = slices.DeleteFunc(s.Checks, func(c *millracev1.Check) bool {
+			return slices.Contains(job.Unvalidated, c.Name) || slices.ContainsFunc(c.Columns, func(name string) bool { return o.Columns.Index(name) < 0 })
+		})
+		o.Uniques = slices.DeleteFunc(slices.Clone(o.Uniques), func(u sql.Unique) bool {
+			return slices.Contains(job.Unvalidated, u.Name) || slices.ContainsFunc(u.Columns, func(at int) bool { return at >= len(o.Columns) })
+		})
+	}
+	return &o, nil
+}
 
 // identity is an identity or serial column of the table, with its counter in the backup.
 type identity struct {
