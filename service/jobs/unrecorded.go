@@ -78,17 +78,15 @@ func (u *unrecorded) advance(ctx context.Context, req Request) (last *internalv1
 	return last, u.awaitRows(ctx)
 }
 
-// revert undoes the completed steps, whether or not the statement is still running.
+// revert undoes the completed steps, whether or not the statement is still running. It has no time limit, because no other node would do it.
 func (u *unrecorded) revert() error {
 	ctx := u.Lifetime.Serving()
 	u.job.State = internalv1.Job_STATE_UNDOING
-	wait, cancel := context.WithTimeout(ctx, u.StatementTimeout)
-	defer cancel()
-	changes, err := u.undo(wait, u.job, u.plan)
+	changes, err := u.undo(ctx, u.job, u.plan)
 	if err != nil || len(changes) == 0 {
 		return err
 	}
-	if err := u.awaitRows(wait); err != nil {
+	if err := u.awaitRows(ctx); err != nil {
 		return err
 	}
 	for _, change := range changes {
@@ -96,7 +94,7 @@ func (u *unrecorded) revert() error {
 			return err
 		}
 	}
-	return u.awaitRows(wait)
+	return u.awaitRows(ctx)
 }
 
 // apply proposes a command once other statements have finished rebuilding the table.

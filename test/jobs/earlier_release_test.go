@@ -12,8 +12,8 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
-// interruptedByEarlierRelease returns a backup of a node, with the catalog that 0.3.0 has when the node fails after some commands.
-func interruptedByEarlierRelease(n *testNode, commands func(*internalv1.ClusterState) []*internalv1.Command) backup.Store {
+// backupAfter returns a backup of a node, with the catalog that it would have after some commands at a cluster version.
+func backupAfter(n *testNode, version uint32, commands func(*internalv1.ClusterState) []*internalv1.Command) backup.Store {
 	t, store := n.t, n.backUp()
 	id, err := backup.Newest(t.Context(), store)
 	must(t, err)
@@ -21,9 +21,9 @@ func interruptedByEarlierRelease(n *testNode, commands func(*internalv1.ClusterS
 	must(t, err)
 	st, err := catalog.DecodeState(m.Catalog)
 	must(t, err)
-	st.Version, st.Jobs, st.FinishedJobs, st.LastJobId = catalog.PreviousVersion, nil, nil, 0
+	st.Version, st.Jobs, st.FinishedJobs, st.LastJobId = version, nil, nil, 0
 	for _, cmd := range commands(st) {
-		if cmd.Version, cmd.Tick = catalog.PreviousVersion, m.Tick; catalog.NewFeature(cmd) != "" {
+		if cmd.Version, cmd.Tick = version, m.Tick; catalog.NewFeature(cmd) != "" {
 			t.Fatalf("the earlier release does not know %v", cmd)
 		}
 		st, _, err = catalog.Try(st, cmd)
@@ -36,6 +36,7 @@ func interruptedByEarlierRelease(n *testNode, commands func(*internalv1.ClusterS
 }
 
 func TestTablesOfEarlierRelease(t *testing.T) {
+	t.Parallel()
 	n := start(t, t.TempDir(), &pauses{})
 	tables := []string{"retyped", "indexed", "unfilled", "duplicated", "nulls", "healthy"}
 	for _, name := range tables {
@@ -48,7 +49,8 @@ func TestTablesOfEarlierRelease(t *testing.T) {
 	add := func(table string, col *millracev1.Column) *internalv1.Command {
 		return alter(table, &internalv1.ColumnChange{Column: col.Name, What: &internalv1.ColumnChange_Add{Add: col}})
 	}
-	store := interruptedByEarlierRelease(n, func(st *internalv1.ClusterState) []*internalv1.Command {
+	// These are the commands after which 0.3.0 waited for rows, and could be interrupted.
+	store := backupAfter(n, catalog.PreviousVersion, func(st *internalv1.ClusterState) []*internalv1.Command {
 		duplicated := st.Streams[slices.IndexFunc(st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Name == "duplicated" })]
 		return []*internalv1.Command{
 			add("retyped", &millracev1.Column{Name: "_computed new v", Type: "bigint", Generated: "CAST(v AS bigint)"}),

@@ -62,14 +62,14 @@ var changes = []change{
 	{name: "widen a table", statement: "ALTER TABLE $t SET (partitions = 2)"},
 }
 
-// untested are the kinds of jobs that no statement on a plain cluster starts, with the tests that cover them instead.
-var untested = map[internalv1.Job_Kind]string{
+// testedApart are the kinds of jobs that have no entry in changes, because they need a connector or a special catalog.
+var testedApart = map[internalv1.Job_Kind]string{
 	internalv1.Job_KIND_UNSPECIFIED:   "no job has it",
 	internalv1.Job_KIND_REPAIR_TABLE:  "TestTablesOfEarlierRelease",
 	internalv1.Job_KIND_INSPECT_TABLE: "TestTablesOfEarlierRelease",
-	internalv1.Job_KIND_RESTART_VIEW:  "TestBuildJobs in package catalog",
-	internalv1.Job_KIND_RESYNC_TABLE:  "TestCapture in package node",
-	internalv1.Job_KIND_RESYNC_SINK:   "the tests of RESYNC in test/sinkcheck",
+	internalv1.Job_KIND_RESTART_VIEW:  "TestInterruptViewRestart",
+	internalv1.Job_KIND_RESYNC_TABLE:  "TestInterruptResyncs",
+	internalv1.Job_KIND_RESYNC_SINK:   "TestInterruptResyncs",
 }
 
 // trial is one execution of a change on its own table.
@@ -129,7 +129,7 @@ func (x *trial) describe(n *testNode) (string, error) {
 		`SELECT 1 FROM $t WHERE "_computed 1" IS NULL LIMIT 0`, `SELECT 1 FROM $t WHERE "_computed new _computed 1" IS NULL LIMIT 0`,
 		`SELECT 1 FROM $t WHERE "_computed new v" IS NULL LIMIT 0`, `SELECT 1 FROM $t WHERE "_computed new old" IS NULL LIMIT 0`, "SHOW VIEWS",
 	} {
-		if strings.Contains(query, "$o") && !x.onOther {
+		if (strings.Contains(query, "$o") || query == "SHOW VIEWS") && !x.onOther {
 			continue
 		}
 		rows, err := n.try(x.text(query))
@@ -300,6 +300,7 @@ func keepWriting(n *testNode, all []*trial) (stop func()) {
 
 // TestInterruptEveryStep cancels each change before each of its steps, and stops the node and restores a backup there, while rows are written.
 func TestInterruptEveryStep(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, dir, &pauses{})
 	_, err := n.client().Cluster().Grow(t.Context(), 2)
@@ -329,7 +330,7 @@ func TestInterruptEveryStep(t *testing.T) {
 		return err
 	})
 	for number, name := range internalv1.Job_Kind_name {
-		if kind := internalv1.Job_Kind(number); untested[kind] == "" && !slices.ContainsFunc(plain, func(x *trial) bool { return slices.Contains(x.pause.kinds, kind) }) {
+		if kind := internalv1.Job_Kind(number); testedApart[kind] == "" && !slices.ContainsFunc(plain, func(x *trial) bool { return slices.Contains(x.pause.kinds, kind) }) {
 			t.Errorf("no change runs a job of %s; add one", name)
 		}
 	}

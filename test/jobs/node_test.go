@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/restore"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -27,7 +28,6 @@ const patience = 2 * time.Minute
 // testNode is a node in this process.
 type testNode struct {
 	t    *testing.T
-	cfg  node.Config
 	at   node.Addresses
 	stop func() // may be called more than once
 	user string // with its password; empty while authentication is off
@@ -42,8 +42,9 @@ func start(t *testing.T, dir string, p *pauses, join ...string) *testNode {
 	cfg := node.DefaultConfig()
 	cfg.DataDir, cfg.Partitions, cfg.Memory, cfg.Join, cfg.BeforeJobStep = dir, 1, 1<<30, join, p.beforeStep
 	cfg.Listen, cfg.Gossip, cfg.HTTP, cfg.PG, cfg.Kafka = anyPort, anyPort, anyPort, anyPort, anyPort
+	cfg.Connectors = connect.Connectors{fixed}
 	cfg.StatementTimeout, cfg.ShutdownTimeout, cfg.DrainTimeout = patience, 10*time.Millisecond, 10*time.Millisecond
-	n := &testNode{t: t, cfg: cfg, pauses: p}
+	n := &testNode{t: t, pauses: p}
 	ctx, cancel := context.WithCancel(context.Background())
 	ready, ended := make(chan node.Addresses, 1), make(chan error, 1)
 	go func() {

@@ -24,6 +24,7 @@ func (n *testNode) newestJob(name string) job {
 }
 
 func TestStatements(t *testing.T) {
+	t.Parallel()
 	shared := start(t, t.TempDir(), &pauses{})
 	run := func(name string, test func(*testing.T, *testNode)) {
 		t.Run(name, func(t *testing.T) {
@@ -185,6 +186,7 @@ func TestStatements(t *testing.T) {
 
 // TestNewLeaderContinues stops the leader in the middle of a job, whose statement runs on another node.
 func TestNewLeaderContinues(t *testing.T) {
+	t.Parallel()
 	p := &pauses{}
 	leader := start(t, t.TempDir(), p)
 	n := start(t, t.TempDir(), p, leader.at.Gossip)
