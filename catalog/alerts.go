@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -39,13 +39,18 @@ func (a *application) checkAlert(v *internalv1.ViewDef) (done bool, err error) {
 // displaceBuiltInAlert drops the built-in alert if a user wants its name, because users did not choose that name. The alert is not recreated.
 func (a *application) displaceBuiltInAlert(name string) {
 	o, ok, _ := findObject(a.st, name)
-	if !ok || o.kind != kindAlert || !a.st.Views[a.view(o.id)].Alert.BuiltIn ||
-		slices.ContainsFunc(objects(a.st), func(user object) bool { return slices.Contains(user.dependsOn, o.id) }) {
+	if !ok || o.kind != kindAlert || !a.st.Views[a.view(o.id)].Alert.BuiltIn || len(a.graph().Readers(o.id)) > 0 {
 		return
 	}
-	a.dropSilences(name)
-	a.disown(access.Relation, name)
-	a.st.Views = slices.DeleteFunc(slices.Clone(a.st.Views), func(v *internalv1.ViewDef) bool { return v.Id == o.id || v.Replaces == o.id })
+	g, drop := a.graph(), dropSet{o.id: true}
+	if a.cmd.Version > release03 {
+		a.addHidden(g, drop)
+	} else { // earlier releases left its topic and the versions that it had replaced
+		drop.add(slices.DeleteFunc(g.Dependents(depgraph.Owns, o.id), func(n depgraph.Node) bool { return n.Class == depgraph.Lane || n.ReplacedBy != 0 }))
+	}
+	changed := a.changed
+	_ = a.remove(g, drop, false) // it fails only for tables, sequences, types and functions
+	a.changed = changed          // the alert stays if the rest of the command changes nothing
 }
 
 // checkNotify validates an alert's options, and rejects receivers that do not exist.
@@ -66,7 +71,7 @@ func (a *application) checkNotify(alert string, def *internalv1.AlertDef) error 
 func (a *application) updateAlertInPlace(old object, def *internalv1.ViewDef) bool {
 	at := a.view(old.id)
 	was := a.st.Views[at]
-	if !bytes.Equal(was.Plan, def.Plan) || !slices.Equal(was.DependsOn, def.DependsOn) || was.StartNow != def.StartNow || was.HistoryUs != def.HistoryUs {
+	if !bytes.Equal(was.Plan, def.Plan) || !slices.Equal(depgraph.InputsOf(was), depgraph.InputsOf(def)) || was.StartNow != def.StartNow || was.HistoryUs != def.HistoryUs {
 		return false
 	}
 	v := a.editView(at)
@@ -147,15 +152,12 @@ func (a *application) dropReceiver(c *internalv1.DropReceiver) error {
 		return fault.SQL(fault.NotFound, sqlNoObject, "receiver %q does not exist", OneLine(c.Name))
 	}
 	var users []string
-	for i, v := range a.st.Views {
-		if !slices.Contains(v.Alert.GetNotify(), c.Name) {
-			continue
-		}
-		if v.ReplacedBy == 0 && !slices.Contains(users, quote(v.Name)) {
-			users = append(users, quote(v.Name))
+	for _, n := range a.graph().Dependents(depgraph.Option, a.st.Receivers[at].Id) {
+		if n.ReplacedBy == 0 && !slices.Contains(users, quote(n.Name)) {
+			users = append(users, quote(n.Name))
 		}
 		if c.Cascade {
-			def := a.editView(i).Alert
+			def := a.editView(a.view(n.ID)).Alert
 			def.Notify = without(def.Notify, c.Name)
 		}
 	}
@@ -212,11 +214,6 @@ func (a *application) dropSilence(c *internalv1.DropSilence) error {
 	a.st.Silences = slices.Delete(silences, at, at+1)
 	a.changed = true
 	return nil
-}
-
-// dropSilences removes the silences of a dropped alert.
-func (a *application) dropSilences(alert string) {
-	a.st.Silences = slices.DeleteFunc(slices.Clone(a.st.Silences), func(s *internalv1.SilenceDef) bool { return s.Alert == alert })
 }
 
 // renameSilences updates the silences of a renamed alert.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -25,7 +26,7 @@ func (a *application) checkChangeStream(def *internalv1.StreamDef) (done bool, e
 		a.res.ObjectId, a.res.Notice = a.st.Streams[at].Stream.Id, "the changelog already exists, skipping"
 		return true, nil
 	}
-	if err := a.checkReads(kindStream, def.Stream.Name, nil, []uint64{def.ChangelogOf}, objects(a.st)); err != nil {
+	if err := a.checkReads(kindStream, def.Stream.Name, nil, depgraph.InputsOf(def)); err != nil {
 		return true, err
 	}
 	if a.view(def.ChangelogOf) < 0 {
@@ -94,8 +95,14 @@ func errChangeStream(def *internalv1.StreamDef, action string) *fault.Error {
 	return fault.SQL(fault.Invalid, sqlWrongObjectType, "cannot %s stream %q, because it is the changelog of a view or table", action, def.Stream.Name)
 }
 
-// mayName reports whether a text with these dependencies may name a relation. CHANGELOG FROM names the relation, but depends only on its change stream.
-func (a *application) mayName(dependsOn []uint64, id uint64) bool {
-	at := a.changeStream(id)
-	return slices.Contains(dependsOn, id) || at >= 0 && slices.Contains(dependsOn, a.st.Streams[at].Stream.Id)
+// textsNaming returns the objects whose texts may name a relation or function. CHANGELOG FROM names the relation, but depends only on its change stream.
+func textsNaming(g *depgraph.Graph, id uint64) map[uint64]bool {
+	targets, out := []uint64{id}, map[uint64]bool{}
+	for _, stream := range g.Dependents(depgraph.Changes, id) {
+		targets = append(targets, stream.ID)
+	}
+	for _, n := range g.Dependents(depgraph.Query|depgraph.BoundCall, targets...) {
+		out[n.ID] = true
+	}
+	return out
 }

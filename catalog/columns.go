@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -80,7 +81,7 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	case len(next.Schemas) > maxSchemas || proto.Size(next) > maxDefinition:
 		return fault.New(fault.Exhausted, "%s %q has reached the limit of column changes; create a new one and copy the rows", kindWord(o.kind), c.Name)
 	}
-	def := editStream(a.st.Streams[at])
+	before, def := a.graph(), editStream(a.st.Streams[at])
 	uniques := def.Uniques
 	def.Stream = next
 	if next.MaxAheadUs != old.MaxAheadUs && a.cmd.Version > release03 {
@@ -105,7 +106,7 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 		return err
 	}
 	a.setStream(at, def)
-	if err := a.addColumnSequences(log, c.Sequences); err != nil {
+	if err := cmp.Or(a.addColumnSequences(log, c.Sequences), a.checkNamesResolve(before, log), a.retypeReaders(o, next.Columns, c.Retyping)); err != nil {
 		return err
 	}
 	a.setNotices(e.notices)
@@ -130,6 +131,32 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	a.st.NextObjectId++
 	a.st.Views = append(slices.Clip(a.st.Views), rows)
 	a.res.ObjectId = rows.Id
+	return nil
+}
+
+// amendColumns adds a schema to a stream or table that differs only in defaults and declarations, so that a table keeps its rows.
+func (a *application) amendColumns(at int, change func([]*millracev1.Column)) error {
+	old := a.st.Streams[at]
+	// While ALTER TABLE builds new rows, the current ones have other columns than the log.
+	if rows := RowsOf(a.st, old.Stream.Id); rows != nil && Pending(a.st, rows.Id) != nil && rows.Schema != old.Stream.Schema && a.cmd.Version > release03 {
+		return beingReplaced(objectOf(rows), "change its sequences and types")
+	}
+	next, err := formats.NewSchema(old.Stream, func(s *millracev1.Schema) error {
+		change(s.Columns)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	def := editStream(old)
+	def.Stream = next
+	a.setStream(at, def)
+	for i, v := range a.st.Views {
+		if v.Table == next.Id && v.ReplacedBy == 0 {
+			rows := a.editView(i)
+			rows.Columns, rows.Schema = next.Columns, next.Schema
+		}
+	}
 	return nil
 }
 
@@ -288,10 +315,22 @@ func (e *columnEdit) replaceColumn(next *millracev1.Schema, at int, made string)
 
 // checkNotInForeignKey rejects a change of type for a column of a foreign key.
 func (a *application) checkNotInForeignKey(log uint64, old, now *millracev1.Column) error {
-	for _, s := range a.st.Streams {
-		for _, r := range s.References {
-			if now.Type != old.Type && (s.Stream.Id == log && slices.Contains(r.Columns, old.Name) || r.Table == log && slices.Contains(r.Keys, old.Name)) {
-				return fault.SQL(fault.Unsupported, "0A000", "column %q is used in foreign key %q of table %q; drop the foreign key, change the types, and add it again", old.Name, r.Name, s.Stream.Name)
+	if now.Type == old.Type {
+		return nil
+	}
+	inKey := func(name, table string) error {
+		return fault.SQL(fault.Unsupported, "0A000", "column %q is used in foreign key %q of table %q; drop the foreign key, change the types, and add it again", old.Name, name, table)
+	}
+	g := a.graph()
+	for _, e := range g.To(log, depgraph.ForeignKey) {
+		if slices.Contains(e.Columns, old.Name) {
+			return inKey(e.From.Name, g.Node(e.Dependent).Name)
+		}
+	}
+	if at := a.stream(log); at >= 0 {
+		for _, r := range a.st.Streams[at].References {
+			if slices.Contains(r.Columns, old.Name) {
+				return inKey(r.Name, a.st.Streams[at].Stream.Name)
 			}
 		}
 	}
@@ -327,15 +366,13 @@ func (e *columnEdit) checkUnused(column string) error {
 	if column == s.Key || column == s.WatermarkColumn || slices.Contains(s.PrimaryKey, column) {
 		return fault.SQL(fault.Unsupported, "0A000", "column %q is the key or the event time of %q and cannot be changed; create a new object and copy the rows", column, e.of.name)
 	}
-	var users []string
-	objs := objects(e.a.st)
-	for _, o := range objs {
-		// The only stream that depends on a table is its change stream.
-		reads := o.kind != kindStream || e.of.kind == kindTable && slices.ContainsFunc(e.a.columnsOf(o), func(c *millracev1.Column) bool { return c.Name == column })
-		if reads && !e.unaffected[o.id] && slices.ContainsFunc(o.dependsOn, func(id uint64) bool { return id == e.of.id || isRowsOf(objs, id, e.of.log) }) {
-			users = append(users, kindWord(o.kind)+" "+quote(o.name))
+	g := e.a.graph()
+	users := describe(slices.DeleteFunc(g.Readers(e.of.id), func(n depgraph.Node) bool {
+		if n.Class == depgraph.ChangeStream {
+			return !slices.Contains(g.From(n.ID, depgraph.Changes)[0].Columns, column)
 		}
-	}
+		return n.Class == depgraph.Stream || e.unaffected[n.ID] // a stream over a topic has its own columns
+	}))
 	if len(users) > 0 {
 		return fault.SQL(fault.Conflict, sqlDependents, "cannot drop or rename column %q of %q because other objects read it: %s; drop them first",
 			column, e.of.name, strings.Join(users, ", ")).WithReason(ReasonDependents)
@@ -354,15 +391,20 @@ func DigestOf(text string) uint64 {
 func (a *application) unchangedViews(views []*internalv1.ViewText) map[uint64]bool {
 	out := make(map[uint64]bool, len(views))
 	for _, v := range views {
-		text := ""
-		if at := a.view(v.Object); at >= 0 {
-			text = a.st.Views[at].Sql
-		} else if at := a.plainView(v.Object); at >= 0 {
-			text = a.st.PlainViews[at].Sql
-		}
-		out[v.Object] = DigestOf(text) == v.Digest
+		out[v.Object] = DigestOf(a.viewText(v.Object)) == v.Digest
 	}
 	return out
+}
+
+// viewText returns the statement of a materialized or plain view, or "" for any other object.
+func (a *application) viewText(id uint64) string {
+	if at := a.view(id); at >= 0 {
+		return a.st.Views[at].Sql
+	}
+	if at := a.plainView(id); at >= 0 {
+		return a.st.PlainViews[at].Sql
+	}
+	return ""
 }
 
 // takeNumbers allocates the next values of an identity column or a sequence.
@@ -402,11 +444,6 @@ func (a *application) setNumbers(c *internalv1.SetNumbers) error {
 	return nil
 }
 
-// isRowsOf reports whether an object holds the current or former rows of the table with the given log.
-func isRowsOf(objs []object, id, log uint64) bool {
-	return log != 0 && slices.ContainsFunc(objs, func(o object) bool { return o.id == id && o.log == log })
-}
-
 // moveReaders points the texts of views at a table's new rows. Plain views then read the new rows. Materialized views have a plan, and continue to read
 // the old ones.
 func (a *application) moveReaders(old object, to *internalv1.ViewDef) {
@@ -426,15 +463,12 @@ func (a *application) moveReaders(old object, to *internalv1.ViewDef) {
 			a.editView(i).Reads = moved(v.Reads)
 		}
 	}
+	naming := textsNaming(a.graph(), old.id)
 	for i, v := range a.st.PlainViews {
-		if a.mayName(v.DependsOn, old.id) {
+		if naming[v.Id] {
 			def := a.editPlainView(i)
 			def.Reads = moved(v.Reads)
-			for on, id := range def.DependsOn {
-				if id == old.id {
-					def.DependsOn[on] = to.Id
-				}
-			}
+			depgraph.Redirect(def, old.id, to.Id)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -93,43 +94,9 @@ func (a *application) checkSecrets(secrets map[string]string) error {
 	return nil
 }
 
-// connected is a relation with its connector.
-type connected struct {
-	kind internalv1.ObjectKind
-	name string
-	by   *internalv1.Connector
-}
-
-// connectedAll lists streams, tables and sinks that have a connector.
-func (a *application) connectedAll() (out []connected) {
-	for _, s := range a.st.Streams {
-		if s.Connector == nil || isLane(s) {
-			continue
-		}
-		kind := kindStream
-		if len(s.Stream.PrimaryKey) > 0 {
-			kind = kindTable
-		}
-		out = append(out, connected{kind, s.Stream.Name, s.Connector})
-	}
-	for _, s := range a.st.Sinks {
-		out = append(out, connected{kindSink, s.Name, s.Connector})
-	}
-	return out
-}
-
-// usersOf describes the relations whose connectors match a predicate.
-func (a *application) usersOf(uses func(*internalv1.Connector) bool) (out []string) {
-	for _, c := range a.connectedAll() {
-		if uses(c.by) {
-			out = append(out, kindWord(c.kind)+" "+quote(c.name))
-		}
-	}
-	return out
-}
-
-func hasValue(m map[string]string, value string) bool {
-	return slices.Contains(slices.Collect(maps.Values(m)), value)
+// usersOf describes the objects whose options name a secret or a connection.
+func (a *application) usersOf(id uint64) []string {
+	return describe(a.graph().Dependents(depgraph.Option, id))
 }
 
 func (a *application) dropSecret(c *internalv1.DropSecret) error {
@@ -137,14 +104,7 @@ func (a *application) dropSecret(c *internalv1.DropSecret) error {
 	if at < 0 {
 		return a.reportMissing("secret", c.Name, c.IfExists)
 	}
-	var users []string
-	for _, x := range a.st.Connections {
-		if hasValue(x.Secrets, c.Name) {
-			users = append(users, "connection "+quote(x.Name))
-		}
-	}
-	users = append(users, a.usersOf(func(x *internalv1.Connector) bool { return hasValue(x.Secrets, c.Name) })...)
-	if len(users) > 0 {
+	if users := a.usersOf(a.st.Secrets[at].Id); len(users) > 0 {
 		return used("secret", c.Name, users)
 	}
 	a.st.Secrets = slices.Delete(slices.Clone(a.st.Secrets), at, at+1)
@@ -189,7 +149,7 @@ func (a *application) createConnection(c *internalv1.CreateConnection) error {
 		return nil
 	}
 	if old := a.st.Connections[at]; old.Type != def.Type {
-		if users := a.usersOf(func(x *internalv1.Connector) bool { return x.Connection == name }); len(users) > 0 {
+		if users := a.usersOf(old.Id); len(users) > 0 {
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot change connection %q to type %s, because these objects use it as type %s: %s",
 				name, def.Type, old.Type, strings.Join(users, ", ")).WithReason(ReasonDependents)
 		}
@@ -204,7 +164,7 @@ func (a *application) dropConnection(c *internalv1.DropConnection) error {
 	if at < 0 {
 		return a.reportMissing("connection", c.Name, c.IfExists)
 	}
-	if users := a.usersOf(func(x *internalv1.Connector) bool { return x.Connection == c.Name }); len(users) > 0 {
+	if users := a.usersOf(a.st.Connections[at].Id); len(users) > 0 {
 		return used("connection", c.Name, users)
 	}
 	a.st.Connections = slices.Delete(slices.Clone(a.st.Connections), at, at+1)
@@ -248,7 +208,7 @@ func (a *application) createSink(c *internalv1.CreateSink) error {
 	if done {
 		return err
 	}
-	if err := a.checkReads(kindSink, c.Def.Name, nil, sinkReads(c.Def), objects(a.st)); err != nil {
+	if err := a.checkReads(kindSink, c.Def.Name, nil, depgraph.InputsOf(c.Def)); err != nil {
 		return err
 	}
 	if err := a.checkConnector(c.Def.Name, c.Def.Connector); err != nil {
@@ -258,14 +218,6 @@ func (a *application) createSink(c *internalv1.CreateSink) error {
 	def.Id, def.CreatedTick = id, a.cmd.Tick
 	a.st.Sinks = append(slices.Clip(a.st.Sinks), def)
 	return nil
-}
-
-// sinkReads returns the IDs of the objects on which a sink depends.
-func sinkReads(def *internalv1.SinkDef) []uint64 {
-	if len(def.DependsOn) > 0 {
-		return def.DependsOn
-	}
-	return []uint64{def.Reads}
 }
 
 // sink returns the index of the sink with an ID, or -1.

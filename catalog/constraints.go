@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -214,29 +215,24 @@ func (a *application) dropReferences(own *internalv1.StreamDef, gone func(*inter
 }
 
 // dropReferencesTo drops the foreign keys that refer to dropped tables, or fails without cascade.
-func (a *application) dropReferencesTo(drop map[uint64]bool, cascade bool) error {
-	name := ""
-	gone := func(r *internalv1.ForeignKeyDef) bool {
-		if drop[r.Table] {
-			name = a.st.Streams[a.stream(r.Table)].Stream.Name
-		}
-		return drop[r.Table]
-	}
-	for i, s := range a.st.Streams {
-		if drop[s.Stream.Id] {
+func (a *application) dropReferencesTo(g *depgraph.Graph, drop dropSet, cascade bool) error {
+	for _, log := range drop.ids() {
+		if g.Node(log).Class != depgraph.TableLog {
 			continue
 		}
-		at := slices.IndexFunc(s.References, gone)
-		switch {
-		case at < 0:
-			continue
-		case !cascade:
-			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop table %q because constraint %s of table %s depends on it; drop that first, or use CASCADE",
-				name, quote(s.References[at].Name), quote(s.Stream.Name)).WithReason(ReasonDependents)
+		for _, e := range g.To(log, depgraph.ForeignKey) {
+			switch {
+			case drop[e.Dependent]:
+				continue
+			case !cascade:
+				return fault.SQL(fault.Conflict, sqlDependents, "cannot drop %v because constraint %q of %v depends on it; drop that first, or use CASCADE",
+					g.Node(log), e.From.Name, g.Node(e.Dependent)).WithReason(ReasonDependents)
+			}
+			at := a.stream(e.Dependent)
+			def := editStream(a.st.Streams[at])
+			def.References = slices.DeleteFunc(def.References, func(r *internalv1.ForeignKeyDef) bool { return r.Table == log })
+			a.setStream(at, def)
 		}
-		def := editStream(s)
-		def.References = slices.DeleteFunc(slices.Clone(def.References), gone)
-		a.setStream(i, def)
 	}
 	return nil
 }

@@ -68,18 +68,13 @@ func sameDefinition(a, b *internalv1.StreamDef) bool {
 
 // Readers returns all objects that read a stream or a table's log, as values for AlterColumns.Unaffected.
 func Readers(st *internalv1.ClusterState, log uint64) (out []*internalv1.ViewText) {
-	read, texts := map[uint64]bool{log: true}, map[uint64]string{}
-	for _, v := range st.Views {
-		read[v.Id], texts[v.Id] = v.Table == log, v.Sql
+	if rows := RowsOf(st, log); rows != nil {
+		log = rows.Id
 	}
-	for _, v := range st.PlainViews {
-		texts[v.Id] = v.Sql
+	a := &application{st: st}
+	for _, n := range a.graph().Readers(log) {
+		out = append(out, &internalv1.ViewText{Object: n.ID, Digest: DigestOf(a.viewText(n.ID))})
 	}
-	eachObject(st, func(o object) {
-		if slices.ContainsFunc(o.dependsOn, func(id uint64) bool { return read[id] }) {
-			out = append(out, &internalv1.ViewText{Object: o.id, Digest: DigestOf(texts[o.id])})
-		}
-	})
 	return out
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -16,7 +17,7 @@ func (a *application) hideFromEarlierCalls(f *internalv1.FunctionDef) {
 	if a.cmd.Version <= release03 {
 		return
 	}
-	calls := a.callsOf(f.Name)
+	calls := depgraph.CallPattern(a.st, f.Name)
 	for at, s := range a.st.Streams {
 		texts := slices.DeleteFunc(expressionsOf(s), func(text string) bool { return !calls.MatchString(text) })
 		if len(texts) == 0 || isLane(s) {
@@ -77,9 +78,4 @@ func keptLaterFunctions(def *internalv1.StreamDef, old *millracev1.Stream, chang
 		}
 	}
 	return kept
-}
-
-// mayCall reports whether a stored expression of a stream or table is allowed to resolve to a function.
-func mayCall(s *internalv1.StreamDef, expression string, function uint64) bool {
-	return !slices.ContainsFunc(s.LaterFunctions, func(l *internalv1.LaterFunction) bool { return l.Function == function && l.Expression == expression })
 }

@@ -24,6 +24,7 @@ func (a *application) migrate(version uint32, lenientBelow uint64) {
 		}
 		if of := a.view(s.ChangelogOf); of >= 0 {
 			a.followOwner(a.st.Views[of].Name)
+			_ = a.widenChangeStream(s.ChangelogOf, a.st.Views[of].Columns) // an upgrade cannot be rejected; the stream then keeps its columns
 		}
 	}
 	a.recordImpliedJobs()

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -24,11 +25,10 @@ const (
 
 // object is an entry in the namespace of relations, which also contains sinks, sequences, types and functions.
 type object struct {
-	kind      internalv1.ObjectKind
-	id        uint64 // for a table, the ID of its rows
-	log       uint64 // for a table, the ID of its log
-	name      string
-	dependsOn []uint64
+	kind internalv1.ObjectKind
+	id   uint64 // for a table, the ID of its rows
+	log  uint64 // for a table, the ID of its log
+	name string
 	// For a view, the IDs of the view that it will replace and of the view that has replaced it.
 	replaces, replacedBy uint64
 }
@@ -109,27 +109,16 @@ func eachObject(st *internalv1.ClusterState, visit func(object)) {
 		if len(s.Stream.PrimaryKey) > 0 || isLane(s) {
 			continue
 		}
-		o := object{kind: kindStream, id: s.Stream.Id, name: s.Stream.Name}
-		if s.Stream.Log != 0 {
-			o.dependsOn = []uint64{s.Stream.Log}
-		}
-		if s.ChangelogOf != 0 {
-			o.dependsOn = []uint64{s.ChangelogOf}
-		}
-		visit(o)
+		visit(object{kind: kindStream, id: s.Stream.Id, name: s.Stream.Name})
 	}
 	for _, v := range st.Views {
-		o := object{kind: viewKind(v), id: v.Id, log: v.Table, name: v.Name, dependsOn: v.DependsOn, replaces: v.Replaces, replacedBy: v.ReplacedBy}
-		if v.Table != 0 {
-			o.kind = kindTable
-		}
-		visit(o)
+		visit(objectOf(v))
 	}
 	for _, v := range st.PlainViews {
-		visit(object{kind: kindPlainView, id: v.Id, name: v.Name, dependsOn: v.DependsOn})
+		visit(object{kind: kindPlainView, id: v.Id, name: v.Name})
 	}
 	for _, s := range st.Sinks {
-		visit(object{kind: kindSink, id: s.Id, name: s.Name, dependsOn: sinkReads(s)})
+		visit(object{kind: kindSink, id: s.Id, name: s.Name})
 	}
 	for _, s := range st.Sequences {
 		visit(object{kind: kindSequence, id: s.Id, name: s.Name})
@@ -138,9 +127,20 @@ func eachObject(st *internalv1.ClusterState, visit func(object)) {
 		visit(object{kind: kindType, id: t.Id, name: t.Name})
 	}
 	for _, f := range st.Functions {
-		visit(object{kind: kindFunction, id: f.Id, name: f.Name, dependsOn: f.DependsOn})
+		visit(object{kind: kindFunction, id: f.Id, name: f.Name})
 	}
 }
+
+func objectOf(v *internalv1.ViewDef) object {
+	o := object{kind: viewKind(v), id: v.Id, log: v.Table, name: v.Name, replaces: v.Replaces, replacedBy: v.ReplacedBy}
+	if v.Table != 0 {
+		o.kind = kindTable
+	}
+	return o
+}
+
+// viewObject returns the view, alert or table with an ID, which must exist.
+func (a *application) viewObject(id uint64) object { return objectOf(a.st.Views[a.view(id)]) }
 
 // findObject returns the oldest visible object with the name, and the number of all objects.
 func findObject(st *internalv1.ClusterState, name string) (found object, ok bool, count int) {
@@ -230,7 +230,9 @@ func (a *application) createStream(c *internalv1.CreateStream) error {
 			return err
 		}
 	}
-	a.displaceBuiltInAlert(c.Def.Stream.Name)
+	if a.view(c.Def.ChangelogOf) < 0 || a.viewObject(c.Def.ChangelogOf).name != c.Def.Stream.Name { // a changelog must not displace its own relation
+		a.displaceBuiltInAlert(c.Def.Stream.Name)
+	}
 	id, done, err := a.newObject(kindStream, c.Def.Stream.Name, proto.Size(c.Def), c.IfNotExists)
 	if done {
 		return err
@@ -244,7 +246,11 @@ func (a *application) createStream(c *internalv1.CreateStream) error {
 	if def.ChangelogOf != 0 {
 		a.ownChangeStream(def)
 	}
-	return a.addStream(def)
+	before := a.graph()
+	if err := a.addStream(def); err != nil {
+		return err
+	}
+	return a.checkNamesResolve(before, id)
 }
 
 // createTable creates a table's log and its rows.
@@ -281,6 +287,7 @@ func (a *application) createTable(c *internalv1.CreateTable) error {
 		}
 		def.KeyName = name
 	}
+	before := a.graph()
 	a.st.Streams = append(slices.Clip(a.st.Streams), def)
 	a.st.Views = append(slices.Clip(a.st.Views), &internalv1.ViewDef{
 		Id: rows, Name: def.Stream.Name, Sql: def.Sql, Columns: def.Stream.Columns, CreatedTick: a.cmd.Tick, Table: log, Partitions: StoredWidth(a.st, width),
@@ -289,7 +296,7 @@ func (a *application) createTable(c *internalv1.CreateTable) error {
 		return err
 	}
 	a.res.ObjectId = rows
-	return a.addColumnSequences(log, c.Sequences)
+	return cmp.Or(a.addColumnSequences(log, c.Sequences), a.checkNamesResolve(before, log))
 }
 
 func (a *application) createView(c *internalv1.CreateView) error {
@@ -314,7 +321,7 @@ func (a *application) createView(c *internalv1.CreateView) error {
 	if done {
 		return err
 	}
-	if err := a.checkReads(viewKind(c.Def), c.Def.Name, nil, c.Def.DependsOn, objects(a.st)); err != nil {
+	if err := a.checkReads(viewKind(c.Def), c.Def.Name, nil, depgraph.InputsOf(c.Def)); err != nil {
 		return err
 	}
 	def := proto.CloneOf(c.Def)
@@ -349,130 +356,4 @@ func (a *application) setNotices(notices []string) {
 	if a.res.Notice = strings.Join(notices, "; "); len(notices) > 1 {
 		a.res.Notices = notices
 	}
-}
-
-// toDrop returns the IDs of the objects that a DROP names, and checks their kind. missing is the SQLSTATE for an unknown name.
-func (a *application) toDrop(objs []object, names []string, kind internalv1.ObjectKind, missing string, ifExists bool) (map[uint64]bool, error) {
-	drop := map[uint64]bool{}
-	var notices []string
-	for _, name := range names {
-		o, ok := objectNamed(objs, name)
-		switch {
-		case !ok && ifExists:
-			notices = append(notices, kindWord(kind)+" "+quote(OneLine(name))+" does not exist, skipping")
-		case !ok:
-			return nil, fault.SQL(fault.NotFound, missing, "%s %q does not exist", kindWord(kind), OneLine(name))
-		case kind != internalv1.ObjectKind_OBJECT_KIND_UNSPECIFIED && o.kind != kind:
-			return nil, fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is %s, not %s; use DROP %s",
-				name, aKind(o.kind), aKind(kind), strings.ToUpper(kindWord(o.kind)))
-		default:
-			drop[o.id] = true
-		}
-	}
-	a.setNotices(notices)
-	return drop, nil
-}
-
-func (a *application) dropObjects(d *internalv1.DropObjects) error {
-	objs := objects(a.st)
-	missing := sqlUndefined
-	if d.Kind == kindFunction {
-		missing = sqlNoFunction
-	}
-	drop, err := a.toDrop(objs, d.Names, d.Kind, missing, d.IfExists)
-	if err != nil {
-		return err
-	}
-	for _, o := range objs {
-		if o.log != 0 && slices.ContainsFunc(objs, func(t object) bool { return drop[t.id] && t.log == o.log }) {
-			drop[o.id] = true // the table's rows before an ALTER, which views may still read
-		}
-	}
-	for _, s := range a.st.Streams {
-		if drop[s.ChangelogOf] {
-			drop[s.Stream.Id] = true
-		}
-	}
-	for _, o := range objs { // a replaced view is invisible, so it must not block the DROP
-		if o.replacedBy != 0 && slices.ContainsFunc(o.dependsOn, func(id uint64) bool { return drop[id] }) {
-			drop[o.id] = true
-		}
-	}
-	if err := closeOverDependents(objs, drop, d.Cascade); err != nil {
-		return err
-	}
-	if len(drop) == 0 {
-		return nil
-	}
-	// List dependents first. They have higher IDs than their inputs, except for replaced plain views.
-	for _, o := range slices.Backward(objs) {
-		if drop[o.id] && !o.hidden() {
-			a.res.Dropped = append(a.res.Dropped, o.name)
-		}
-	}
-	for _, o := range objs {
-		if drop[o.id] && o.log != 0 {
-			drop[o.log] = true
-		}
-		if drop[o.replaces] || drop[o.replacedBy] {
-			drop[o.id] = true
-		}
-	}
-	a.closeOverHidden(drop)
-	if err := a.dropReferencesTo(drop, d.Cascade); err != nil {
-		return err
-	}
-	for _, o := range objs {
-		if drop[o.id] && o.kind == kindAlert && !o.hidden() {
-			a.dropSilences(o.name)
-		}
-	}
-	a.st.Streams = slices.DeleteFunc(slices.Clone(a.st.Streams), func(s *internalv1.StreamDef) bool {
-		return drop[s.Stream.Id] || drop[s.Stream.Topic.GetLaneOf()]
-	})
-	a.st.Views = slices.DeleteFunc(slices.Clone(a.st.Views), func(v *internalv1.ViewDef) bool { return drop[v.Id] })
-	a.st.PlainViews = slices.DeleteFunc(slices.Clone(a.st.PlainViews), func(v *internalv1.PlainViewDef) bool { return drop[v.Id] })
-	a.st.Sinks = slices.DeleteFunc(slices.Clone(a.st.Sinks), func(s *internalv1.SinkDef) bool { return drop[s.Id] })
-	a.disown(access.Relation, a.res.Dropped...)
-	a.changed = true
-	return cmp.Or(a.dropSequencesWith(drop, d.Cascade), a.removeTypes(drop), a.dropFunctions(drop))
-}
-
-// closeOverDependents adds all dependent objects to drop, or fails if there are any and cascade is false.
-func closeOverDependents(objs []object, drop map[uint64]bool, cascade bool) error {
-	for more := cascade; more; { // one pass suffices unless a plain view was replaced, because IDs follow the order of creation
-		more = false
-		for _, o := range objs {
-			if !drop[o.id] && slices.ContainsFunc(o.dependsOn, func(id uint64) bool { return drop[id] }) {
-				drop[o.id], more = true, true
-			}
-		}
-	}
-	tables := map[uint64]uint64{} // maps all versions of a table's rows to its log
-	for _, o := range objs {
-		tables[o.id] = cmp.Or(o.log, o.id)
-	}
-	users := map[uint64][]string{}
-	for _, o := range objs {
-		for _, dep := range o.dependsOn {
-			if !drop[dep] || drop[o.id] {
-				continue
-			}
-			if user := kindWord(o.kind) + " " + quote(o.name); !slices.Contains(users[tables[dep]], user) {
-				users[tables[dep]] = append(users[tables[dep]], user)
-			}
-			break
-		}
-	}
-	for _, o := range objs {
-		if u := users[tables[o.id]]; len(u) > 0 {
-			verb := "depends"
-			if len(u) > 1 {
-				verb = "depend"
-			}
-			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop %s %q because %s %s on it; drop that first, or use CASCADE",
-				kindWord(o.kind), o.name, strings.Join(u, ", "), verb).WithReason(ReasonDependents)
-		}
-	}
-	return nil
 }

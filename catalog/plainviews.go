@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -23,15 +24,14 @@ func (a *application) createPlainView(c *internalv1.CreatePlainView) error {
 		return fault.New(fault.Invalid, "the view has no definition")
 	}
 	a.displaceBuiltInAlert(c.Def.Name)
-	objs := objects(a.st)
-	if old, ok := objectNamed(objs, c.Def.Name); ok && c.Replace {
-		return a.replacePlainView(c.Def, old, objs)
+	if old, ok, _ := findObject(a.st, c.Def.Name); ok && c.Replace {
+		return a.replacePlainView(c.Def, old)
 	}
 	id, done, err := a.newObject(kindPlainView, c.Def.Name, proto.Size(c.Def), false)
 	if done {
 		return err
 	}
-	if err := a.checkReads(kindPlainView, c.Def.Name, c.Def.Temporary, c.Def.DependsOn, objs); err != nil {
+	if err := a.checkReads(kindPlainView, c.Def.Name, c.Def.Temporary, depgraph.InputsOf(c.Def)); err != nil {
 		return err
 	}
 	def := proto.CloneOf(c.Def)
@@ -41,16 +41,16 @@ func (a *application) createPlainView(c *internalv1.CreatePlainView) error {
 }
 
 // replacePlainView replaces a plain view's query. As in PostgreSQL, it may only append columns, because other views may use the existing ones.
-func (a *application) replacePlainView(c *internalv1.PlainViewDef, old object, objs []object) error {
+func (a *application) replacePlainView(c *internalv1.PlainViewDef, old object) error {
 	switch {
 	case old.kind != kindPlainView:
 		return fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is %s, not a view", c.Name, aKind(old.kind))
 	case proto.Size(c) > maxDefinition:
 		return fault.New(fault.TooLarge, "the definition of %q has %d bytes, but the limit is %d", c.Name, proto.Size(c), maxDefinition)
-	case reaches(objs, c.DependsOn, old.id):
+	case reaches(a.graph(), depgraph.InputsOf(c), old.id):
 		return fault.SQL(fault.Invalid, "42P17", "view %q cannot read itself", c.Name)
 	}
-	if err := a.checkReads(kindPlainView, c.Name, c.Temporary, c.DependsOn, objs); err != nil {
+	if err := a.checkReads(kindPlainView, c.Name, c.Temporary, depgraph.InputsOf(c)); err != nil {
 		return err
 	}
 	at := a.plainView(old.id)
@@ -88,10 +88,11 @@ func checkAppendsColumns(view string, before, after []*millracev1.Column, remedy
 // pinReferences records an object's current name and number of columns in the views that read it, before either changes. Their texts then keep their
 // meaning, including that of SELECT *. New columns are appended, and no text uses a dropped one.
 func (a *application) pinReferences(o object, before, after []*millracev1.Column) {
-	now := func(dependsOn []uint64, reads []*internalv1.Former) ([]*internalv1.Former, bool) {
+	naming := textsNaming(a.graph(), o.id)
+	now := func(reader uint64, reads []*internalv1.Former) ([]*internalv1.Former, bool) {
 		at := slices.IndexFunc(reads, func(f *internalv1.Former) bool { return f.Object == o.id })
 		if at < 0 {
-			return append(slices.Clip(reads), &internalv1.Former{Object: o.id, Name: o.name, Columns: survivingColumns(before, after, len(before))}), a.mayName(dependsOn, o.id)
+			return append(slices.Clip(reads), &internalv1.Former{Object: o.id, Name: o.name, Columns: survivingColumns(before, after, len(before))}), naming[reader]
 		}
 		columns := survivingColumns(before, after, int(reads[at].Columns))
 		if columns == reads[at].Columns {
@@ -103,17 +104,17 @@ func (a *application) pinReferences(o object, before, after []*millracev1.Column
 		return reads, true
 	}
 	for i, v := range a.st.Views {
-		if reads, changed := now(v.DependsOn, v.Reads); changed {
+		if reads, changed := now(v.Id, v.Reads); changed {
 			a.editView(i).Reads = reads
 		}
 	}
 	for i, v := range a.st.PlainViews {
-		if reads, changed := now(v.DependsOn, v.Reads); changed {
+		if reads, changed := now(v.Id, v.Reads); changed {
 			a.editPlainView(i).Reads = reads
 		}
 	}
 	for i, f := range a.st.Functions {
-		if reads, changed := now(f.DependsOn, f.Reads); changed && o.kind != kindFunction {
+		if reads, changed := now(f.Id, f.Reads); changed && o.kind != kindFunction {
 			a.editFunction(i).Reads = reads
 		}
 	}
@@ -144,25 +145,3 @@ func (a *application) editPlainView(at int) *internalv1.PlainViewDef {
 }
 
 const sqlBadTable = "42P16"
-
-// reaches reports whether any of the objects in from is the object id, or depends on it directly or indirectly.
-func reaches(objs []object, from []uint64, id uint64) bool {
-	seen := map[uint64]bool{}
-	for todo := slices.Clone(from); len(todo) > 0; {
-		next := todo[len(todo)-1]
-		todo = todo[:len(todo)-1]
-		if next == id {
-			return true
-		}
-		if seen[next] {
-			continue
-		}
-		seen[next] = true
-		for _, o := range objs {
-			if o.id == next {
-				todo = append(todo, o.dependsOn...)
-			}
-		}
-	}
-	return false
-}

@@ -2,10 +2,12 @@ package catalog
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -23,34 +25,20 @@ func IsRebuilt(def *internalv1.ViewDef) bool {
 
 // Dependents returns the materialized views and alerts that read a view directly or indirectly, each after those that it reads.
 func Dependents(st *internalv1.ClusterState, id uint64) []*internalv1.ViewDef {
-	views, uses := map[uint64]*internalv1.ViewDef{}, map[uint64][]uint64{}
-	for _, v := range st.Views {
-		views[v.Id] = v
+	g := depgraph.Of(st)
+	var visible []uint64
+	for _, o := range slices.DeleteFunc(objects(st), object.hidden) {
+		visible = append(visible, o.id)
 	}
-	objs := slices.DeleteFunc(objects(st), object.hidden)
-	for _, o := range objs {
-		uses[o.id] = o.dependsOn
-	}
-	// IDs do not give the order: a plain view may have been replaced by one that reads newer views, which a new plan over it will then read.
+	// A command lists the dependents in this order, so it must not change.
 	var out []*internalv1.ViewDef
-	seen, rebuilt := map[uint64]bool{}, map[uint64]bool{id: true}
-	var visit func(uint64)
-	visit = func(id uint64) {
-		if seen[id] {
-			return
-		}
-		seen[id] = true
-		for _, input := range uses[id] {
-			visit(input)
-		}
+	a, rebuilt := &application{st: st}, map[uint64]bool{id: true}
+	for _, id := range g.InputsFirst(visible) {
 		// A materialized view also lists the relations behind the plain views that it reads.
-		if views[id] != nil && slices.ContainsFunc(uses[id], func(input uint64) bool { return rebuilt[input] }) {
+		if n := g.Node(id); n.IsMaterialized() && !n.Hidden() && slices.ContainsFunc(g.Inputs(id), func(input uint64) bool { return rebuilt[input] }) {
 			rebuilt[id] = true
-			out = append(out, views[id])
+			out = append(out, st.Views[a.view(id)])
 		}
-	}
-	for _, o := range objs {
-		visit(o.id)
 	}
 	return out
 }
@@ -63,12 +51,12 @@ func errReplan(name string) error {
 
 // CheckReplacementColumns enforces PostgreSQL's rule for the columns of a view that other objects read.
 func CheckReplacementColumns(st *internalv1.ClusterState, old, def *internalv1.ViewDef) error {
-	return checkAppendsColumns(def.Name, old.Columns, def.Columns, quote(def.Name)+" is read by "+describeReaders(objects(st), old.Id)+
+	return checkAppendsColumns(def.Name, old.Columns, def.Columns, quote(def.Name)+" is read by "+describeReaders(depgraph.Of(st), old.Id)+
 		", so keep the names, types and order of its columns and add new ones at the end, or drop those objects first")
 }
 
 // replaceWithDependents adds the replacement group of a command.
-func (a *application) replaceWithDependents(c *internalv1.CreateView, old object, objs []object) error {
+func (a *application) replaceWithDependents(c *internalv1.CreateView, old object) error {
 	if err := CheckReplacementColumns(a.st, a.st.Views[a.view(old.id)], c.Def); err != nil {
 		return err
 	}
@@ -77,9 +65,9 @@ func (a *application) replaceWithDependents(c *internalv1.CreateView, old object
 	for _, v := range dependents {
 		replaced[v.Id] = true
 	}
-	for _, o := range objs {
-		if o.replaces != 0 && (replaced[o.replaces] || slices.ContainsFunc(o.dependsOn, func(id uint64) bool { return replaced[id] })) {
-			return beingReplaced(o, "replace "+quote(old.name))
+	for _, n := range a.graph().Dependents(depgraph.Input|depgraph.Version, slices.Sorted(maps.Keys(replaced))...) {
+		if n.Replaces != 0 {
+			return beingReplaced(a.viewObject(n.ID), "replace "+quote(old.name))
 		}
 	}
 	if c.FirstId != a.st.NextObjectId || !slices.EqualFunc(dependents, c.Dependents, func(v *internalv1.ViewDef, r *internalv1.RebuiltView) bool { return v.Id == r.Replaces }) {
@@ -92,11 +80,11 @@ func (a *application) replaceWithDependents(c *internalv1.CreateView, old object
 	a.res.ObjectId = a.addReplacement(c.Def, old.id, c.FirstId).Id
 	for i, r := range c.Dependents {
 		was := dependents[i]
-		outside := slices.DeleteFunc(slices.Clone(r.DependsOn), func(id uint64) bool { return id >= c.FirstId && id < a.st.NextObjectId })
+		outside := slices.DeleteFunc(slices.Clone(depgraph.InputsOf(r)), func(id uint64) bool { return id >= c.FirstId && id < a.st.NextObjectId })
 		if slices.ContainsFunc(outside, func(id uint64) bool { return replaced[id] }) {
 			return fault.New(fault.Internal, "the new plan of %q reads a view that is being replaced", was.Name)
 		}
-		if err := a.checkReads(viewKind(was), was.Name, nil, outside, objs); err != nil {
+		if err := a.checkReads(viewKind(was), was.Name, nil, outside); err != nil {
 			return err
 		}
 		a.addReplacement(Rebuilt(was, r), was.Id, c.FirstId)
@@ -132,15 +120,11 @@ func (a *application) swapGroup(group []*internalv1.ViewDef) {
 // redirectReaders makes stored texts and sinks refer to the replacement of a view. SELECT * in a text keeps its columns.
 func (a *application) redirectReaders(old, to *internalv1.ViewDef) {
 	a.moveReaders(object{kind: viewKind(old), id: old.Id, name: old.Name}, to)
-	redirect := func(dependsOn []uint64) {
-		if at := slices.Index(dependsOn, old.Id); at >= 0 {
-			dependsOn[at] = to.Id
-		}
-	}
+	naming := textsNaming(a.graph(), old.Id)
 	for i, f := range a.st.Functions {
-		if a.mayName(f.DependsOn, old.Id) {
+		if naming[f.Id] {
 			def := a.editFunction(i)
-			redirect(def.DependsOn)
+			depgraph.Redirect(def, old.Id, to.Id)
 			for _, r := range def.Reads {
 				if r.Object == old.Id {
 					r.Object = to.Id
@@ -150,9 +134,7 @@ func (a *application) redirectReaders(old, to *internalv1.ViewDef) {
 	}
 	for i, s := range a.st.Sinks {
 		if s.Reads == old.Id {
-			def := a.editSink(i)
-			def.Reads = to.Id
-			redirect(def.DependsOn)
+			depgraph.Redirect(a.editSink(i), old.Id, to.Id)
 		}
 	}
 }

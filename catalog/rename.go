@@ -78,14 +78,31 @@ func (a *application) renameObject(c *internalv1.RenameObject) error {
 		if s.Stream.Id == o.id || o.log != 0 && s.Stream.Id == o.log {
 			def := editStream(s)
 			def.Stream.Name = c.To
+			a.noteRename(def, c.Name)
 			if def.KeyName == "" && len(def.Stream.PrimaryKey) > 0 {
 				def.KeyName = c.KeyName
 			}
 			a.setStream(i, def)
 		}
 	}
+	if at := a.changesOf(o.id); at >= 0 && a.cmd.Version > release03 {
+		def := editStream(a.st.Streams[at])
+		a.noteRename(def, c.Name)
+		a.setStream(at, def)
+	}
 	a.res.ObjectId, a.changed = o.id, true
 	return nil
+}
+
+// maxFormerNames bounds StreamDef.FormerNames.
+const maxFormerNames = 8
+
+// noteRename records that a log has lost a name. Kafka clients number their batches and commit their offsets by name.
+func (a *application) noteRename(def *internalv1.StreamDef, from string) {
+	if a.cmd.Version > release03 {
+		names := append(without(def.FormerNames, from), from)
+		def.Renames, def.FormerNames = def.Renames+1, names[max(0, len(names)-maxFormerNames):]
+	}
 }
 
 // columnsOf returns an object's columns, or nil if it has none.

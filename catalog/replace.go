@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -15,9 +16,8 @@ import (
 
 // replaceView creates the replacement for an existing view. done is false if no object has the name.
 func (a *application) replaceView(c *internalv1.CreateView) (done bool, err error) {
-	objs := objects(a.st)
-	old, ok := objectNamed(objs, c.Def.Name)
-	kind := viewKind(c.Def)
+	old, ok, count := findObject(a.st, c.Def.Name)
+	kind, inputs := viewKind(c.Def), depgraph.InputsOf(c.Def)
 	switch {
 	case !ok && c.FirstId != 0:
 		return true, errReplan(c.Def.Name)
@@ -25,7 +25,7 @@ func (a *application) replaceView(c *internalv1.CreateView) (done bool, err erro
 		return false, nil
 	case old.kind != kind:
 		return true, fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is %s, not %s", c.Def.Name, aKind(old.kind), aKind(kind))
-	case slices.Contains(c.Def.DependsOn, old.id):
+	case slices.Contains(inputs, old.id):
 		return true, fault.SQL(fault.Invalid, "42P17", "%s %q cannot read the object that it replaces", kindWord(kind), c.Def.Name)
 	case IsRebuilt(Pending(a.st, old.id)): // canceling it would silently undo another statement
 		return true, beingReplaced(old, "replace it")
@@ -35,21 +35,20 @@ func (a *application) replaceView(c *internalv1.CreateView) (done bool, err erro
 		return true, nil
 	case proto.Size(c.Def) > maxDefinition:
 		return true, fault.New(fault.TooLarge, "the definition of %q has %d bytes, but the limit is %d", c.Def.Name, proto.Size(c.Def), maxDefinition)
-	case len(objs)+len(c.Dependents) >= a.objectLimit():
+	case count+len(c.Dependents) >= a.objectLimit():
 		return true, fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", a.objectLimit())
 	}
 	a.dropPending(old.id)
-	objs = objects(a.st)
-	if reaches(objs, c.Def.DependsOn, old.id) {
+	if reaches(a.graph(), inputs, old.id) {
 		return true, fault.SQL(fault.Invalid, "42P17", "%s %q cannot read a view that depends on it", kindWord(kind), c.Def.Name)
 	}
-	if err := a.checkReads(kind, c.Def.Name, nil, c.Def.DependsOn, objs); err != nil {
+	if err := a.checkReads(kind, c.Def.Name, nil, inputs); err != nil {
 		return true, err
 	}
 	if c.FirstId != 0 {
-		return true, a.replaceWithDependents(c, old, objs)
+		return true, a.replaceWithDependents(c, old)
 	}
-	if err := checkNoReaders(objs, old); err != nil {
+	if err := a.checkNoReaders(old); err != nil {
 		return true, err
 	}
 	a.res.ObjectId = a.addReplacement(c.Def, old.id, 0).Id
@@ -119,19 +118,13 @@ func beingReplaced(o object, action string) error {
 }
 
 // describeReaders lists the objects that read a view, for an error message.
-func describeReaders(objs []object, view uint64) string {
-	var users []string
-	for _, o := range objs {
-		if slices.Contains(o.dependsOn, view) && o.replacedBy == 0 {
-			users = append(users, kindWord(o.kind)+" "+quote(o.name))
-		}
-	}
-	return strings.Join(users, ", ")
+func describeReaders(g *depgraph.Graph, view uint64) string {
+	return strings.Join(describe(slices.DeleteFunc(g.Readers(view), func(n depgraph.Node) bool { return n.ReplacedBy != 0 })), ", ")
 }
 
 // checkNoReaders rejects a replacement that does not provide for the objects that read the view.
-func checkNoReaders(objs []object, old object) error {
-	if readers := describeReaders(objs, old.id); readers != "" {
+func (a *application) checkNoReaders(old object) error {
+	if readers := describeReaders(a.graph(), old.id); readers != "" {
 		return fault.SQL(fault.Conflict, sqlDependents, "cannot replace %s %q because other objects read it: %s; drop them first",
 			kindWord(old.kind), old.name, readers).WithReason(ReasonDependents)
 	}
@@ -162,7 +155,7 @@ func (a *application) swapView(c *internalv1.SwapView) error {
 			a.editView(at).FirstTick = max(a.cmd.Tick, def.CreatedTick)
 		}
 	default:
-		if err := checkNoReaders(objs, objs[was]); err != nil {
+		if err := a.checkNoReaders(objs[was]); err != nil {
 			return err
 		}
 	}
@@ -205,32 +198,13 @@ func (a *application) recordSwap(c *internalv1.RecordSwap) error {
 }
 
 func (a *application) dropReplaced(c *internalv1.DropReplaced) error {
+	// A text reads whatever has the name now.
+	hasPlan := func(n depgraph.Node) bool { return n.IsMaterialized() || n.Class == depgraph.Sink }
 	at := a.view(c.Id)
-	if at < 0 || a.st.Views[at].ReplacedBy == 0 || slices.ContainsFunc(a.st.Sinks, func(s *internalv1.SinkDef) bool { return s.Reads == c.Id }) ||
-		slices.ContainsFunc(a.st.Views, func(v *internalv1.ViewDef) bool { return slices.Contains(v.DependsOn, c.Id) }) {
+	if at < 0 || a.st.Views[at].ReplacedBy == 0 || slices.ContainsFunc(a.graph().Dependents(depgraph.Query, c.Id), hasPlan) {
 		return nil
 	}
 	a.st.Views = slices.Delete(slices.Clone(a.st.Views), at, at+1)
 	a.changed = true
 	return nil
-}
-
-// closeOverHidden adds to drop the hidden views that lose an input or their successor. A group that loses a member whose old view stays could no
-// longer switch as a whole, so it is dropped too.
-func (a *application) closeOverHidden(drop map[uint64]bool) {
-	dropped := func(id uint64) bool { return drop[id] }
-	for more := a.cmd.Version >= release03; more; {
-		more = false
-		for _, v := range a.st.Views {
-			if v.Replaces == 0 && v.ReplacedBy == 0 {
-				continue
-			}
-			if !drop[v.Id] && (drop[v.ReplacedBy] || drop[v.ReplacementGroup] || slices.ContainsFunc(v.DependsOn, dropped)) {
-				drop[v.Id], more = true, true
-			}
-			if group := v.ReplacementGroup; group != 0 && drop[v.Id] && !drop[v.Replaces] && !drop[group] {
-				drop[group], more = true, true
-			}
-		}
-	}
 }

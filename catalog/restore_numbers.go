@@ -2,8 +2,9 @@ package catalog
 
 import (
 	"math"
-	"strings"
+	"slices"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -56,18 +57,18 @@ type NumberedColumn struct {
 
 // NumberedColumns returns the identity columns of a stream or table, and the columns whose default calls nextval.
 func NumberedColumns(st *internalv1.ClusterState, s *millracev1.Stream) (out []NumberedColumn) {
-	a := &application{st: st}
+	defaults := depgraph.Of(st).From(s.Id, depgraph.Nextval)
 	for _, c := range s.Columns {
 		counter := uint64(0)
 		if c.Identity != millracev1.Identity_IDENTITY_UNSPECIFIED {
 			counter = s.Id
-		} else if !strings.Contains(c.Default, "nextval(") {
-			continue
-		}
-		for _, q := range st.Sequences {
-			if counter == s.Id && q.OwnedBy == s.Id && q.OwnedColumn == c.Name || counter == 0 && strings.Contains(c.Default, a.nextvalOf(q.Name)) {
-				counter = q.Id
+			for _, q := range st.Sequences {
+				if counter == s.Id && q.OwnedBy == s.Id && q.OwnedColumn == c.Name {
+					counter = q.Id
+				}
 			}
+		} else if at := slices.IndexFunc(defaults, func(e depgraph.Edge) bool { return e.From.Name == c.Name }); at >= 0 {
+			counter = defaults[at].Target
 		}
 		if counter != 0 {
 			out = append(out, NumberedColumn{c.Name, counter})

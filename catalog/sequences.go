@@ -9,14 +9,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record/formats"
 )
 
-// A sequence is an object without rows. Column defaults refer to it in the canonical form of NextvalOf, so that RENAME can rewrite them and DROP can
-// find them.
+// A sequence is an object without rows. Column defaults refer to it in the canonical form of NextvalOf, from which package depgraph derives
+// their edges.
 
 // NextvalOf returns the canonical call of nextval for a sequence. schema is empty for public.
 func NextvalOf(schema, name string) string {
@@ -206,38 +206,23 @@ func (a *application) setSequence(at int, next int64, taken bool) error {
 }
 
 func (a *application) dropSequences(c *internalv1.DropSequences) error {
-	drop, err := a.toDrop(objects(a.st), c.Names, kindSequence, sqlUndefined, c.IfExists)
+	drop, err := a.toDrop(c.Names, kindSequence, sqlUndefined, c.IfExists)
 	if err != nil {
 		return err
 	}
-	return a.removeSequences(drop, nil, c.Cascade)
+	return a.removeSequences(drop, 0, c.Cascade)
 }
 
-// dropSequencesWith drops the sequences among the dropped objects, and those that dropped tables own.
-func (a *application) dropSequencesWith(objects map[uint64]bool, cascade bool) error {
-	drop := map[uint64]bool{}
-	for _, s := range a.st.Sequences {
-		if objects[s.Id] || s.OwnedBy != 0 && objects[s.OwnedBy] {
-			drop[s.Id] = true
-		}
-	}
-	return a.removeSequences(drop, objects, cascade)
-}
-
-// removeSequences removes sequences from the state. With cascade, it also removes the defaults that use them in the tables that are not gone. The
-// sequence of an identity column cannot be dropped.
-func (a *application) removeSequences(drop, gone map[uint64]bool, cascade bool) error {
+// removeSequences removes the sequences among the dropped objects. With cascade, it also removes the defaults that use them. altered is the log of a
+// table whose columns the caller changes and checks, or 0.
+func (a *application) removeSequences(drop dropSet, altered uint64, cascade bool) error {
+	g := a.graph()
 	for _, s := range a.st.Sequences {
 		if !drop[s.Id] {
 			continue
 		}
-		for at, t := range a.st.Streams {
-			if gone[t.Stream.Id] {
-				continue
-			}
-			if err := a.detachSequence(s, at, cascade); err != nil {
-				return err
-			}
+		if err := a.detachSequence(g, s, altered, cascade); err != nil {
+			return err
 		}
 		if !slices.Contains(a.res.Dropped, s.Name) {
 			a.res.Dropped = append(a.res.Dropped, s.Name)
@@ -245,26 +230,26 @@ func (a *application) removeSequences(drop, gone map[uint64]bool, cascade bool) 
 		a.disown(access.Relation, s.Name)
 		a.changed = true
 	}
-	if len(drop) > 0 {
-		a.st.Sequences = slices.DeleteFunc(slices.Clone(a.st.Sequences), func(s *internalv1.SequenceDef) bool { return drop[s.Id] })
-	}
+	a.st.Sequences = except(a.st.Sequences, drop)
 	return nil
 }
 
-// detachSequence removes a table's defaults that use a sequence, or fails without cascade.
-func (a *application) detachSequence(s *internalv1.SequenceDef, at int, cascade bool) error {
-	t, call := a.st.Streams[at].Stream, a.nextvalOf(s.Name)
-	for i, c := range t.Columns {
-		switch {
-		case c.Identity != 0 && s.OwnedBy == t.Id && s.OwnedColumn == c.Name:
-			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop sequence %q because column %q of table %q requires it; drop the column instead", s.Name, c.Name, t.Name).
+// detachSequence removes the defaults that use a sequence, or fails without cascade. The sequence of an identity column cannot be dropped.
+func (a *application) detachSequence(g *depgraph.Graph, s *internalv1.SequenceDef, altered uint64, cascade bool) error {
+	if at := a.stream(s.OwnedBy); at >= 0 && s.OwnedBy != altered {
+		if t := a.st.Streams[at].Stream; slices.ContainsFunc(t.Columns, func(c *millracev1.Column) bool { return c.Identity != 0 && c.Name == s.OwnedColumn }) {
+			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop sequence %q because column %q of table %q requires it; drop the column instead", s.Name, s.OwnedColumn, t.Name).
 				WithReason(ReasonDependents)
-		case !strings.Contains(c.Default, call):
+		}
+	}
+	for _, e := range a.defaultsUsing(g, s) {
+		switch {
+		case e.Dependent == altered:
 		case !cascade:
-			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop sequence %q because the default value of column %q of table %q depends on it; use CASCADE", s.Name, c.Name, t.Name).
+			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop sequence %q because the default value of column %q of table %q depends on it; use CASCADE", s.Name, e.From.Name, g.Node(e.Dependent).Name).
 				WithReason(ReasonDependents)
 		default:
-			if err := a.setDefault(at, i, ""); err != nil {
+			if err := a.rewriteDefault(e, ""); err != nil {
 				return err
 			}
 		}
@@ -272,25 +257,24 @@ func (a *application) detachSequence(s *internalv1.SequenceDef, at int, cascade 
 	return nil
 }
 
-// setDefault changes a column's default.
-func (a *application) setDefault(at, column int, text string) error {
-	next, err := formats.NewSchema(a.st.Streams[at].Stream, func(s *millracev1.Schema) error {
-		s.Columns[column].Default = text
+// defaultsUsing returns the edges from column defaults to a sequence. Earlier releases overlooked a call from before CREATE SCHEMA had adopted the sequence.
+func (a *application) defaultsUsing(g *depgraph.Graph, s *internalv1.SequenceDef) []depgraph.Edge {
+	return slices.DeleteFunc(g.To(s.Id, depgraph.Nextval), func(e depgraph.Edge) bool { return a.cmd.Version <= release03 && e.Name != a.nextvalOf(s.Name) })
+}
+
+// rewriteDefault replaces the call of nextval that an edge stands for. An empty call removes the whole default.
+func (a *application) rewriteDefault(e depgraph.Edge, call string) error {
+	at := a.stream(e.Dependent)
+	columns := a.st.Streams[at].Stream.Columns
+	i := slices.IndexFunc(columns, func(c *millracev1.Column) bool { return c.Name == e.From.Name })
+	if !strings.Contains(columns[i].Default, e.Name) { // the default has several calls
 		return nil
-	})
-	if err != nil {
-		return err
 	}
-	def := editStream(a.st.Streams[at])
-	def.Stream = next
-	a.setStream(at, def)
-	for i, v := range a.st.Views {
-		if v.Table == next.Id && v.ReplacedBy == 0 {
-			rows := a.editView(i)
-			rows.Columns, rows.Schema = next.Columns, next.Schema
+	return a.amendColumns(at, func(next []*millracev1.Column) {
+		if next[i].Default = strings.ReplaceAll(next[i].Default, e.Name, call); call == "" {
+			next[i].Default = ""
 		}
-	}
-	return nil
+	})
 }
 
 // renameSequence renames a sequence, and updates the defaults that use it.
@@ -299,15 +283,11 @@ func (a *application) renameSequence(id uint64, to string) error {
 	if at < 0 {
 		return nil
 	}
-	from := a.nextvalOf(a.st.Sequences[at].Name)
+	defaults := a.defaultsUsing(a.graph(), a.st.Sequences[at])
 	a.editSequence(at).Name = to
-	for i := range a.st.Streams {
-		for k, c := range a.st.Streams[i].Stream.Columns {
-			if strings.Contains(c.Default, from) {
-				if err := a.setDefault(i, k, strings.ReplaceAll(c.Default, from, a.nextvalOf(to))); err != nil {
-					return err
-				}
-			}
+	for _, e := range defaults {
+		if err := a.rewriteDefault(e, a.nextvalOf(to)); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -321,7 +301,7 @@ func noIdentity(ch *internalv1.ColumnChange) bool {
 
 // moveSequences applies dropped and renamed columns to the sequences that they own.
 func (a *application) moveSequences(log uint64, changes []*internalv1.ColumnChange) error {
-	drop := map[uint64]bool{}
+	drop := dropSet{}
 	for _, ch := range changes {
 		for at, s := range a.st.Sequences {
 			switch {
@@ -333,5 +313,5 @@ func (a *application) moveSequences(log uint64, changes []*internalv1.ColumnChan
 			}
 		}
 	}
-	return a.removeSequences(drop, map[uint64]bool{log: true}, false)
+	return a.removeSequences(drop, log, false)
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -133,7 +134,7 @@ func (a *application) setLanes(def *internalv1.StreamDef) {
 		s := proto.CloneOf(def.Stream)
 		s.Id, s.Log = id, old.Stream.Log
 		s.Topic.Lanes, s.Topic.LaneOf, s.Topic.Lane = nil, def.Stream.Id, uint32(i+1)
-		a.st.Streams[at] = &internalv1.StreamDef{Stream: s, CreatedTick: old.CreatedTick, Internal: def.Internal, Configs: def.Configs}
+		a.st.Streams[at] = &internalv1.StreamDef{Stream: s, CreatedTick: old.CreatedTick, Internal: def.Internal, Configs: def.Configs, Renames: def.Renames}
 	}
 }
 
@@ -143,7 +144,7 @@ func editStream(s *internalv1.StreamDef) *internalv1.StreamDef {
 		Internal: s.Internal, Configs: maps.Clone(s.Configs), Connector: s.Connector, Comments: maps.Clone(s.Comments), NumbersSet: s.NumbersSet,
 		Uniques: slices.Clone(s.Uniques), References: slices.Clone(s.References), Temporary: s.Temporary, ConstraintComments: maps.Clone(s.ConstraintComments),
 		KeyName: s.KeyName, ChangelogOf: s.ChangelogOf, Widening: s.Widening, LaterFunctions: slices.Clone(s.LaterFunctions), VacuumTick: s.VacuumTick,
-		MaxAheadSince: s.MaxAheadSince}
+		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames}
 }
 
 func (a *application) alterTopic(c *internalv1.AlterTopic) error {
@@ -255,13 +256,8 @@ func (a *application) addPartitions(o object, def *internalv1.StreamDef, n uint3
 
 // checkNoPlannedReaders rejects new partitions for a topic that a materialized view or an alert reads.
 func (a *application) checkNoPlannedReaders(o object, aliases []uint64, n uint32) error {
-	var users []string
-	for _, other := range objects(a.st) {
-		if (other.kind == kindView || other.kind == kindAlert) && !other.hidden() &&
-			slices.ContainsFunc(other.dependsOn, func(id uint64) bool { return id == o.id || slices.Contains(aliases, id) }) {
-			users = append(users, kindWord(other.kind)+" "+quote(other.name))
-		}
-	}
+	readers := a.graph().Dependents(depgraph.Query, append(slices.Clip(aliases), o.id)...)
+	users := describe(slices.DeleteFunc(readers, func(n depgraph.Node) bool { return !n.IsMaterialized() || n.Hidden() }))
 	if len(users) == 0 {
 		return nil
 	}

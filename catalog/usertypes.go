@@ -9,11 +9,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/record/formats"
 )
 
 // Enums and domains are objects without rows. An enum column's declaration lists all labels, so that decoding a record needs no lookup. Adding a label
@@ -96,7 +96,7 @@ func (a *application) alterType(c *internalv1.AlterType) error {
 		if err != nil {
 			return err
 		}
-		if users := a.typeUsers(was); len(users) > 0 {
+		if users := typeUsers(a.graph(), was.Id); len(users) > 0 {
 			return fault.SQL(fault.Unsupported, "0A000", "cannot rename a label of %q because %s stores its values; use ADD VALUE, and UPDATE the rows", c.Name, users[0])
 		}
 		labels[i] = c.AddLabel
@@ -119,9 +119,10 @@ func (a *application) alterType(c *internalv1.AlterType) error {
 		}
 		labels = slices.Insert(labels, i, c.AddLabel)
 	}
+	before := a.graph()
 	def := a.editType(at)
 	def.Labels = labels
-	return a.redeclare(was, def)
+	return a.redeclare(before, was, def)
 }
 
 // ordersBy describes an object whose stored plan contains the order of an enum's labels, or returns "".
@@ -140,38 +141,18 @@ func (a *application) ordersBy(t *internalv1.TypeDef) string {
 	return ""
 }
 
-// uses reports whether a column has a type.
-func uses(c *millracev1.Column, t *internalv1.TypeDef) bool {
-	return c.UserType == t.Name || t.Base == "" && c.Declared == EnumOf(t).Declared().String()
-}
-
 // typeUsers describes the columns that have a type, one per relation.
-func (a *application) typeUsers(t *internalv1.TypeDef) (out []string) {
-	of := func(columns []*millracev1.Column, kind, name string) {
-		if at := slices.IndexFunc(columns, func(c *millracev1.Column) bool { return uses(c, t) }); at >= 0 {
-			out = append(out, "column "+quote(columns[at].Name)+" of "+kind+" "+quote(name))
+func typeUsers(g *depgraph.Graph, id uint64) (out []string) {
+	for _, e := range slices.CompactFunc(g.To(id, depgraph.ColumnType), func(a, b depgraph.Edge) bool { return a.Dependent == b.Dependent }) {
+		if n := g.Node(e.Dependent); n.Class != depgraph.TableLog { // its rows have the same columns
+			out = append(out, "column "+quote(e.From.Name)+" of "+n.String())
 		}
-	}
-	for _, s := range a.st.Streams {
-		if !isLane(s) && len(s.Stream.PrimaryKey) == 0 {
-			of(s.Stream.Columns, "stream", s.Stream.Name)
-		}
-	}
-	for _, v := range a.st.Views {
-		if v.Table != 0 {
-			of(v.Columns, "table", v.Name)
-		} else {
-			of(v.Columns, kindWord(viewKind(v)), v.Name)
-		}
-	}
-	for _, v := range a.st.PlainViews {
-		of(v.Columns, "view", v.Name)
 	}
 	return out
 }
 
-// redeclare updates all columns of a changed type.
-func (a *application) redeclare(was, is *internalv1.TypeDef) error {
+// redeclare updates all columns of a changed type. before is the graph from before the change.
+func (a *application) redeclare(before *depgraph.Graph, was, is *internalv1.TypeDef) error {
 	change := func(columns []*millracev1.Column) {
 		for _, c := range columns {
 			if c.UserType == was.Name {
@@ -182,43 +163,24 @@ func (a *application) redeclare(was, is *internalv1.TypeDef) error {
 			}
 		}
 	}
-	used := func(columns []*millracev1.Column) bool {
-		return slices.ContainsFunc(columns, func(c *millracev1.Column) bool { return uses(c, was) })
-	}
-	for i, s := range a.st.Streams {
-		if !used(s.Stream.Columns) || isLane(s) {
-			continue
-		}
-		next, err := formats.NewSchema(s.Stream, func(n *millracev1.Schema) error { change(n.Columns); return nil })
-		if err != nil {
-			return err
-		}
-		def := editStream(s)
-		def.Stream = next
-		a.setStream(i, def)
-		// A table's rows must have the same columns and schema as its log.
-		for k, v := range a.st.Views {
-			if v.Table == next.Id && v.ReplacedBy == 0 {
-				rows := a.editView(k)
-				rows.Columns, rows.Schema = next.Columns, next.Schema
+	for _, n := range before.Dependents(depgraph.ColumnType, was.Id) {
+		switch n.Class {
+		case depgraph.TableRows: // they follow their log
+		case depgraph.View, depgraph.Alert:
+			change(a.editView(a.view(n.ID)).Columns)
+		case depgraph.PlainView:
+			change(a.editPlainView(a.plainView(n.ID)).Columns)
+		default:
+			if err := a.amendColumns(a.stream(n.ID), change); err != nil {
+				return err
 			}
-		}
-	}
-	for i, v := range a.st.Views {
-		if v.Table == 0 && used(v.Columns) {
-			change(a.editView(i).Columns)
-		}
-	}
-	for i, v := range a.st.PlainViews {
-		if used(v.Columns) {
-			change(a.editPlainView(i).Columns)
 		}
 	}
 	return nil
 }
 
 func (a *application) dropTypes(c *internalv1.DropTypes) error {
-	drop, err := a.toDrop(objects(a.st), c.Names, kindType, sqlNoObject, c.IfExists)
+	drop, err := a.toDrop(c.Names, kindType, sqlNoObject, c.IfExists)
 	if err != nil {
 		return err
 	}
@@ -226,12 +188,13 @@ func (a *application) dropTypes(c *internalv1.DropTypes) error {
 }
 
 // removeTypes removes types from the state, and fails if a column still has one.
-func (a *application) removeTypes(drop map[uint64]bool) error {
+func (a *application) removeTypes(drop dropSet) error {
+	g := a.graph()
 	for _, t := range a.st.Types {
 		if !drop[t.Id] {
 			continue
 		}
-		if users := a.typeUsers(t); len(users) > 0 {
+		if users := typeUsers(g, t.Id); len(users) > 0 {
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop type %q because other objects depend on it: %s", t.Name, strings.Join(users, ", ")).WithReason(ReasonDependents)
 		}
 		if !slices.Contains(a.res.Dropped, t.Name) {
@@ -240,7 +203,7 @@ func (a *application) removeTypes(drop map[uint64]bool) error {
 		a.disown(access.Relation, t.Name)
 		a.changed = true
 	}
-	a.st.Types = slices.DeleteFunc(slices.Clone(a.st.Types), func(t *internalv1.TypeDef) bool { return drop[t.Id] })
+	a.st.Types = except(a.st.Types, drop)
 	return nil
 }
 
@@ -250,8 +213,8 @@ func (a *application) renameType(id uint64, to string) error {
 	if at < 0 {
 		return nil
 	}
-	was := a.st.Types[at]
+	before, was := a.graph(), a.st.Types[at]
 	def := a.editType(at)
 	def.Name = to
-	return a.redeclare(was, def)
+	return a.redeclare(before, was, def)
 }

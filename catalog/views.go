@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -47,41 +46,6 @@ func hasColumn(v *internalv1.ViewDef, name string) bool {
 		}
 	}
 	return false
-}
-
-// checkReads rejects dependencies that do not exist, are being replaced, or are temporary objects of another session. session is nil for a permanent
-// object.
-func (a *application) checkReads(kind internalv1.ObjectKind, name string, session *internalv1.Session, dependsOn []uint64, objs []object) error {
-	for _, dep := range dependsOn {
-		at := slices.IndexFunc(objs, func(o object) bool { return o.id == dep })
-		if at >= 0 && objs[at].replacedBy != 0 {
-			return fault.SQL(fault.Conflict, sqlInUse, "%s %q uses an object that was replaced concurrently; run the statement again", kindWord(kind), name).WithReason(ReasonBeingReplaced)
-		}
-		if at < 0 || objs[at].hidden() || objs[at].kind == kindSink {
-			return fault.SQL(fault.NotFound, sqlUndefined,
-				"%s %q uses an object that was dropped concurrently; run the statement again", kindWord(kind), name)
-		}
-		if of := a.session(objs[at]); of != nil && !proto.Equal(of, session) {
-			_, bare, _ := strings.Cut(objs[at].name, ".") // hide the internal name of the temporary schema
-			return fault.SQL(fault.Unsupported, "0A000", "%s %q cannot use the temporary %s %q, which is dropped at the end of its session; use a permanent table, or create a TEMPORARY VIEW", kindWord(kind), name,
-				kindWord(objs[at].kind), bare)
-		}
-		if slices.ContainsFunc(objs, func(o object) bool { return o.replaces == dep }) {
-			return beingReplaced(objs[at], "create views over it")
-		}
-	}
-	return nil
-}
-
-// session returns the session of a temporary table or view, or nil for a permanent object.
-func (a *application) session(o object) *internalv1.Session {
-	if at := a.stream(o.log); at >= 0 {
-		return a.st.Streams[at].Temporary
-	}
-	if at := a.plainView(o.id); at >= 0 {
-		return a.st.PlainViews[at].Temporary
-	}
-	return nil
 }
 
 // maxIndexes bounds the indexes of one view or table.

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -65,9 +66,9 @@ func (a *application) widenView(c *internalv1.WidenView) error {
 		return err
 	}
 	// The replacement of an input has already provided for its readers, and does not know of the copy.
-	for _, o := range objs {
-		if slices.Contains(old.DependsOn, o.id) && Pending(a.st, o.id) != nil {
-			return beingReplaced(o, "change the partitions of "+quote(old.Name))
+	for _, id := range depgraph.InputsOf(old) {
+		if Pending(a.st, id) != nil {
+			return beingReplaced(a.viewObject(id), "change the partitions of "+quote(old.Name))
 		}
 	}
 	a.res.ObjectId = a.addReplacement(a.widerCopy(old, c), c.Id, 0).Id
@@ -89,7 +90,7 @@ func (a *application) widerCopy(old *internalv1.ViewDef, c *internalv1.WidenView
 			in.Fold = uint32(ViewWidth(a.st, a.st.Views[at]))
 		}
 	}
-	for _, id := range old.DependsOn {
+	for _, id := range depgraph.InputsOf(old) {
 		if rows := a.widerRows(id); rows != nil {
 			a.redirectInput(def, id, rows)
 		}
@@ -120,7 +121,7 @@ func (a *application) redirectInput(def *internalv1.ViewDef, from uint64, to *in
 		def.Inputs = append(def.Inputs, &internalv1.ViewInput{Planned: from, Fold: uint32(ViewWidth(a.st, a.st.Views[a.view(from)]))})
 	}
 	def.Inputs[at].View, def.Inputs[at].CreatedTick = to.Id, to.CreatedTick
-	def.DependsOn[slices.Index(def.DependsOn, from)] = to.Id
+	depgraph.Redirect(def, from, to.Id)
 	for _, r := range def.CheckedReads {
 		if r.Object == from {
 			r.Object = to.Id
@@ -138,9 +139,9 @@ func (a *application) swapWidened(pending *internalv1.ViewDef, equal uint64) err
 		return errHasTopic(old.Name)
 	}
 	a.redirectReaders(old, pending)
-	for i, v := range a.st.Views {
-		if v.ReplacedBy == 0 && slices.Contains(v.DependsOn, old.Id) {
-			a.redirectInput(a.editView(i), old.Id, pending)
+	for _, n := range a.graph().Readers(old.Id) {
+		if n.IsMaterialized() && n.ReplacedBy == 0 {
+			a.redirectInput(a.editView(a.view(n.ID)), old.Id, pending)
 		}
 	}
 	a.swapNames(pending)

@@ -6,7 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -181,6 +185,35 @@ func TestLayers(t *testing.T) {
 	}
 	if packages < 10 {
 		t.Fatalf("saw %d packages only", packages)
+	}
+}
+
+// dependsOnUsers lists the files and directories that may use a field DependsOn: the graph, the planner, and the code that writes the field.
+var dependsOnUsers = []string{
+	"catalog/depgraph/", "sql/", "proto/", "test/",
+	"catalog/functions.go", "catalog/rebuild.go", "catalog/restore_relation.go", "cluster/catalogcache/catalog.go",
+	"session/connectorddl/statements.go", "session/ddl/functions.go", "session/resolve/plan.go",
+}
+
+// Code that walks the dependencies by hand forgets some, so it must ask the graph.
+func TestDependenciesComeFromTheGraph(t *testing.T) {
+	t.Parallel()
+	use, files := regexp.MustCompile(`\.(Get)?DependsOn\b`), 0
+	err := filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
+		name := strings.TrimPrefix(filepath.ToSlash(path), "../")
+		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || strings.HasPrefix(name, ".") ||
+			slices.ContainsFunc(dependsOnUsers, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+			return err
+		}
+		files++
+		text, err := os.ReadFile(path)
+		if use.Match(text) {
+			t.Errorf("%s uses DependsOn; use package catalog/depgraph, for example Snapshot.Graph.Inputs", name)
+		}
+		return err
+	})
+	if err != nil || files < 100 {
+		t.Fatalf("read %d files: %v", files, err)
 	}
 }
 

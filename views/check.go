@@ -15,7 +15,7 @@ func (rt *Runtime) Check(was, st *internalv1.ClusterState) error {
 	views := map[ids.StreamID]*view{}
 	maps.Copy(views, rt.all.Load().views)
 	streams := graph.StreamsByID(st)
-	for _, def := range graph.InputsFirst(st.Views) {
+	for _, def := range graph.InputsFirst(st) {
 		if v := views[ids.StreamID(def.Id)]; v != nil && v.CompiledFrom(def) {
 			continue
 		}

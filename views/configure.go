@@ -227,7 +227,7 @@ func (rt *Runtime) deleteRange(lo, hi []byte) {
 
 // addViews compiles the views that do not run yet. before has the earlier compilations of those that continue from their state.
 func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef, before map[ids.StreamID]*view) {
-	for _, def := range graph.InputsFirst(st.Views) {
+	for _, def := range graph.InputsFirst(st) {
 		if v := rt.views[ids.StreamID(def.Id)]; v != nil {
 			if v.setIndexes(def) {
 				rt.indexer.notify()

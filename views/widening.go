@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -28,7 +29,7 @@ func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
 	}
 	some := false
 	for _, def := range st.Views {
-		switches := slices.ContainsFunc(def.DependsOn, func(id uint64) bool { return widened[ids.StreamID(id)] })
+		switches := slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return widened[ids.StreamID(id)] })
 		rt.views[ids.StreamID(def.Id)].switching.Store(switches)
 		some = some || switches
 	}

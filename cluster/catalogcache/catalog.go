@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/dataflow/expr"
 	"github.com/millrace/millrace/internal/ids"
@@ -25,6 +26,7 @@ import (
 // Snapshot is one published state, indexed for statements and appends. It never changes.
 type Snapshot struct {
 	State   *internalv1.ClusterState
+	Graph   *depgraph.Graph
 	ByName  map[string]*sql.Object
 	Streams map[ids.StreamID]*internalv1.StreamDef
 	Views   map[ids.StreamID]*internalv1.ViewDef
@@ -52,7 +54,7 @@ type Snapshot struct {
 func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*Snapshot, error) {
 	if prev != nil && sameObjects(st, prev.State) { // most states differ in ticks, members and partitions only
 		c := *prev
-		c.State, c.Members = st, membersOf(st)
+		c.State, c.Graph, c.Members = st, prev.Graph.Next(st), membersOf(st)
 		c.setPolicy(prev)
 		if !slices.Equal(st.Jobs, prev.State.Jobs) { // a job may have validated a constraint
 			c.Relations = sync.OnceValue(func() []pgcatalog.Relation { return c.Describe(nil) })
@@ -61,6 +63,7 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 	}
 	c := &Snapshot{
 		State:   st,
+		Graph:   depgraph.Of(st),
 		ByName:  make(map[string]*sql.Object, len(st.Streams)+len(st.Views)),
 		Streams: make(map[ids.StreamID]*internalv1.StreamDef, len(st.Streams)),
 		Views:   make(map[ids.StreamID]*internalv1.ViewDef, len(st.Views)),
@@ -199,7 +202,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 		from = cmp.Or(v.StartTick, v.CreatedTick)
 	}
 	altered := prev != nil && v.Table != 0 && prev.Streams[ids.StreamID(v.Table)] != c.Streams[ids.StreamID(v.Table)]
-	altered = altered || prev != nil && len(c.Types) > 0 && prev.Views[ids.StreamID(v.Id)] != v // which ALTER TYPE may have given other labels
+	altered = altered || prev != nil && prev.Views[ids.StreamID(v.Id)] != v // its columns may have other declarations
 	altered = altered || v.Table != 0 && o != nil && o.Functions != c.functions.all || len(v.Calls) > 0
 	if o != nil && !altered && v.Alert == nil && len(o.Indexes) == 0 && len(v.Indexes) == 0 && len(o.References) == 0 && len(v.Reads) == 0 && o.From == from && o.Name == v.Name && o.Schema == c.schema(v.Name) {
 		return o, nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
@@ -35,7 +36,7 @@ func (r *ReadRecorder) Allow(o *sql.Object, _ access.Privilege, through *sql.Obj
 
 // ReadsPlainView reports whether a list of dependencies contains a plain view.
 func (c *Snapshot) ReadsPlainView(dependsOn []uint64) bool {
-	return slices.ContainsFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return slices.Contains(dependsOn, v.Id) })
+	return slices.ContainsFunc(dependsOn, func(id uint64) bool { return c.Graph.Node(id).Class == depgraph.PlainView })
 }
 
 // deriveReads plans the text of a materialized view or alert, and returns the privileges that this requires.
@@ -47,9 +48,10 @@ func (c *Snapshot) deriveReads(v *internalv1.ViewDef) []*internalv1.CheckedRead 
 		*ReadRecorder
 	}{c, &r})
 	// The stored plan may read rows that ALTER TABLE has since replaced. Their ID stays valid as long as the view.
+	inputs := depgraph.InputsOf(v)
 	for _, read := range r.Reads {
-		if at := slices.IndexFunc(v.DependsOn, func(id uint64) bool { return c.Newest(id) == read.Object }); at >= 0 {
-			read.Object = v.DependsOn[at]
+		if at := slices.IndexFunc(inputs, func(id uint64) bool { return c.Newest(id) == read.Object }); at >= 0 {
+			read.Object = inputs[at]
 		}
 	}
 	return r.Reads
@@ -66,7 +68,7 @@ func (c *Snapshot) setCheckedReads(prev *Snapshot) {
 		if !known && prev != nil {
 			reads, known = prev.checkedReads[v]
 		}
-		if !known && c.ReadsPlainView(v.DependsOn) {
+		if !known && c.ReadsPlainView(depgraph.InputsOf(v)) {
 			reads = c.deriveReads(v)
 		}
 		c.checkedReads[v] = reads

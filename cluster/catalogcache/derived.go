@@ -1,9 +1,8 @@
 package catalogcache
 
 import (
-	"slices"
-
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/sql"
 )
@@ -15,22 +14,19 @@ func (c *Snapshot) derived() map[string]access.Derived {
 	}
 	out, sources := map[string]access.Derived{}, c.sourceFinder()
 	for _, s := range c.State.Streams {
-		if s.Stream.Log != 0 && !IsLane(s) {
-			out[s.Stream.Name] = access.Derived{Sources: sources([]uint64{s.Stream.Log}), Writes: true}
-		}
-		if s.ChangelogOf != 0 {
-			out[s.Stream.Name] = access.Derived{Sources: sources([]uint64{s.ChangelogOf})}
+		if inputs := depgraph.InputsOf(s); inputs != nil {
+			out[s.Stream.Name] = access.Derived{Sources: sources(inputs), Writes: s.ChangelogOf == 0}
 		}
 	}
 	plain := make(map[uint64]string, len(c.State.PlainViews))
 	for _, v := range c.State.PlainViews {
-		out[v.Name], plain[v.Id] = access.Derived{Sources: sources(v.DependsOn)}, v.Name
+		out[v.Name], plain[v.Id] = access.Derived{Sources: sources(depgraph.InputsOf(v))}, v.Name
 	}
 	for _, v := range c.State.Views {
 		if v.Table != 0 || Hidden(v) {
 			continue
 		}
-		all := sources(v.DependsOn)
+		all := sources(depgraph.InputsOf(v))
 		for _, read := range c.checkedReads[v] {
 			for _, source := range sources([]uint64{read.Object}) {
 				// A sink's dead letters are read through a view that is not in the catalog, with the privileges on the sink.
@@ -46,8 +42,8 @@ func (c *Snapshot) derived() map[string]access.Derived {
 
 // sourceFinder returns a function that picks, from a definition's dependencies, the relations on which its owner needs privileges. The relations behind
 // a plain view are left out, because they are read with the privileges of that view's owner.
-func (c *Snapshot) sourceFinder() func(dependsOn []uint64) []access.Source {
-	byID, behind := make(map[uint64]*sql.Object, len(c.ByName)), make(map[uint64][]uint64, len(c.State.PlainViews))
+func (c *Snapshot) sourceFinder() func(inputs []uint64) []access.Source {
+	byID := make(map[uint64]*sql.Object, len(c.ByName))
 	for _, o := range c.ByName {
 		byID[o.ID] = o
 	}
@@ -56,21 +52,35 @@ func (c *Snapshot) sourceFinder() func(dependsOn []uint64) []access.Source {
 			byID[s.Stream.Id] = byID[s.ChangelogOf]
 		}
 	}
-	for _, v := range c.State.PlainViews {
-		behind[v.Id] = v.DependsOn
-	}
-	return func(dependsOn []uint64) (out []access.Source) {
-		for _, id := range dependsOn {
+	return func(inputs []uint64) (out []access.Source) {
+		behind := c.BehindPlainViews(inputs)
+		for _, id := range inputs {
 			o := byID[id]
 			if o == nil && c.Views[ids.StreamID(id)] != nil { // it was replaced, and its successor has the name
 				o, id = c.ByName[c.NameOf(id)], c.Newest(id)
 			}
-			if o != nil && !slices.ContainsFunc(dependsOn, func(view uint64) bool { return c.DependsOn(behind[view], id) }) {
+			if o != nil && !behind[id] {
 				out = append(out, access.Source{Object: relation(o.Name, string(o.Kind)), Internal: c.Internal(o)})
 			}
 		}
 		return out
 	}
+}
+
+// BehindPlainViews returns the objects that the plain views among some inputs read. It gives a replaced view or table as its newest version.
+func (c *Snapshot) BehindPlainViews(inputs []uint64) (behind map[uint64]bool) {
+	for _, id := range inputs {
+		if c.Graph.Node(id).Class != depgraph.PlainView {
+			continue
+		}
+		if behind == nil {
+			behind = map[uint64]bool{}
+		}
+		for _, indirect := range c.Graph.Inputs(id) {
+			behind[c.Newest(indirect)] = true
+		}
+	}
+	return behind
 }
 
 func relation(name, kind string) access.Object {
@@ -109,7 +119,7 @@ func (c *Snapshot) Unauthorized() (out []Unauthorized) {
 	sources := c.sourceFinder()
 	for _, s := range c.State.Sinks {
 		on := relation(s.Name, "sink")
-		if err := c.ownerMayRun(on, s.Connector.GetConnection(), sources(append(slices.Clip(s.DependsOn), s.Reads))); err != nil {
+		if err := c.ownerMayRun(on, s.Connector.GetConnection(), sources(depgraph.InputsOf(s))); err != nil {
 			out = append(out, Unauthorized{on, !s.Connector.GetPaused(), err})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
@@ -61,7 +62,7 @@ func (c *Snapshot) parseFunction(def *internalv1.FunctionDef) *syntax.Function {
 		return &syntax.Function{ID: def.Id, Name: syntax.FunctionOf(def.Name), Broken: syntax.InFunction(def.Name, err)}
 	}
 	sql.PinFunction(f, func(id uint64) bool {
-		return slices.Contains(def.LaterFunctions, id) || f.Atomic && !slices.Contains(def.DependsOn, id)
+		return slices.Contains(def.LaterFunctions, id) || f.Atomic && !slices.Contains(depgraph.InputsOf(def), id)
 	})
 	f.Renamed = len(def.Reads) > 0
 	return f
@@ -120,7 +121,7 @@ func (c *Snapshot) rememberCalls() {
 		list := make([]*syntax.Function, len(v.Calls))
 		for i, def := range v.Calls {
 			list[i] = c.parseFunction(def)
-			sql.PinFunction(list[i], func(id uint64) bool { return !slices.Contains(v.DependsOn, id) })
+			sql.PinFunction(list[i], func(id uint64) bool { return !slices.Contains(depgraph.InputsOf(v), id) })
 		}
 		o.Calls = byName(list)
 	}
@@ -139,7 +140,7 @@ func (c *Snapshot) rememberCalls() {
 			o.Calls = byName(list)
 			for name, named := range o.Calls { // overloads that keep their name
 				for _, f := range c.MadeFunctions(name) {
-					if slices.Contains(v.DependsOn, f.ID) && !slices.ContainsFunc(named, func(o *syntax.Function) bool { return o.ID == f.ID }) {
+					if slices.Contains(depgraph.InputsOf(v), f.ID) && !slices.ContainsFunc(named, func(o *syntax.Function) bool { return o.ID == f.ID }) {
 						named = append(named, f)
 					}
 				}
@@ -159,9 +160,9 @@ func byName(list []*syntax.Function) map[string][]*syntax.Function {
 
 // CallersOf returns the materialized views and alerts whose plans have a function as it is.
 func (c *Snapshot) CallersOf(id uint64) (names []string) {
-	for _, v := range c.State.Views {
-		if !Hidden(v) && slices.Contains(v.DependsOn, id) {
-			names = append(names, v.Name)
+	for _, n := range c.Graph.Readers(id) {
+		if n.IsMaterialized() && !n.Hidden() {
+			names = append(names, n.Name)
 		}
 	}
 	return names

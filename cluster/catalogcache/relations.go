@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -83,7 +84,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		// ALTER gives a table other rows, and they another id; its log stays.
 		r := pgcatalog.Relation{ID: cmp.Or(v.Table, v.Id), Name: v.Name, View: v.Table == 0, Columns: c.ByName[v.Name].ReportedColumns(), Key: c.ByName[v.Name].Key, Comments: v.Comments}
 		if r.View {
-			r.Definition, r.System, r.Reads = c.queryOf(v.Name, v.Sql), v.Alert.GetBuiltIn(), reads(v.DependsOn)
+			r.Definition, r.System, r.Reads = c.queryOf(v.Name, v.Sql), v.Alert.GetBuiltIn(), reads(depgraph.InputsOf(v))
 		} else {
 			log := c.Streams[ids.StreamID(v.Table)]
 			r.System, r.Comments, r.ConstraintComments = log.Internal && log.Temporary == nil, log.Comments, log.ConstraintComments
@@ -106,7 +107,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		add(r)
 	}
 	for _, v := range c.State.PlainViews {
-		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: parser.IsBarrier(v.Sql), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(v.DependsOn), Comments: v.Comments})
+		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: parser.IsBarrier(v.Sql), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(depgraph.InputsOf(v)), Comments: v.Comments})
 	}
 	return out
 }

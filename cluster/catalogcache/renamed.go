@@ -4,7 +4,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -12,20 +14,28 @@ import (
 // WithNames returns c as it is once columns of a stream or table have other names, for texts to be tried with it. Nothing else of the relation
 // changes, so that no statement can run with what it returns.
 func (c *Snapshot) WithNames(of *sql.Object, names map[string]string) *Snapshot {
-	then := *of
-	then.Columns = slices.Clone(of.Columns)
-	for i, f := range then.Columns {
+	columns := slices.Clone(of.Columns)
+	for i, f := range columns {
 		if name, ok := names[f.Name]; ok {
-			then.Columns[i].Name = name
+			columns[i].Name = name
 		}
 	}
+	return c.WithColumns(of, columns)
+}
+
+// WithColumns is like WithNames, but replaces all columns of a relation.
+func (c *Snapshot) WithColumns(of *sql.Object, columns record.Schema) *Snapshot {
+	then := *of
+	then.Columns = columns
 	out := *c
 	out.ByName, out.Objects = maps.Clone(c.ByName), maps.Clone(c.Objects)
-	out.ByName[of.Name] = &then
+	if named := c.ByName[of.Name]; named != nil && named.ID == of.ID {
+		out.ByName[of.Name] = &then
+	}
 	follow := func(o *sql.Object) *sql.Object { // views that know the relation by another name
 		reads := maps.Clone(o.Reads)
 		for name, f := range reads {
-			if f.Object == of {
+			if f.Object.ID == of.ID {
 				f.Object = &then
 				reads[name] = f
 			}
@@ -64,25 +74,16 @@ func (r Reader) What() string {
 
 // ReadersOf returns the views and sinks that name a stream or table, those too that have no name themselves by now.
 func (c *Snapshot) ReadersOf(of *sql.Object) []Reader {
-	rows := func(id uint64) bool { // the relation, or rows that the table had before ALTER
-		v := c.Views[ids.StreamID(id)]
-		return id == of.ID || v != nil && v.Table != 0 && v.Table == of.Stream.GetId()
-	}
-	var out []Reader
-	for _, v := range c.State.Views {
-		if slices.ContainsFunc(v.DependsOn, rows) {
-			out = append(out, Reader{v.Id, v.Name, c.Objects[ids.StreamID(v.Id)]})
+	var materialized, plain, sinks []Reader
+	for _, n := range c.Graph.Readers(of.ID) {
+		switch n.Class {
+		case depgraph.View, depgraph.Alert:
+			materialized = append(materialized, Reader{n.ID, n.Name, c.Objects[ids.StreamID(n.ID)]})
+		case depgraph.PlainView:
+			plain = append(plain, Reader{n.ID, n.Name, c.ByName[n.Name]})
+		case depgraph.Sink:
+			sinks = append(sinks, Reader{ID: n.ID, Name: n.Name})
 		}
 	}
-	for _, v := range c.State.PlainViews {
-		if slices.ContainsFunc(v.DependsOn, rows) {
-			out = append(out, Reader{v.Id, v.Name, c.ByName[v.Name]})
-		}
-	}
-	for _, s := range c.State.Sinks {
-		if rows(s.Reads) {
-			out = append(out, Reader{ID: s.Id, Name: s.Name})
-		}
-	}
-	return out
+	return slices.Concat(materialized, plain, sinks)
 }

@@ -76,9 +76,3 @@ func (a *Applied) LastReadable(object ids.StreamID) (last ids.Tick, ok bool) {
 	before, _, ok := a.Clock.Change(d.SwapIndex)
 	return max(before, ids.Tick(d.LastTick)), ok
 }
-
-// DependsOn reports whether a list of dependencies has an object, or a view that the object has replaced. A materialized view keeps reading the rows
-// that a table had before it was rebuilt.
-func (c *Snapshot) DependsOn(dependencies []uint64, object uint64) bool {
-	return slices.ContainsFunc(dependencies, func(id uint64) bool { return c.Newest(id) == object })
-}

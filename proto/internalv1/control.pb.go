@@ -4028,6 +4028,7 @@ type AlterColumns struct {
 	Unaffected []*ViewText `protobuf:"bytes,7,rep,name=unaffected,proto3" json:"unaffected,omitempty"`
 	// Conditions of unique indexes over columns that become others, by the indexes' names.
 	Conditions    []*v1.Check `protobuf:"bytes,8,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	Retyping      *Retyping   `protobuf:"bytes,195,opt,name=retyping,proto3" json:"retyping,omitempty"` // set if a column gets another declaration
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4118,6 +4119,66 @@ func (x *AlterColumns) GetConditions() []*v1.Check {
 	return nil
 }
 
+func (x *AlterColumns) GetRetyping() *Retyping {
+	if x != nil {
+		return x.Retyping
+	}
+	return nil
+}
+
+// Retyping has the declarations that the views above a relation need after those of its columns have changed.
+type Retyping struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Views         []*Retyping_View       `protobuf:"bytes,1,rep,name=views,proto3" json:"views,omitempty"`
+	NextObject    uint64                 `protobuf:"varint,2,opt,name=next_object,json=nextObject,proto3" json:"next_object,omitempty"` // the proposer has examined the objects with lower IDs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retyping) Reset() {
+	*x = Retyping{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retyping) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retyping) ProtoMessage() {}
+
+func (x *Retyping) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retyping.ProtoReflect.Descriptor instead.
+func (*Retyping) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Retyping) GetViews() []*Retyping_View {
+	if x != nil {
+		return x.Views
+	}
+	return nil
+}
+
+func (x *Retyping) GetNextObject() uint64 {
+	if x != nil {
+		return x.NextObject
+	}
+	return 0
+}
+
 // ViewText is a view as long as it has the same text.
 type ViewText struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4129,7 +4190,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +4202,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +4215,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -4197,7 +4258,7 @@ type ColumnChange struct {
 
 func (x *ColumnChange) Reset() {
 	*x = ColumnChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +4270,7 @@ func (x *ColumnChange) String() string {
 func (*ColumnChange) ProtoMessage() {}
 
 func (x *ColumnChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +4283,7 @@ func (x *ColumnChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnChange.ProtoReflect.Descriptor instead.
 func (*ColumnChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ColumnChange) GetColumn() string {
@@ -4456,7 +4517,7 @@ type TakeNumbers struct {
 
 func (x *TakeNumbers) Reset() {
 	*x = TakeNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4529,7 @@ func (x *TakeNumbers) String() string {
 func (*TakeNumbers) ProtoMessage() {}
 
 func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4542,7 @@ func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeNumbers.ProtoReflect.Descriptor instead.
 func (*TakeNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TakeNumbers) GetLog() uint64 {
@@ -4509,7 +4570,7 @@ type CreateReceiver struct {
 
 func (x *CreateReceiver) Reset() {
 	*x = CreateReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4521,7 +4582,7 @@ func (x *CreateReceiver) String() string {
 func (*CreateReceiver) ProtoMessage() {}
 
 func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4534,7 +4595,7 @@ func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReceiver.ProtoReflect.Descriptor instead.
 func (*CreateReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CreateReceiver) GetDef() *ReceiverDef {
@@ -4569,7 +4630,7 @@ type DropReceiver struct {
 
 func (x *DropReceiver) Reset() {
 	*x = DropReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4581,7 +4642,7 @@ func (x *DropReceiver) String() string {
 func (*DropReceiver) ProtoMessage() {}
 
 func (x *DropReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4594,7 +4655,7 @@ func (x *DropReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReceiver.ProtoReflect.Descriptor instead.
 func (*DropReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DropReceiver) GetName() string {
@@ -4628,7 +4689,7 @@ type CreateSilence struct {
 
 func (x *CreateSilence) Reset() {
 	*x = CreateSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4640,7 +4701,7 @@ func (x *CreateSilence) String() string {
 func (*CreateSilence) ProtoMessage() {}
 
 func (x *CreateSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4653,7 +4714,7 @@ func (x *CreateSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSilence.ProtoReflect.Descriptor instead.
 func (*CreateSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CreateSilence) GetDef() *SilenceDef {
@@ -4680,7 +4741,7 @@ type DropSilence struct {
 
 func (x *DropSilence) Reset() {
 	*x = DropSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +4753,7 @@ func (x *DropSilence) String() string {
 func (*DropSilence) ProtoMessage() {}
 
 func (x *DropSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +4766,7 @@ func (x *DropSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSilence.ProtoReflect.Descriptor instead.
 func (*DropSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DropSilence) GetId() uint64 {
@@ -4738,7 +4799,7 @@ type AlterAlert struct {
 
 func (x *AlterAlert) Reset() {
 	*x = AlterAlert{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4750,7 +4811,7 @@ func (x *AlterAlert) String() string {
 func (*AlterAlert) ProtoMessage() {}
 
 func (x *AlterAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4763,7 +4824,7 @@ func (x *AlterAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterAlert.ProtoReflect.Descriptor instead.
 func (*AlterAlert) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AlterAlert) GetName() string {
@@ -4827,7 +4888,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4839,7 +4900,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4852,7 +4913,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RegisterBroker) GetId() string {
@@ -4879,7 +4940,7 @@ type TakeProducerIds struct {
 
 func (x *TakeProducerIds) Reset() {
 	*x = TakeProducerIds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4891,7 +4952,7 @@ func (x *TakeProducerIds) String() string {
 func (*TakeProducerIds) ProtoMessage() {}
 
 func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4904,7 +4965,7 @@ func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeProducerIds.ProtoReflect.Descriptor instead.
 func (*TakeProducerIds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TakeProducerIds) GetCount() uint32 {
@@ -4924,7 +4985,7 @@ type SetKafkaEntities struct {
 
 func (x *SetKafkaEntities) Reset() {
 	*x = SetKafkaEntities{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4936,7 +4997,7 @@ func (x *SetKafkaEntities) String() string {
 func (*SetKafkaEntities) ProtoMessage() {}
 
 func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4949,7 +5010,7 @@ func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKafkaEntities.ProtoReflect.Descriptor instead.
 func (*SetKafkaEntities) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetKafkaEntities) GetEntities() []*KafkaEntity {
@@ -4972,7 +5033,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5045,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5058,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -5041,7 +5102,7 @@ type PinAvroSchemas struct {
 
 func (x *PinAvroSchemas) Reset() {
 	*x = PinAvroSchemas{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5114,7 @@ func (x *PinAvroSchemas) String() string {
 func (*PinAvroSchemas) ProtoMessage() {}
 
 func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5127,7 @@ func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinAvroSchemas.ProtoReflect.Descriptor instead.
 func (*PinAvroSchemas) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PinAvroSchemas) GetStream() uint64 {
@@ -5107,7 +5168,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5180,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5193,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetArchive) GetUrl() string {
@@ -5152,7 +5213,7 @@ type TruncateStream struct {
 
 func (x *TruncateStream) Reset() {
 	*x = TruncateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5164,7 +5225,7 @@ func (x *TruncateStream) String() string {
 func (*TruncateStream) ProtoMessage() {}
 
 func (x *TruncateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5177,7 +5238,7 @@ func (x *TruncateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateStream.ProtoReflect.Descriptor instead.
 func (*TruncateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TruncateStream) GetName() string {
@@ -5198,7 +5259,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5271,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5284,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -5251,7 +5312,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5263,7 +5324,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5276,7 +5337,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -5310,7 +5371,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5322,7 +5383,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5335,7 +5396,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DropSecret) GetName() string {
@@ -5363,7 +5424,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +5436,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +5449,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -5422,7 +5483,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5495,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5508,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DropConnection) GetName() string {
@@ -5474,7 +5535,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5486,7 +5547,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5499,7 +5560,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -5531,7 +5592,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5543,7 +5604,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5556,7 +5617,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -5612,7 +5673,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5685,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5698,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -5673,7 +5734,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5685,7 +5746,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5698,7 +5759,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -5727,7 +5788,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5739,7 +5800,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5752,7 +5813,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -5794,7 +5855,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5806,7 +5867,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5819,7 +5880,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -5841,7 +5902,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5853,7 +5914,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5866,7 +5927,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -5909,7 +5970,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5921,7 +5982,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5934,7 +5995,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -5963,7 +6024,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5975,7 +6036,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5988,7 +6049,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -6015,7 +6076,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6088,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6101,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -6069,7 +6130,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6081,7 +6142,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6094,7 +6155,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6186,7 +6247,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6198,7 +6259,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6211,7 +6272,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -6252,7 +6313,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6264,7 +6325,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6277,7 +6338,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -6303,7 +6364,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6376,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6389,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -6369,7 +6430,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6381,7 +6442,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6394,7 +6455,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -6566,7 +6627,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6578,7 +6639,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6591,7 +6652,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -6655,7 +6716,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6667,7 +6728,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6680,7 +6741,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -6718,7 +6779,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6730,7 +6791,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6743,7 +6804,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -6797,7 +6858,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6809,7 +6870,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6822,7 +6883,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -6842,7 +6903,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6854,7 +6915,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6867,7 +6928,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -6892,7 +6953,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6904,7 +6965,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6917,7 +6978,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 type BarrierResponse struct {
@@ -6931,7 +6992,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6943,7 +7004,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6956,7 +7017,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -6988,7 +7049,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7000,7 +7061,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7013,7 +7074,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 type ClusterOverview struct {
@@ -7030,7 +7091,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7042,7 +7103,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7055,7 +7116,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -7114,7 +7175,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7126,7 +7187,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7139,7 +7200,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -7199,7 +7260,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7211,7 +7272,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7224,7 +7285,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -7287,7 +7348,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7299,7 +7360,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7312,7 +7373,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -7345,7 +7406,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7357,7 +7418,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7370,7 +7431,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -7390,7 +7451,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7402,7 +7463,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7415,7 +7476,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -7448,7 +7509,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7460,7 +7521,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7473,7 +7534,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -7535,7 +7596,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7547,7 +7608,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7560,7 +7621,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -7588,7 +7649,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7600,7 +7661,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7613,7 +7674,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -7677,6 +7738,66 @@ func (x *GossipMeta) GetBuild() string {
 		return x.Build
 	}
 	return ""
+}
+
+type Retyping_View struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	View          *ViewText              `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
+	Declared      []string               `protobuf:"bytes,2,rep,name=declared,proto3" json:"declared,omitempty"` // by column, as Column.declared
+	Reported      []string               `protobuf:"bytes,3,rep,name=reported,proto3" json:"reported,omitempty"` // of a plain view, as PlainViewDef.reported
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retyping_View) Reset() {
+	*x = Retyping_View{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retyping_View) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retyping_View) ProtoMessage() {}
+
+func (x *Retyping_View) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retyping_View.ProtoReflect.Descriptor instead.
+func (*Retyping_View) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44, 0}
+}
+
+func (x *Retyping_View) GetView() *ViewText {
+	if x != nil {
+		return x.View
+	}
+	return nil
+}
+
+func (x *Retyping_View) GetDeclared() []string {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+func (x *Retyping_View) GetReported() []string {
+	if x != nil {
+		return x.Reported
+	}
+	return nil
 }
 
 var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
@@ -8003,7 +8124,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acomment\x18\x04 \x01(\tR\acomment\x12\x1e\n" +
 	"\n" +
 	"constraint\x18\x05 \x01(\bR\n" +
-	"constraint\"\x98\x03\n" +
+	"constraint\"\xd5\x03\n" +
 	"\fAlterColumns\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x04kind\x18\x02 \x01(\x0e2 .millrace.internal.v1.ObjectKindR\x04kind\x12\x1b\n" +
@@ -8016,7 +8137,16 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"unaffected\x122\n" +
 	"\n" +
 	"conditions\x18\b \x03(\v2\x12.millrace.v1.CheckR\n" +
-	"conditions\":\n" +
+	"conditions\x12;\n" +
+	"\bretyping\x18\xc3\x01 \x01(\v2\x1e.millrace.internal.v1.RetypingR\bretyping\"\xda\x01\n" +
+	"\bRetyping\x129\n" +
+	"\x05views\x18\x01 \x03(\v2#.millrace.internal.v1.Retyping.ViewR\x05views\x12\x1f\n" +
+	"\vnext_object\x18\x02 \x01(\x04R\n" +
+	"nextObject\x1ar\n" +
+	"\x04View\x122\n" +
+	"\x04view\x18\x01 \x01(\v2\x1e.millrace.internal.v1.ViewTextR\x04view\x12\x1a\n" +
+	"\bdeclared\x18\x02 \x03(\tR\bdeclared\x12\x1a\n" +
+	"\breported\x18\x03 \x03(\tR\breported\":\n" +
 	"\bViewText\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xae\x04\n" +
@@ -8350,7 +8480,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -8399,120 +8529,122 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*SetNumbers)(nil),               // 44: millrace.internal.v1.SetNumbers
 	(*CommentOn)(nil),                // 45: millrace.internal.v1.CommentOn
 	(*AlterColumns)(nil),             // 46: millrace.internal.v1.AlterColumns
-	(*ViewText)(nil),                 // 47: millrace.internal.v1.ViewText
-	(*ColumnChange)(nil),             // 48: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 49: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 50: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 51: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 52: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 53: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 54: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 55: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 56: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 57: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 58: millrace.internal.v1.AlterTopic
-	(*PinAvroSchemas)(nil),           // 59: millrace.internal.v1.PinAvroSchemas
-	(*SetArchive)(nil),               // 60: millrace.internal.v1.SetArchive
-	(*TruncateStream)(nil),           // 61: millrace.internal.v1.TruncateStream
-	(*KeepChanges)(nil),              // 62: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 63: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 64: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 65: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 66: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 67: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 68: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 69: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 70: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 71: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 72: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 73: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 74: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 75: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 76: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 77: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 78: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 79: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 80: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 81: millrace.internal.v1.NodeReport
-	(*ReplicaProgress)(nil),          // 82: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 83: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 84: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 85: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 86: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 87: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 88: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 89: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 90: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 91: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 92: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 93: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 94: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 95: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 96: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 97: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 98: millrace.internal.v1.GossipMeta
-	nil,                              // 99: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 100: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 101: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 102: millrace.internal.v1.RecordEventTimes.HighestEntry
-	nil,                              // 103: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 104: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 105: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 106: millrace.internal.v1.TickNotice.AppendSharesEntry
-	(*Origin)(nil),                   // 107: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 108: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 109: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 110: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 111: millrace.internal.v1.DropDashboard
-	(*Job)(nil),                      // 112: millrace.internal.v1.Job
-	(*JobError)(nil),                 // 113: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 114: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 115: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 116: millrace.internal.v1.Member
-	(*Access)(nil),                   // 117: millrace.internal.v1.Access
-	(MemberState)(0),                 // 118: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 119: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 120: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 121: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 122: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 123: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 124: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 125: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 126: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 127: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 128: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 129: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 130: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 131: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 132: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 133: millrace.v1.Check
-	(*v1.Column)(nil),                // 134: millrace.v1.Column
-	(v1.Identity)(0),                 // 135: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 136: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 137: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 138: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 139: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 140: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 141: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 142: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 143: millrace.internal.v1.SinkDef
-	(*ExpiredRows)(nil),              // 144: millrace.internal.v1.ExpiredRows
+	(*Retyping)(nil),                 // 47: millrace.internal.v1.Retyping
+	(*ViewText)(nil),                 // 48: millrace.internal.v1.ViewText
+	(*ColumnChange)(nil),             // 49: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 50: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 51: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 52: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 53: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 54: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 55: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 56: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 57: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 58: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 59: millrace.internal.v1.AlterTopic
+	(*PinAvroSchemas)(nil),           // 60: millrace.internal.v1.PinAvroSchemas
+	(*SetArchive)(nil),               // 61: millrace.internal.v1.SetArchive
+	(*TruncateStream)(nil),           // 62: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 63: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 64: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 65: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 66: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 67: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 68: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 69: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 70: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 71: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 72: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 73: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 74: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 75: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 76: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 77: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 78: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 79: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 80: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 81: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 82: millrace.internal.v1.NodeReport
+	(*ReplicaProgress)(nil),          // 83: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 84: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 85: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 86: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 87: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 88: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 89: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 90: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 91: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 92: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 93: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 94: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 95: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 96: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 97: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 98: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 99: millrace.internal.v1.GossipMeta
+	nil,                              // 100: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 101: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 102: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 103: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 104: millrace.internal.v1.Retyping.View
+	nil,                              // 105: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 106: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 107: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 108: millrace.internal.v1.TickNotice.AppendSharesEntry
+	(*Origin)(nil),                   // 109: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 110: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 111: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 112: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 113: millrace.internal.v1.DropDashboard
+	(*Job)(nil),                      // 114: millrace.internal.v1.Job
+	(*JobError)(nil),                 // 115: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 116: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 117: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 118: millrace.internal.v1.Member
+	(*Access)(nil),                   // 119: millrace.internal.v1.Access
+	(MemberState)(0),                 // 120: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 121: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 122: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 123: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 124: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 125: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 126: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 127: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 128: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 129: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 130: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 131: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 132: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 133: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 134: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 135: millrace.v1.Check
+	(*v1.Column)(nil),                // 136: millrace.v1.Column
+	(v1.Identity)(0),                 // 137: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 138: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 139: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 140: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 141: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 142: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 143: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 144: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 145: millrace.internal.v1.SinkDef
+	(*ExpiredRows)(nil),              // 146: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	107, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	109, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	15,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	16,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	17,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
 	18,  // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
 	19,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
 	20,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	71,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	72,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	76,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	69,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	70,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	74,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	75,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	72,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	73,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	77,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	70,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	71,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	75,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	76,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
 	24,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
 	28,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
 	29,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
@@ -8520,24 +8652,24 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	31,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
 	32,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
 	46,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	49,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	50,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	51,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	52,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	53,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	54,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	55,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	56,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	58,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	62,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	57,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	63,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	64,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	65,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	66,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	67,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	68,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	108, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	50,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	51,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	52,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	53,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	54,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	55,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	56,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	57,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	59,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	63,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	58,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	64,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	65,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	66,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	67,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	68,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	69,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	110, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	45,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	44,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	33,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -8551,14 +8683,14 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	41,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
 	43,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
 	42,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	59,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
-	61,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	60,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	62,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
 	13,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	14,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
-	60,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	109, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	110, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	111, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	61,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
+	111, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	112, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	113, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
 	22,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
 	23,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	12,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
@@ -8568,108 +8700,111 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	27,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
 	4,   // 67: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
 	10,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	112, // 69: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	114, // 69: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
 	5,   // 70: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
 	6,   // 71: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	99,  // 72: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	100, // 72: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
 	7,   // 73: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
 	8,   // 74: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
 	9,   // 75: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
 	3,   // 76: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
 	3,   // 77: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	113, // 78: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	115, // 78: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
 	1,   // 79: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	114, // 80: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	116, // 80: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
 	3,   // 81: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	113, // 82: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	115, // 82: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
 	2,   // 83: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	115, // 84: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	116, // 85: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	117, // 86: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	116, // 87: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	118, // 88: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	118, // 89: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	119, // 90: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	120, // 91: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	117, // 84: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	118, // 85: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	119, // 86: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	118, // 87: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	120, // 88: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	120, // 89: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	121, // 90: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	122, // 91: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
 	21,  // 92: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	121, // 93: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	100, // 94: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	123, // 93: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	101, // 94: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
 	0,   // 95: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	101, // 96: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	102, // 97: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	122, // 98: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	123, // 99: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	102, // 96: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	103, // 97: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	124, // 98: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	125, // 99: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
 	0,   // 100: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	124, // 101: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	125, // 102: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	125, // 103: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	126, // 104: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	127, // 105: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	128, // 106: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	129, // 107: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	130, // 108: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	130, // 109: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	131, // 110: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	126, // 101: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	127, // 102: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	127, // 103: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	128, // 104: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	129, // 105: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	130, // 106: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	131, // 107: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	132, // 108: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	132, // 109: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	133, // 110: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
 	0,   // 111: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
 	0,   // 112: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	48,  // 113: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	132, // 114: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	125, // 115: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	47,  // 116: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	133, // 117: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	134, // 118: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	133, // 119: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	135, // 120: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	136, // 121: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	137, // 122: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	138, // 123: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	103, // 124: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	139, // 125: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	140, // 126: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	141, // 127: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	142, // 128: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	143, // 129: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 130: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	104, // 131: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	119, // 132: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	125, // 133: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 134: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	73,  // 135: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	115, // 136: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	115, // 137: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	115, // 138: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	78,  // 139: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	116, // 140: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	3,   // 141: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	77,  // 142: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	82,  // 143: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	83,  // 144: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	105, // 145: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	106, // 146: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	91,  // 147: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	92,  // 148: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	118, // 149: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	81,  // 150: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	144, // 151: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	79,  // 152: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	81,  // 153: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	85,  // 154: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	89,  // 155: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	87,  // 156: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	95,  // 157: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	93,  // 158: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	80,  // 159: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	84,  // 160: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	86,  // 161: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	90,  // 162: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	88,  // 163: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	80,  // 164: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	94,  // 165: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	159, // [159:166] is the sub-list for method output_type
-	152, // [152:159] is the sub-list for method input_type
-	152, // [152:152] is the sub-list for extension type_name
-	152, // [152:152] is the sub-list for extension extendee
-	0,   // [0:152] is the sub-list for field type_name
+	49,  // 113: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	134, // 114: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	127, // 115: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	48,  // 116: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	135, // 117: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	47,  // 118: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	104, // 119: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	136, // 120: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	135, // 121: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	137, // 122: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	138, // 123: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	139, // 124: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	140, // 125: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	105, // 126: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	141, // 127: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	142, // 128: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	143, // 129: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	144, // 130: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	145, // 131: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 132: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	106, // 133: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	121, // 134: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	127, // 135: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 136: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	74,  // 137: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	117, // 138: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	117, // 139: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	117, // 140: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	79,  // 141: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	118, // 142: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	3,   // 143: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	78,  // 144: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	83,  // 145: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	84,  // 146: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	107, // 147: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	108, // 148: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	92,  // 149: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	93,  // 150: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	120, // 151: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	82,  // 152: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	146, // 153: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	48,  // 154: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	80,  // 155: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	82,  // 156: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	86,  // 157: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	90,  // 158: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	88,  // 159: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	96,  // 160: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	94,  // 161: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	81,  // 162: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	85,  // 163: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	87,  // 164: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	91,  // 165: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	89,  // 166: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	81,  // 167: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	95,  // 168: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	162, // [162:169] is the sub-list for method output_type
+	155, // [155:162] is the sub-list for method input_type
+	155, // [155:155] is the sub-list for extension type_name
+	155, // [155:155] is the sub-list for extension extendee
+	0,   // [0:155] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -8750,7 +8885,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_StartJob)(nil),
 		(*Command_UpdateJob)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[45].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[46].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
 		(*ColumnChange_Drop)(nil),
 		(*ColumnChange_SetDefault)(nil),
@@ -8765,15 +8900,15 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[51].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[65].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[52].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[66].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   104,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

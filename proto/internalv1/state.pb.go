@@ -2151,6 +2151,8 @@ type StreamDef struct {
 	LaterFunctions     []*LaterFunction       `protobuf:"bytes,170,rep,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"`
 	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"`            // of a table: its log is compacted up to this tick, whatever its size
 	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"` // the views with lower IDs were created before max_ahead last changed
+	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                    // how often it has been renamed since cluster version 18
+	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`          // the most recent ones, oldest first
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2316,6 +2318,20 @@ func (x *StreamDef) GetMaxAheadSince() uint64 {
 		return x.MaxAheadSince
 	}
 	return 0
+}
+
+func (x *StreamDef) GetRenames() uint32 {
+	if x != nil {
+		return x.Renames
+	}
+	return 0
+}
+
+func (x *StreamDef) GetFormerNames() []string {
+	if x != nil {
+		return x.FormerNames
+	}
+	return nil
 }
 
 // LaterFunction is a function that a stored expression must not call, because it got its name after the expression was defined.
@@ -4096,7 +4112,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\x9e\t\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xdd\t\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
 	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x10\n" +
@@ -4122,7 +4138,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x0flater_functions\x18\xaa\x01 \x03(\v2#.millrace.internal.v1.LaterFunctionR\x0elaterFunctions\x12 \n" +
 	"\vvacuum_tick\x18\xab\x01 \x01(\x04R\n" +
 	"vacuumTick\x12'\n" +
-	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x1a:\n" +
+	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x12\x19\n" +
+	"\arenames\x18\xc3\x01 \x01(\rR\arenames\x12\"\n" +
+	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

@@ -27,9 +27,9 @@ func TestViewsWithTrimmedLogs(t *testing.T) {
 	st := &internalv1.ClusterState{
 		Streams: []*internalv1.StreamDef{
 			{Stream: &millracev1.Stream{Id: 1}}, {Stream: &millracev1.Stream{Id: 2}}, {Stream: &millracev1.Stream{Id: 3, Topic: &millracev1.Topic{LaneOf: 2}}},
+			{Stream: &millracev1.Stream{Id: 4, PrimaryKey: []string{"k"}}},
 			// A second stream over topic 2, and its lane.
 			{Stream: &millracev1.Stream{Id: 6, Log: 2}}, {Stream: &millracev1.Stream{Id: 7, Log: 3, Topic: &millracev1.Topic{LaneOf: 6}}},
-			{Stream: &millracev1.Stream{Id: 4, PrimaryKey: []string{"k"}}},
 		},
 		PlainViews: []*internalv1.PlainViewDef{{Id: 15, DependsOn: []uint64{1}}},
 		Views: []*internalv1.ViewDef{

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -141,18 +142,16 @@ type objectGroups map[uint64]uint64
 
 // connect groups the views with everything that they read, and the streams with their logs.
 func connect(st *internalv1.ClusterState) objectGroups {
-	g := objectGroups{}
-	for _, d := range st.Streams {
-		g.join(d.Stream.Id, d.Stream.Log, d.Stream.Topic.GetLaneOf())
+	groups, g := objectGroups{}, depgraph.Of(st)
+	for _, n := range g.Nodes() {
+		if n.Class == depgraph.ChangeStream || n.Class == depgraph.Sink || n.Class == depgraph.Function { // no view's state depends on their inputs
+			continue
+		}
+		for _, e := range g.From(n.ID, depgraph.Reads|depgraph.Owns|depgraph.BoundCall) {
+			groups.join(n.ID, e.Target)
+		}
 	}
-	for _, v := range st.Views {
-		g.join(v.Id, v.Table, v.Replaces, v.ReplacedBy)
-		g.join(v.Id, v.DependsOn...)
-	}
-	for _, v := range st.PlainViews {
-		g.join(v.Id, v.DependsOn...)
-	}
-	return g
+	return groups
 }
 
 func (g objectGroups) join(id uint64, others ...uint64) {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -181,13 +182,10 @@ func checkUndisturbed(before, st *internalv1.ClusterState, logs []*internalv1.Ar
 			}
 		}
 	}
-	inputs := make(map[uint64][]uint64, len(before.Views))
-	for _, v := range before.Views {
-		inputs[v.Id] = v.DependsOn
-	}
+	earlier := depgraph.Of(before)
 	for _, v := range st.Views {
 		// The snapshot of the view may be older than the first tick of its new input.
-		if old, existed := inputs[v.Id]; existed && !slices.Equal(old, v.DependsOn) {
+		if earlier.Node(v.Id).ID != 0 && !slices.Equal(earlier.Inputs(v.Id), depgraph.InputsOf(v)) {
 			return fault.New(fault.Unavailable, "an input of %q was widened while the backup began; retry", v.Name)
 		}
 	}

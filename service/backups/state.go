@@ -2,8 +2,8 @@ package backups
 
 import (
 	"cmp"
-	"slices"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -17,14 +17,10 @@ func viewsWithState(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog)
 	for _, v := range st.Views {
 		views[v.Id] = v
 	}
-	plain := make(map[uint64][]uint64, len(st.PlainViews))
-	for _, v := range st.PlainViews {
-		plain[v.Id] = v.DependsOn
-	}
-	trimmed, groups := trimmedSince(st, logs), objectGroups{}
+	g, trimmed, groups := depgraph.Of(st), trimmedSince(st, logs), objectGroups{}
 	var needed []uint64
 	for _, v := range st.Views {
-		for _, input := range inputsOf(v, plain) {
+		for _, input := range g.Scanned(v.Id) {
 			from := views[input]
 			if from != nil {
 				groups.join(v.Id, input)
@@ -45,19 +41,6 @@ func viewsWithState(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog)
 		}
 	}
 	return out
-}
-
-// inputsOf returns the objects that a view reads, directly or through plain views.
-func inputsOf(v *internalv1.ViewDef, plain map[uint64][]uint64) []uint64 {
-	inputs := append(slices.Clone(v.DependsOn), v.Table)
-	for i := 0; i < len(inputs); i++ {
-		for _, id := range plain[inputs[i]] {
-			if !slices.Contains(inputs, id) {
-				inputs = append(inputs, id)
-			}
-		}
-	}
-	return inputs
 }
 
 // trimmedSince returns an ID for each stream that has lost records. The views with a lower ID have read them.

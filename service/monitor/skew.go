@@ -87,7 +87,7 @@ func loadFacts(c *catalogcache.Snapshot, answers []*internalv1.HealthResponse, v
 		switch v, s := c.Views[ids.StreamID(sum.Object)], c.Streams[ids.StreamID(sum.Object)]; {
 		case v != nil && v.Table == 0 && !catalogcache.Hidden(v): // a table is judged by its log
 			l.Kind, l.Partitions = "view", c.ViewWidth(v.Id)
-			for _, id := range v.DependsOn { // the view's columns may not include the key
+			for _, id := range c.Graph.Inputs(v.Id) { // the view's columns may not include the key
 				if input := c.NameOf(id); input != "" && !slices.Contains(l.KeySources, input) {
 					l.KeySources = append(l.KeySources, input)
 				}
@@ -114,7 +114,7 @@ func laggingObjects(c *catalogcache.Snapshot, views []health.View) map[string]bo
 	for _, v := range views {
 		if o := c.ByName[v.Name]; o != nil && v.State == "live" && v.Missing == 0 && v.Lag >= health.BehindAfter {
 			out[v.Name] = true
-			for _, id := range c.Views[ids.StreamID(o.ID)].GetDependsOn() {
+			for _, id := range c.Graph.Inputs(o.ID) {
 				out[c.NameOf(id)] = true
 			}
 		}

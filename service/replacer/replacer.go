@@ -135,7 +135,7 @@ func (r *Replacer) retireViews(ctx context.Context, c *catalogcache.Snapshot, si
 				r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_DropReplaced{DropReplaced: &internalv1.DropReplaced{Id: d.Id}}})
 			}
 		}
-		for _, id := range d.DependsOn {
+		for _, id := range c.Graph.Inputs(d.Id) {
 			read[id] = read[id] || !dropped
 		}
 	}

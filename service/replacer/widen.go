@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/stats"
@@ -129,8 +130,9 @@ func (w *widening) compare(ctx context.Context, d *internalv1.ViewDef) (tick ids
 func (w *widening) readersCanSwitch(c *catalogcache.Snapshot, d *internalv1.ViewDef, totals map[uint64]*stats.ViewTotals) bool {
 	last, _ := w.Coord.LastTick()
 	needed := max(w.equal, last-min(last, readerLag))
-	return !slices.ContainsFunc(c.State.Views, func(reader *internalv1.ViewDef) bool {
-		if reader.ReplacedBy != 0 || !slices.Contains(reader.DependsOn, d.Replaces) {
+	return !slices.ContainsFunc(c.Graph.Readers(d.Replaces), func(n depgraph.Node) bool {
+		reader := c.Views[ids.StreamID(n.ID)]
+		if reader == nil || reader.ReplacedBy != 0 {
 			return false
 		}
 		v := totals[reader.Id]

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/proto/internalv1"
 )
@@ -36,7 +37,7 @@ func (pr *Principal) Redact(relation, text string) string {
 
 // RedactViewError returns the text of a view's or table's error if the session's role may read the relation and its inputs, whose values the text may quote.
 func (pr *Principal) RedactViewError(c *catalogcache.Snapshot, d *internalv1.ViewDef, text string) string {
-	for _, id := range append([]uint64{d.Id}, d.DependsOn...) {
+	for _, id := range append([]uint64{d.Id}, depgraph.InputsOf(d)...) {
 		if name := c.NameOf(id); name != "" {
 			text = pr.Redact(name, text)
 		}

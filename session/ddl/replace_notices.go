@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/ids"
@@ -81,11 +82,11 @@ func (ex *Executor) trimmedStreams(ctx context.Context, c *catalogcache.Snapshot
 
 // lostInputWarnings names the inputs of a new view that no longer have all the rows that the old view may have read.
 func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool) (out []string) {
-	for _, id := range def.DependsOn {
+	for _, id := range depgraph.InputsOf(def) {
 		lost := trimmed[id] && (!def.StartNow || def.StartTick != 0)
 		if input := c.Objects[ids.StreamID(id)]; input != nil {
 			retention := uint64(input.Plan.Retention)
-			lost = retention > 0 && oldestInput(c, id, map[uint64]bool{})+retention < def.CreatedTick
+			lost = retention > 0 && oldestInput(c, id)+retention < def.CreatedTick
 		}
 		if lost {
 			out = append(out, fmt.Sprintf("retention or TRUNCATE has removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",
@@ -96,17 +97,10 @@ func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimme
 }
 
 // oldestInput returns the earliest tick at which a relation or any of its inputs was created. None of its rows is older.
-func oldestInput(c *catalogcache.Snapshot, id uint64, seen map[uint64]bool) uint64 {
-	def := c.Views[ids.StreamID(id)]
-	if def == nil {
-		return c.Streams[ids.StreamID(id)].GetCreatedTick()
-	}
-	oldest := def.CreatedTick
-	for _, input := range def.DependsOn {
-		if !seen[input] {
-			seen[input] = true
-			oldest = min(oldest, cmp.Or(oldestInput(c, input, seen), oldest))
-		}
+func oldestInput(c *catalogcache.Snapshot, id uint64) uint64 {
+	oldest := c.Views[ids.StreamID(id)].GetCreatedTick()
+	for _, n := range c.Graph.Required(depgraph.Query, id) {
+		oldest = min(oldest, cmp.Or(c.Views[ids.StreamID(n.ID)].GetCreatedTick(), c.Streams[ids.StreamID(n.ID)].GetCreatedTick(), oldest))
 	}
 	return oldest
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -54,12 +55,13 @@ func (ex *Executor) keepUnchanged(ctx context.Context, def *internalv1.ViewDef) 
 
 // sameView reports whether a new definition computes the same rows from the same objects as an existing view, with the same options.
 func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.ViewDef) bool {
+	inputs := depgraph.InputsOf(def)
 	switch {
 	case old.StartNow != def.StartNow, old.HistoryUs != def.HistoryUs, catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def),
-		!slices.EqualFunc(old.DependsOn, def.DependsOn, func(was, is uint64) bool { return c.Newest(was) == is }),
+		!slices.EqualFunc(depgraph.InputsOf(old), inputs, func(was, is uint64) bool { return c.Newest(was) == is }),
 		!slices.EqualFunc(old.Columns, def.Columns, func(a, b *millracev1.Column) bool { return a.Name == b.Name }):
 		return false
-	case slices.ContainsFunc(def.DependsOn, func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > old.Id }):
+	case slices.ContainsFunc(inputs, func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > old.Id }):
 		return false // the new bound also applies to the watermark of earlier records
 	case samePlan(old.Plan, def.Plan):
 		return true
@@ -73,7 +75,7 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 	if err != nil {
 		return false
 	}
-	is, err := compile.Fingerprint(&sql.Object{Name: def.Name, Text: def.Sql, Columns: view.Columns, DependsOn: def.DependsOn}, names)
+	is, err := compile.Fingerprint(&sql.Object{Name: def.Name, Text: def.Sql, Columns: view.Columns, DependsOn: inputs}, names)
 	return err == nil && bytes.Equal(was, is)
 }
 
@@ -90,7 +92,7 @@ func samePlan(a, b []byte) bool {
 
 // samePlainViews reports whether the plain views that a view reads are known to have the definitions that it was planned with.
 func samePlainViews(c *catalogcache.Snapshot, old, def *internalv1.ViewDef) bool {
-	return !c.ReadsPlainView(def.DependsOn) || len(old.CheckedReads) > 0 &&
+	return !c.ReadsPlainView(depgraph.InputsOf(def)) || len(old.CheckedReads) > 0 &&
 		slices.EqualFunc(old.CheckedReads, def.CheckedReads, func(a, b *internalv1.CheckedRead) bool { return a.Digest == b.Digest }) &&
 		slices.EqualFunc(old.Calls, def.Calls, func(a, b *internalv1.FunctionDef) bool { return a.Sql == b.Sql })
 }

@@ -3,7 +3,9 @@ package show
 import (
 	"context"
 	"slices"
+	"strings"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/record"
@@ -42,28 +44,12 @@ func (ex *Executor) showReaders(ctx context.Context, name string, out result.Out
 
 // catalogReaders calls add for each view, alert, sink and stream that reads o directly.
 func catalogReaders(c *catalogcache.Snapshot, o *sql.Object, add func(name, kind string)) {
-	for _, v := range c.State.Views {
-		switch {
-		case v.Table != 0 || catalogcache.Hidden(v) || !c.DependsOn(v.DependsOn, o.ID):
-		case v.Alert != nil:
-			add(v.Name, "alert")
-		default:
-			add(v.Name, "materialized view")
-		}
-	}
-	for _, v := range c.State.PlainViews {
-		if v.Temporary == nil && slices.Contains(v.DependsOn, o.ID) {
-			add(v.Name, "view")
-		}
-	}
-	for _, s := range c.State.Sinks {
-		if c.Newest(s.Reads) == o.ID {
-			add(s.Name, "sink")
-		}
-	}
-	for _, s := range c.State.Streams {
-		if s.Stream.Log == o.ID && !catalogcache.IsLane(s) {
-			add(s.Stream.Name, "stream")
+	readers := c.Graph.Readers(o.ID)
+	for _, classes := range [][]depgraph.Class{{depgraph.View, depgraph.Alert}, {depgraph.PlainView}, {depgraph.Sink}, {depgraph.Stream}} {
+		for _, n := range readers {
+			if slices.Contains(classes, n.Class) && !n.Hidden() && !strings.HasPrefix(n.Name, catalogcache.TemporaryPrefix) {
+				add(n.Name, n.Class.String())
+			}
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -163,7 +164,7 @@ func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(wr.catalog.Snapshot().State.Views, func(v *internalv1.ViewDef) bool { return slices.Contains(v.DependsOn, o.ID) }) {
+	if slices.ContainsFunc(wr.catalog.Snapshot().Graph.Readers(o.ID), depgraph.Node.IsMaterialized) {
 		return out.Notice("00000", "materialized views over stream "+strconv.Quote(o.Name)+" keep the results that they have computed")
 	}
 	return nil

@@ -3,6 +3,7 @@ package compile
 import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/parser"
@@ -48,4 +49,20 @@ func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, 
 		return p, a.DependsOn(), err
 	}
 	return nil, nil, fault.New(fault.Corrupted, "the stored definition of view %q is not a CREATE VIEW statement", view.Name)
+}
+
+// RecheckPlainView binds the stored text of a plain view again, and returns the results of CheckPlainView and ReportedByView.
+func RecheckPlainView(view *sql.Object, c sql.Catalog) (columns record.Schema, reported []string, err error) {
+	statements, err := parser.Parse(view.Text)
+	if err != nil {
+		return nil, nil, err
+	}
+	st, ok := statements[0].(*syntax.CreatePlainView)
+	if !ok {
+		return nil, nil, fault.New(fault.Corrupted, "the stored definition of view %q is not a CREATE VIEW statement", view.Name)
+	}
+	view.PinSource(st.Src)
+	c = view.PinCatalog(c)
+	columns, _, err = CheckPlainView(st, c)
+	return columns, ReportedByView(st, c), err
 }

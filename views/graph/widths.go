@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -214,28 +215,20 @@ func (v *View) FillsCluster(partitions int) bool {
 	return v.Partitions == partitions && !slices.ContainsFunc(v.Sources, func(s *Source) bool { return s.Span != partitions })
 }
 
-// InputsFirst orders definitions so that each follows the views that it reads. IDs give that order, unless an input has been widened.
-func InputsFirst(defs []*internalv1.ViewDef) []*internalv1.ViewDef {
-	if !slices.ContainsFunc(defs, func(def *internalv1.ViewDef) bool { return len(def.Inputs) > 0 }) {
-		return defs
+// InputsFirst orders the views of a state so that each follows the views that it reads. IDs give that order, unless an input has been widened.
+func InputsFirst(st *internalv1.ClusterState) []*internalv1.ViewDef {
+	if !slices.ContainsFunc(st.Views, func(def *internalv1.ViewDef) bool { return len(def.Inputs) > 0 }) {
+		return st.Views
 	}
-	left := make(map[uint64]*internalv1.ViewDef, len(defs))
-	for _, def := range defs {
-		left[def.Id] = def
+	defs, all := make(map[uint64]*internalv1.ViewDef, len(st.Views)), make([]uint64, len(st.Views))
+	for i, def := range st.Views {
+		defs[def.Id], all[i] = def, def.Id
 	}
-	out := make([]*internalv1.ViewDef, 0, len(defs))
-	var visit func(id uint64)
-	visit = func(id uint64) {
-		if def := left[id]; def != nil {
-			delete(left, id)
-			for _, input := range def.DependsOn {
-				visit(input)
-			}
+	out := make([]*internalv1.ViewDef, 0, len(all))
+	for _, id := range depgraph.Of(st).InputsFirst(all) {
+		if def := defs[id]; def != nil {
 			out = append(out, def)
 		}
-	}
-	for _, def := range defs {
-		visit(def.Id)
 	}
 	return out
 }

@@ -26,12 +26,14 @@ type ReadRequest struct {
 	Stream     string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	Partitions []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // none: all
 	// Where to start; without any of these, at the start.
-	FromEnd       bool        `protobuf:"varint,3,opt,name=from_end,json=fromEnd,proto3" json:"from_end,omitempty"`
-	FromTimeUs    int64       `protobuf:"varint,4,opt,name=from_time_us,json=fromTimeUs,proto3" json:"from_time_us,omitempty"` // append time, microseconds since the Unix epoch
-	Positions     []*Position `protobuf:"bytes,5,rep,name=positions,proto3" json:"positions,omitempty"`                        // explicit offsets; partitions not named start as above
-	Follow        bool        `protobuf:"varint,6,opt,name=follow,proto3" json:"follow,omitempty"`                             // go on with records appended later; otherwise end at the committed end found at the start
-	Limit         uint64      `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                               // records; 0: no limit
-	Dead          bool        `protobuf:"varint,8,opt,name=dead,proto3" json:"dead,omitempty"`                                 // only records that don't decode
+	FromEnd    bool        `protobuf:"varint,3,opt,name=from_end,json=fromEnd,proto3" json:"from_end,omitempty"`
+	FromTimeUs int64       `protobuf:"varint,4,opt,name=from_time_us,json=fromTimeUs,proto3" json:"from_time_us,omitempty"` // append time, microseconds since the Unix epoch
+	Positions  []*Position `protobuf:"bytes,5,rep,name=positions,proto3" json:"positions,omitempty"`                        // explicit offsets; partitions not named start as above
+	Follow     bool        `protobuf:"varint,6,opt,name=follow,proto3" json:"follow,omitempty"`                             // go on with records appended later; otherwise end at the committed end found at the start
+	Limit      uint64      `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                               // records; 0: no limit
+	Dead       bool        `protobuf:"varint,8,opt,name=dead,proto3" json:"dead,omitempty"`                                 // only records that don't decode
+	// The stream_id of the read that this one resumes. The read fails (NOT_FOUND) if another stream has the name now. 0: any stream.
+	StreamId      uint64 `protobuf:"varint,9,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -122,6 +124,13 @@ func (x *ReadRequest) GetDead() bool {
 	return false
 }
 
+func (x *ReadRequest) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
 type Position struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -177,6 +186,7 @@ func (x *Position) GetOffset() uint64 {
 type ReadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*ReadRecord          `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	StreamId      uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"` // identifies the stream, whatever its name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +226,13 @@ func (x *ReadResponse) GetRecords() []*ReadRecord {
 		return x.Records
 	}
 	return nil
+}
+
+func (x *ReadResponse) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
 }
 
 type ReadRecord struct {
@@ -407,7 +424,7 @@ var File_millrace_v1_log_proto protoreflect.FileDescriptor
 
 const file_millrace_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x15millrace/v1/log.proto\x12\vmillrace.v1\"\xf9\x01\n" +
+	"\x15millrace/v1/log.proto\x12\vmillrace.v1\"\x96\x02\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1e\n" +
 	"\n" +
@@ -419,12 +436,14 @@ const file_millrace_v1_log_proto_rawDesc = "" +
 	"\tpositions\x18\x05 \x03(\v2\x15.millrace.v1.PositionR\tpositions\x12\x16\n" +
 	"\x06follow\x18\x06 \x01(\bR\x06follow\x12\x14\n" +
 	"\x05limit\x18\a \x01(\x04R\x05limit\x12\x12\n" +
-	"\x04dead\x18\b \x01(\bR\x04dead\"@\n" +
+	"\x04dead\x18\b \x01(\bR\x04dead\x12\x1b\n" +
+	"\tstream_id\x18\t \x01(\x04R\bstreamId\"@\n" +
 	"\bPosition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"A\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"^\n" +
 	"\fReadResponse\x121\n" +
-	"\arecords\x18\x01 \x03(\v2\x17.millrace.v1.ReadRecordR\arecords\"\xef\x02\n" +
+	"\arecords\x18\x01 \x03(\v2\x17.millrace.v1.ReadRecordR\arecords\x12\x1b\n" +
+	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\"\xef\x02\n" +
 	"\n" +
 	"ReadRecord\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +

@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 
@@ -32,25 +31,17 @@ func (d *directInputs) of(c *catalogcache.Snapshot) map[string][]string {
 		return names
 	}
 
-	plain := map[uint64]*internalv1.PlainViewDef{}
-	for _, v := range c.State.PlainViews {
-		plain[v.Id] = v
-	}
 	out := map[string][]string{}
-	add := func(reader, statement string, renamed []*internalv1.Former, dependsOn []uint64) {
-		behind := map[uint64]bool{}
-		for _, id := range dependsOn {
-			for _, indirect := range plain[id].GetDependsOn() {
-				behind[indirect] = true
-			}
-		}
+	add := func(id uint64, statement string, renamed []*internalv1.Former) {
+		reader, inputs := c.Graph.Node(id).Name, c.Graph.Inputs(id)
+		behind := c.BehindPlainViews(inputs)
 		var named []string
 		if len(behind) > 0 {
 			named = namedIn(statement)
 		}
-		for _, id := range dependsOn {
+		for _, id := range inputs {
 			id = c.Newest(id)
-			name := cmp.Or(plain[id].GetName(), c.NameOf(id))
+			name := c.Graph.Node(id).Name
 			written := name
 			if i := slices.IndexFunc(renamed, func(f *internalv1.Former) bool { return f.Object == id }); i >= 0 {
 				written = renamed[i].Name
@@ -61,23 +52,18 @@ func (d *directInputs) of(c *catalogcache.Snapshot) map[string][]string {
 		}
 	}
 	for _, s := range c.State.Streams {
-		if s.Stream.Log != 0 && !catalogcache.IsLane(s) {
-			add(s.Stream.Name, "", nil, []uint64{s.Stream.Log})
-		}
-		if s.ChangelogOf != 0 {
-			add(s.Stream.Name, "", nil, []uint64{s.ChangelogOf})
-		}
+		add(s.Stream.Id, "", nil)
 	}
 	for _, v := range c.State.Views {
 		if v.Table == 0 && !catalogcache.Hidden(v) {
-			add(v.Name, v.Sql, v.Reads, v.DependsOn)
+			add(v.Id, v.Sql, v.Reads)
 		}
 	}
 	for _, v := range c.State.PlainViews {
-		add(v.Name, v.Sql, v.Reads, v.DependsOn)
+		add(v.Id, v.Sql, v.Reads)
 	}
 	for _, s := range c.State.Sinks {
-		add(s.Name, s.Sql, nil, append([]uint64{s.Reads}, s.DependsOn...))
+		add(s.Id, s.Sql, nil)
 	}
 	return out
 }

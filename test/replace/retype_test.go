@@ -1,0 +1,42 @@
+package replace
+
+import "testing"
+
+func TestReadersFollowWiderTypes(t *testing.T) {
+	n := start(t)
+	n.SQL(`CREATE TABLE t (id BIGINT PRIMARY KEY, n INTEGER, s VARCHAR(2), d NUMERIC(4, 2));
+		CREATE MATERIALIZED VIEW on_old_rows AS SELECT id, n FROM t;
+		ALTER TABLE t ADD COLUMN extra TEXT;
+		CREATE MATERIALIZED VIEW history AS WITH c AS CHANGELOG FROM t SELECT n, s, d FROM c;
+		CREATE VIEW plain AS SELECT n AS renamed, s FROM t;
+		CREATE MATERIALIZED VIEW highest AS SELECT s, max(renamed) AS most, sum(renamed) AS total FROM plain GROUP BY s;
+		CREATE MATERIALIZED VIEW above AS WITH c AS CHANGELOG FROM highest SELECT most, s FROM c;
+		CREATE MATERIALIZED VIEW narrow AS SELECT n::integer AS n FROM t;
+		CREATE STREAM events (n SMALLINT);
+		CREATE MATERIALIZED VIEW copied AS SELECT n FROM events`)
+
+	// Its plan omits the check of the cast, which every INTEGER passes.
+	refused(t, n.URL(), "ALTER TABLE t ALTER COLUMN n TYPE BIGINT", "0A000", `materialized view "narrow" relies on the current type`)
+	n.SQL(`DROP MATERIALIZED VIEW narrow;
+		ALTER TABLE t ALTER COLUMN n TYPE BIGINT, ALTER COLUMN s TYPE VARCHAR(9), ALTER COLUMN d TYPE NUMERIC(9, 2);
+		ALTER STREAM events ALTER COLUMN n TYPE BIGINT;
+		INSERT INTO t VALUES (1, 5000000000, 'longer', 1234567.5);
+		INSERT INTO events VALUES (5000000000)`)
+	check := func() {
+		await(t, n, "SELECT * FROM on_old_rows", "[[1 5000000000]]")
+		await(t, n, "SELECT * FROM history", "[[5000000000 longer 1234567.50]]")
+		await(t, n, "SELECT * FROM highest", "[[longer 5000000000 5000000000]]")
+		await(t, n, "SELECT * FROM above", "[[5000000000 longer]]")
+		await(t, n, "SELECT * FROM copied", "[[5000000000]]")
+	}
+	check()
+	const types = "SELECT table_name, data_type FROM information_schema.columns WHERE column_name IN ('renamed', 'most') ORDER BY 1"
+	expect(t, n, types, "[[above bigint] [highest bigint] [highest_changelog bigint] [plain bigint]]")
+	n.Kill()
+	n.Restart()
+	check()
+
+	// The changelog still has the large value, so a narrower column must not narrow its readers.
+	n.SQL("DELETE FROM t; ALTER TABLE t ALTER COLUMN n TYPE INTEGER")
+	await(t, n, "SELECT n FROM history", "[[5000000000] [5000000000]]")
+}
