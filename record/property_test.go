@@ -27,13 +27,13 @@ func FieldOf(name string, typ Type) Field {
 	return f
 }
 
-// someRow draws a row of these fields.
-func someRow(t *rapid.T, fields Schema) []byte {
+// SomeRow draws a row of these fields.
+func SomeRow(t *rapid.T, fields Schema) []byte {
 	values := make([]Value, len(fields))
 	for i, f := range fields {
 		if f.Type == Row {
 			if values[i] = (Value{Type: Row, Null: rapid.Bool().Draw(t, "null")}); !values[i].Null {
-				values[i].Bytes = someRow(t, f.Declared.Fields)
+				values[i].Bytes = SomeRow(t, f.Declared.Fields)
 			}
 			continue
 		}
@@ -67,7 +67,7 @@ func SomeValue(t *rapid.T, typ Type, nulls bool) Value {
 	}
 	switch typ {
 	case Row:
-		v.Bytes = someRow(t, FieldOf("", typ).Declared.Fields)
+		v.Bytes = SomeRow(t, FieldOf("", typ).Declared.Fields)
 	case Date:
 		v.Int = rapid.OneOf(rapid.Int64Range(MinDate, MaxDate), rapid.Int64Range(-100_000, 100_000)).Draw(t, "date")
 	case Time:

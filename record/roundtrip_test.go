@@ -80,3 +80,42 @@ func TestEncodeDecode(t *testing.T) {
 		})
 	}
 }
+
+// A changelog stores its relation's values in this way, and must lose none.
+func TestExactJSONDecodesToTheSameValue(t *testing.T) {
+	fields := record.Schema{}
+	for _, typ := range record.AllTypes {
+		fields = append(fields, record.FieldOf("c", typ))
+	}
+	withJSON, _ := record.ParseDeclared("struct<doc jsonb,docs jsonb[],at timestamp,day date,shape geometry>")
+	fields = append(fields, record.Field{Name: "c", Type: record.Row, Declared: withJSON})
+	for _, f := range fields {
+		t.Run(f.Type.String(), func(t *testing.T) {
+			column := &millracev1.Column{Name: f.Name, Type: f.Type.String(), Declared: f.Declared.String()}
+			dec, err := formats.NewDecoder(&millracev1.Stream{Format: formats.JSON, Reading: record.NewestReading(), Columns: []*millracev1.Column{column}}, []string{f.Name})
+			if err != nil {
+				t.Fatal(err)
+			}
+			rapid.Check(t, func(t *rapid.T) {
+				v := record.SomeValue(t, f.Type, false)
+				if f.Type == record.Row {
+					v.Bytes = record.SomeRow(t, f.Declared.Fields)
+				} else if f.Type.IsArray() {
+					v.Bytes = record.AsText(v.Type, v.Bytes, false)
+				}
+				want, got := record.NewDelta(record.Schema{f}, 0), record.NewDelta(record.Schema{f}, 0)
+				want.Cols[0].AppendValue(v)
+				want.N = 1
+				var b formats.BatchBuilder
+				b.Add(nil, false, append(formats.AppendExactJSON([]byte(`{"c":`), f, &want.Cols[0], 0), '}'))
+				err := dec.Decode(b.Payload(), formats.Meta{}, got, func(_ ids.Offset, _ []byte, _ bool, value []byte, err error) {
+					t.Fatalf("%s is a dead letter: %v", value, err)
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				record.SameDelta(t, got, want)
+			})
+		})
+	}
+}

@@ -133,19 +133,59 @@ func (e *Encoder) json(dst []byte, d *record.Delta, i int) []byte {
 			dst = append(dst, ',')
 		}
 		dst = append(append(dst, e.names[k]...), ':')
-		c := &d.Cols[k]
-		if !c.Null(i) && (!inRFC3339(c, i) || c.Type == record.ArrayOf(record.JSONB) && record.IsLater(c.Type, c.At(i))) {
+		if c := &d.Cols[k]; !c.Null(i) && needsText(c, i) {
 			e.text = record.AppendText(e.text[:0], c, i)
 			dst = record.AppendJSONString(dst, e.text)
-			continue
-		}
-		if c.Type.Elem() == record.Row {
+		} else if c.Type.Elem() == record.Row {
 			dst = e.cols[k].Field.AppendJSON(dst, c.Value(i))
-			continue
+		} else {
+			dst = record.AppendJSON(dst, c, i)
 		}
-		dst = record.AppendJSON(dst, c, i)
 	}
 	return append(dst, '}')
+}
+
+// needsText reports whether value i, which is not NULL, must be written as a string with its text, because its JSON would not decode to it.
+func needsText(c *record.Column, i int) bool {
+	return !inRFC3339(c, i) || c.Type == record.ArrayOf(record.JSONB) && record.IsLater(c.Type, c.At(i))
+}
+
+// AppendExactJSON appends value i of a column, which is not NULL, so that a JSON record decodes to the same value. Unlike an Encoder, it also keeps
+// the JSON document null.
+func AppendExactJSON(dst []byte, f record.Field, c *record.Column, i int) []byte {
+	switch v := c.Value(i); {
+	case c.Type == record.JSONB && string(v.Bytes) == "null":
+		return append(dst, record.JSONNull...)
+	case needsText(c, i) || c.Type != record.JSONB && hasAmbiguousJSON(v):
+		return record.AppendJSONString(dst, record.AppendText(nil, c, i))
+	default:
+		return f.AppendJSON(dst, v)
+	}
+}
+
+// hasAmbiguousJSON reports whether a value contains the JSON document null, or a JSONB array of several dimensions.
+func hasAmbiguousJSON(v record.Value) bool {
+	switch {
+	case v.Null:
+	case v.Type == record.JSONB:
+		return string(v.Bytes) == "null"
+	case v.Type == record.Row:
+		for _, field := range record.FieldsOf(v.Bytes) {
+			if hasAmbiguousJSON(field) {
+				return true
+			}
+		}
+	case v.Type == record.ArrayOf(record.JSONB) && record.IsLater(v.Type, v.Bytes):
+		return true
+	case v.Type == record.ArrayOf(record.JSONB) || v.Type == record.ArrayOf(record.Row):
+		elems := record.ElementsOf(v.Type, v.Bytes)
+		for k := range elems.N {
+			if hasAmbiguousJSON(elems.Value(k)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // inRFC3339 tells whether value i, if it has times at all, has them in the years 1 to 9999.

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
 )
@@ -111,8 +112,8 @@ func (w *changelogWriter) Change(tick ids.Tick, rows *record.Delta, last bool) e
 func (w *changelogWriter) encode(d *record.Delta, i int, positions, key []int, weight int64) rowChange {
 	var row, id []byte
 	for c, f := range w.columns {
-		if v := d.Cols[positions[c]].Value(i); !v.Null {
-			row = f.AppendJSON(append(row, w.members[c]...), v)
+		if column := &d.Cols[positions[c]]; !column.Null(i) {
+			row = formats.AppendExactJSON(append(row, w.members[c]...), f, column, i)
 		}
 	}
 	if key != nil {

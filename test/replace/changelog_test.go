@@ -52,14 +52,18 @@ func TestChangelogKeepsValues(t *testing.T) {
 		CREATE VIEW changes AS WITH c AS CHANGELOG FROM t SELECT * FROM c;
 		INSERT INTO t VALUES (1, 'NaN', 1234567890123456789012.5, '\x00ff', '{"a": [1, null]}', '1 month -3 days 0.000001 seconds', '0001-02-03 04:05:06.789+00', '2026-01-02',
 			ARRAY['a"b', NULL], gen_random_uuid(), 'glad', ''), (2, '-Infinity', 0, '', '"text"', '0', 'infinity', NULL, '{}', NULL, NULL, e'\n');
-		INSERT INTO t (id, j) VALUES (3, 'null'), (4, NULL)`)
+		INSERT INTO t (id, j) VALUES (3, 'null'), (4, NULL);
+		INSERT INTO t (id, at, day) VALUES (5, '0044-03-15 BC', '0044-03-15 BC'), (6, '12345-01-01', '12345-01-01');
+		CREATE MATERIALIZED VIEW members AS SELECT j->'a'->1 AS member FROM t WHERE id = 1;
+		CREATE VIEW member_changes AS WITH c AS CHANGELOG FROM members SELECT * FROM c`)
+	await(t, n, "SELECT jsonb_typeof(member) FROM member_changes", "[[null]]")
 	want := fmt.Sprint(n.SQL("SELECT *, 1 FROM t ORDER BY id"))
 	await(t, n, `SELECT id, f, d, b, j, i, at, day, a, u, m, "Odd ""name", changelog_op FROM changes ORDER BY id`, want)
 
 	refused(t, n.URL(), "ALTER TABLE t DROP COLUMN f", "2BP01", "t_changelog")
 	refused(t, n.URL(), "ALTER TABLE t ALTER COLUMN u TYPE text", "2BP01", `column "u"`)
 	n.SQL("ALTER TABLE t ADD COLUMN extra INT DEFAULT 5; DELETE FROM t WHERE id = 4")
-	await(t, n, "SELECT id, changelog_op FROM changes WHERE _changelog_row_id > 4", "[[4 2]]")
+	await(t, n, "SELECT id, changelog_op FROM changes WHERE _changelog_row_id > 6", "[[4 2]]")
 	n.SQL("ALTER TABLE t DROP COLUMN extra; DELETE FROM t WHERE id = 3")
 	await(t, n, "SELECT id FROM changes WHERE changelog_op = 2 ORDER BY 1", "[[3] [4]]")
 }
