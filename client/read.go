@@ -90,6 +90,7 @@ type reading struct {
 	req       *millracev1.ReadRequest
 	next      map[uint32]uint64 // offset to go on with, of each partition that has begun
 	remaining uint64
+	stream    uint64 // ID of the stream that the offsets belong to; 0 before the first response
 	started   time.Time
 	good      time.Time // when something came last
 }
@@ -160,7 +161,7 @@ func (r *reading) run(ctx context.Context, n *nodeConn, yield func(Record, error
 			return false, n.explain(ctx, err)
 		}
 		n.heard.Store(true)
-		r.good = time.Now()
+		r.good, r.stream = time.Now(), m.StreamId
 		for _, rec := range m.Records {
 			if from, ok := r.next[rec.Partition]; ok && rec.Offset < from {
 				continue
@@ -183,7 +184,7 @@ func (r *reading) run(ctx context.Context, n *nodeConn, yield func(Record, error
 func (r *reading) resume() {
 	req := &millracev1.ReadRequest{
 		Stream: r.req.Stream, Partitions: r.req.Partitions, FromTimeUs: r.req.FromTimeUs,
-		Follow: r.req.Follow, Limit: r.remaining, Dead: r.req.Dead,
+		Follow: r.req.Follow, Limit: r.remaining, Dead: r.req.Dead, StreamId: r.stream,
 	}
 	if r.req.FromEnd {
 		req.FromTimeUs = r.started.UnixMicro()

@@ -18,12 +18,21 @@ type RecordBatch struct {
 	CRC       uint32 // of Body, CRC-32C, compared by whoever took it
 	Unpacked  int    // bytes of its records, if they are compressed
 	Width     uint32 // by which the keys were placed, as in millracev1.Batch
+	Renames   uint32 // of the stream, in the state in which the topic's name was resolved
 	// UnchangedSince and Keys are as in AppendRequest. In a transaction, the condition holds until the commit; see replica/reserve.go.
 	UnchangedSince ids.Tick
 	Keys           []uint64
 	// Wait is how long AppendRecords may block for room; 0: Config.AppendWait.
 	Wait time.Duration
 	Gone <-chan struct{} // ends that wait when it is closed; nil: nothing does
+}
+
+func (b *RecordBatch) header() (logformat.Header, error) {
+	head, err := logformat.KafkaHeader(b.Body)
+	if head.HasKafkaSequence() {
+		head.Renames = uint16(b.Renames)
+	}
+	return head, err
 }
 
 // AppendRecords takes a batch as Append does, and calls done once, from any goroutine. A batch of an idempotent producer is there once,
@@ -35,7 +44,7 @@ func (h *Host) AppendRecords(b RecordBatch, done func(replica.AppendResult, erro
 		if len(b.Body) > h.cfg.MaxBatchBytes {
 			return nil, fault.New(fault.TooLarge, "a record batch of %d bytes exceeds the limit of %d bytes; send smaller batches", len(b.Body), h.cfg.MaxBatchBytes)
 		}
-		head, err := logformat.KafkaHeader(b.Body)
+		head, err := b.header()
 		if err != nil {
 			return nil, err
 		}
@@ -49,7 +58,7 @@ func (h *Host) AppendRecords(b RecordBatch, done func(replica.AppendResult, erro
 
 // Missed tells the log that a batch was refused before it came here, though its client will send it again: what the producer has sent behind it has to wait.
 func (h *Host) Missed(b RecordBatch) {
-	head, err := logformat.KafkaHeader(b.Body)
+	head, err := b.header()
 	hd := h.slot(b.Partition)
 	if err != nil || hd == nil {
 		return

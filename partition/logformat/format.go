@@ -30,6 +30,7 @@ import (
 const (
 	Version           = 1 // the first byte of a stored value, unless it needs a later version
 	kafkaVersion      = 2 // of headers and producers' records that version 1 has no room for
+	renamedVersion    = 3 // of the records of Kafka producers that have written to a renamed log
 	ClusterTxnVersion = 3 // of headers and open transactions that have a bound
 	sourceVersion     = 4 // of such headers whose payload is a Kafka record batch
 

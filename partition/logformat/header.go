@@ -20,6 +20,8 @@ import (
 //
 // Version 4 is for a batch of such a transaction whose payload is a Kafka record batch, as sources write them. It stores the flags as version 2
 // does and the bound as version 3 does.
+//
+// A Kafka producer's sequence has 31 bits. Since cluster version 18, bits 32 to 47 of that field store Renames.
 type Header struct {
 	Partition    ids.PartitionID
 	Stream       ids.StreamID
@@ -39,9 +41,10 @@ type Header struct {
 	PayloadCRC   uint32
 	Schema       uint32 // the stream's schema that decodes the records; of a Kafka marker, its coordinator's epoch
 
-	HighestTimestamp int64 // in the log so far, in Unix milliseconds up to MaxTimestamp
-	Kafka            bool  // the payload is the body of a record batch
-	ProducerEpoch    int16 // of a Kafka producer
+	HighestTimestamp int64  // in the log so far, in Unix milliseconds up to MaxTimestamp
+	Kafka            bool   // the payload is the body of a record batch
+	ProducerEpoch    int16  // of a Kafka producer
+	Renames          uint16 // of the log when a Kafka producer's batch arrived, modulo 65,536. The producer has one sequence for each name
 	Flags            Flags
 
 	// Bound is set once a cluster transaction is prepared, and in its marker. No tick at or above it closes in the partition before the marker is
@@ -56,6 +59,11 @@ func (h *Header) InClusterTxn() bool {
 
 // Idempotent reports whether the log records the batch's producer in order to detect duplicates.
 func (h *Header) Idempotent() bool { return h.Producer != 0 && !h.InClusterTxn() }
+
+// HasKafkaSequence reports whether the batch has the records of an idempotent Kafka producer.
+func (h *Header) HasKafkaSequence() bool {
+	return h.Kafka && h.Idempotent() && !h.Flags.Has(FlagControl)
+}
 
 // Flags describe a batch's part in a transaction, and whether it was compacted.
 type Flags uint16
@@ -90,7 +98,7 @@ func (h *Header) Encode(dst []byte) {
 	_ = dst[HeaderLen-1]
 	le := binary.LittleEndian
 	dst[0], dst[1], dst[2], dst[3] = Version, byte(h.Compression), 0, 0
-	lsn, sequence, uncompressed := uint64(h.LSN), h.Sequence, h.Uncompressed
+	lsn, sequence, uncompressed := uint64(h.LSN), h.Sequence|uint64(h.Renames)<<32, h.Uncompressed
 	// Version 2 has the length of version 1, so that an older binary sees that it is newer, not damaged. The 48 bits of the highest timestamp are in the
 	// two unused bytes, and above LSN and sequence, which need 48 bits at most.
 	if h.Kafka || h.InClusterTxn() || h.HighestTimestamp > h.TimeMicros/1000 {
@@ -181,6 +189,9 @@ func (h *Header) Decode(src []byte) error {
 		if src[0] != ClusterTxnVersion && src[1] == compressionOf2 {
 			h.Compression, h.Kafka = 0, true
 			h.Flags, h.ProducerEpoch, h.Uncompressed = Flags(h.Uncompressed), int16(h.Uncompressed>>16), 0
+			if h.HasKafkaSequence() {
+				h.Renames, h.Sequence = uint16(h.Sequence>>32), uint64(uint32(h.Sequence))
+			}
 		}
 	}
 	if src[0] == ClusterTxnVersion {

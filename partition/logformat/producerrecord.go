@@ -2,6 +2,7 @@ package logformat
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -95,8 +96,8 @@ func (p *ProducerRecord) Find(seq uint64) (ProducerResult, bool) {
 func (p *ProducerRecord) FindKafka(h *Header) (ProducerResult, bool) {
 	for i := p.Len - 1; i >= 0; i-- {
 		s := &p.Kafka[i+1]
-		marker := s.Epoch == p.Kafka[i].Epoch && s.Last == p.Kafka[i].Last // it leaves the sequence as it was
-		if !marker && s.Epoch == h.ProducerEpoch && s.Last == h.LastSequence() && p.Results[i].Count == h.Count {
+		marker := s.Epoch == p.Kafka[i].Epoch && s.Renames == p.Kafka[i].Renames && s.Last == p.Kafka[i].Last // it leaves the sequence as it was
+		if !marker && s.numbers(h) && s.Last == h.LastSequence() && p.Results[i].Count == h.Count {
 			return p.Results[i], true
 		}
 	}
@@ -120,7 +121,7 @@ const resultLen = 28
 
 // Append appends the stored form to dst.
 func (p *ProducerRecord) Append(dst []byte) []byte {
-	le := binary.LittleEndian
+	le, start := binary.LittleEndian, len(dst)
 	if p.Kafka == nil {
 		dst = le.AppendUint64(append(dst, Version, byte(p.Len)), p.Last)
 		dst = le.AppendUint64(dst, uint64(p.Tick))
@@ -136,10 +137,24 @@ func (p *ProducerRecord) Append(dst []byte) []byte {
 		dst = le.AppendUint64(dst, uint64(r.Tick))
 		dst = le.AppendUint32(dst, r.Count)
 	}
+	if p.renamed() {
+		dst[start] = renamedVersion
+		for _, s := range p.Kafka[:p.Len+1] {
+			dst = le.AppendUint16(dst, s.Renames)
+		}
+	}
 	return dst
 }
 
+// renamed reports whether the stored form ends with the sessions' Renames.
+func (p *ProducerRecord) renamed() bool {
+	return p.Kafka != nil && slices.ContainsFunc(p.Kafka[:p.Len+1], func(s KafkaSession) bool { return s.Renames != 0 })
+}
+
 func (p *ProducerRecord) size() int {
+	if p.renamed() {
+		return 10 + sessionLen + p.Len*(sessionLen+resultLen) + 2*(p.Len+1)
+	}
 	if p.Kafka != nil {
 		return 10 + sessionLen + p.Len*(sessionLen+resultLen)
 	}
@@ -148,8 +163,8 @@ func (p *ProducerRecord) size() int {
 
 // Decode is the inverse of Append. It fails if the value is corrupt or from a later release.
 func (p *ProducerRecord) Decode(src []byte) error {
-	if len(src) > 0 && src[0] > kafkaVersion {
-		return version.Newer("producer state", int(src[0]), kafkaVersion)
+	if len(src) > 0 && src[0] > renamedVersion {
+		return version.Newer("producer state", int(src[0]), renamedVersion)
 	}
 	bad := fault.New(fault.Corrupted, "producer state of %d bytes is invalid", len(src))
 	if len(src) < 10 || src[0] == 0 || src[1] > RememberedResults {
@@ -157,9 +172,14 @@ func (p *ProducerRecord) Decode(src []byte) error {
 	}
 	le := binary.LittleEndian
 	*p = ProducerRecord{Len: int(src[1])}
-	if src[0] == kafkaVersion {
+	if src[0] >= kafkaVersion {
 		p.Kafka, p.Tick = &KafkaSessions{}, ids.Tick(le.Uint64(src[2:]))
-		if len(src) != p.size() {
+		if end := p.size(); src[0] == renamedVersion && len(src) == end+2*(p.Len+1) {
+			for i := range p.Kafka[:p.Len+1] {
+				p.Kafka[i].Renames = le.Uint16(src[end+2*i:])
+			}
+		}
+		if len(src) != p.size() || p.renamed() != (src[0] == renamedVersion) {
 			return bad
 		}
 		src = src[10:]

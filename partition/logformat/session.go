@@ -8,8 +8,10 @@ import (
 )
 
 // KafkaSession is the state of a Kafka producer after one of its batches. Sequence numbers count records from 0 in each producer epoch.
+// Clients count them for each topic name, so a rename of the log begins another sequence.
 type KafkaSession struct {
 	Epoch       int16      // UnknownEpoch: the producer isn't known here
+	Renames     uint16     // Header.Renames of its last batch
 	Last        int32      // sequence of its last record; -1: none in this epoch
 	run         uint32     // records in a row up to last, at most MaxRun: these were appended for sure
 	Coordinator int32      // the epoch of the coordinator that wrote its last marker; -1: none has
@@ -29,9 +31,14 @@ var noSession = KafkaSession{Epoch: UnknownEpoch, Last: -1, Coordinator: -1}
 // LastSequence returns the sequence number of a Kafka batch's last record.
 func (h *Header) LastSequence() int32 { return int32((h.Sequence + uint64(h.Count) - 1) & MaxSequence) }
 
+// numbers reports whether a batch belongs to the session's sequence.
+func (s *KafkaSession) numbers(h *Header) bool {
+	return h.ProducerEpoch == s.Epoch && h.Renames == s.Renames
+}
+
 // Follows reports whether a batch has the next sequence number.
 func (s *KafkaSession) Follows(h *Header) bool {
-	return h.ProducerEpoch == s.Epoch && h.Sequence == uint64(s.Last+1)&MaxSequence
+	return s.numbers(h) && h.Sequence == uint64(s.Last+1)&MaxSequence
 }
 
 // after returns the session after a batch of the producer.
@@ -46,7 +53,7 @@ func (s KafkaSession) after(h *Header) KafkaSession {
 	if !s.Follows(h) {
 		s.run = 0
 	}
-	s.Epoch, s.Last, s.run = h.ProducerEpoch, h.LastSequence(), min(s.run+min(h.Count, MaxRun), MaxRun)
+	s.Epoch, s.Renames, s.Last, s.run = h.ProducerEpoch, h.Renames, h.LastSequence(), min(s.run+min(h.Count, MaxRun), MaxRun)
 	switch {
 	case h.Flags.Has(FlagBegins):
 		s.Open, s.First = true, h.Base
@@ -59,7 +66,7 @@ func (s KafkaSession) after(h *Header) KafkaSession {
 // Appended reports whether an earlier batch is certain to be in the log.
 func (s *KafkaSession) Appended(h *Header) bool {
 	back := uint64(s.Last) - uint64(h.LastSequence())
-	return h.ProducerEpoch == s.Epoch && s.Last >= 0 && back&MaxSequence+uint64(h.Count) <= uint64(s.run)
+	return s.numbers(h) && s.Last >= 0 && back&MaxSequence+uint64(h.Count) <= uint64(s.run)
 }
 
 func (s *KafkaSession) append(dst []byte) []byte {
@@ -77,7 +84,7 @@ func (s *KafkaSession) append(dst []byte) []byte {
 func (s *KafkaSession) decode(src []byte) error {
 	le := binary.LittleEndian
 	*s = KafkaSession{
-		Epoch: int16(le.Uint16(src)), Last: int32(le.Uint32(src[2:])), run: le.Uint32(src[6:]), Coordinator: int32(le.Uint32(src[10:])),
+		Epoch: int16(le.Uint16(src)), Renames: s.Renames, Last: int32(le.Uint32(src[2:])), run: le.Uint32(src[6:]), Coordinator: int32(le.Uint32(src[10:])),
 		Open: src[14] == 1, First: ids.Offset(le.Uint64(src[15:])),
 	}
 	if src[14] > 1 || !s.Open && s.First != 0 {

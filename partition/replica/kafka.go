@@ -38,6 +38,8 @@ func (r *Replica) admitKafka(now time.Duration, q *Request, e *entry, rec *logfo
 		return false
 	}
 	control := q.Flags.Has(logformat.FlagControl)
+	// The first batch of a sequence may have any number.
+	first := !control && (s.Epoch == logformat.UnknownEpoch || q.Renames != s.Renames)
 	// A repeat comes first: it gets the first answer, though the producer has a newer epoch or a transaction open by now.
 	if s.Epoch != logformat.UnknownEpoch && !control {
 		if res, ok := rec.FindKafka(&q.Header); ok {
@@ -50,7 +52,7 @@ func (r *Replica) admitKafka(now time.Duration, q *Request, e *entry, rec *logfo
 		return refuse(ReasonProducerEpoch, "epoch %d has been fenced by epoch %d", q.ProducerEpoch, s.Epoch)
 	case control && int32(e.Schema) < s.Coordinator:
 		return refuse(ReasonOldCoordinator, "a marker of coordinator epoch %d came after one of epoch %d", int32(e.Schema), s.Coordinator)
-	case control || s.Epoch == logformat.UnknownEpoch || s.Follows(&q.Header):
+	case control || first || s.Follows(&q.Header):
 	case q.ProducerEpoch > s.Epoch && q.Sequence == 0:
 	case q.ProducerEpoch > s.Epoch:
 		return refuse(ReasonOutOfOrder, "epoch %d begins with sequence %d, not 0", q.ProducerEpoch, q.Sequence)
@@ -63,7 +65,11 @@ func (r *Replica) admitKafka(now time.Duration, q *Request, e *entry, rec *logfo
 		return refuse(ReasonNotInTxn, "received a non-transactional batch while a transaction is open at offset %d", s.First)
 	}
 	// What follows is refused for now only, after all that is refused for good: a client sends these again.
-	if s.Epoch == logformat.UnknownEpoch && !control && r.behindMissed(q) {
+	if first && q.Renames != uint16(r.cat.Streams[q.Stream].Renames) { // a late batch for a former name would end the sequence of the current one
+		r.refuse(q, fault.New(fault.Unavailable, "partition %d: stream %d has just been renamed; retry", r.id, q.Stream).WithRetryAfter(10*time.Millisecond))
+		return false
+	}
+	if first && r.behindMissed(q) {
 		r.refuse(q, fault.New(fault.Exhausted, "partition %d: a batch of producer %d before sequence %d was rejected; resend that batch first", r.id, id, q.Sequence).
 			WithRetryAfter(10*time.Millisecond))
 		return false

@@ -20,6 +20,7 @@ const (
 // out of order for good.
 type missedBatch struct {
 	epoch    int16
+	renames  uint16
 	sequence uint64
 	wall     int64
 }
@@ -27,7 +28,7 @@ type missedBatch struct {
 // NoteRejected records that a Kafka producer's batch was rejected with a retryable error, so that its later batches do not overtake it. wall is in Unix
 // microseconds.
 func (r *Replica) NoteRejected(stream ids.StreamID, h *logformat.Header, wall int64) {
-	if !h.Kafka || !h.Idempotent() || h.Flags.Has(logformat.FlagControl) {
+	if !h.HasKafkaSequence() {
 		return
 	}
 	key := logformat.ProducerKey{Stream: stream, ID: h.Producer}
@@ -47,13 +48,13 @@ func (r *Replica) NoteRejected(stream ids.StreamID, h *logformat.Header, wall in
 	if r.missed == nil {
 		r.missed = map[logformat.ProducerKey]missedBatch{}
 	}
-	r.missed[key] = missedBatch{h.ProducerEpoch, h.Sequence, wall}
+	r.missed[key] = missedBatch{h.ProducerEpoch, h.Renames, h.Sequence, wall}
 }
 
 // before tells whether a batch of the same epoch comes later.
 func (m *missedBatch) before(h *logformat.Header) bool {
 	ahead := (h.Sequence - m.sequence) & logformat.MaxSequence
-	return ahead > 0 && ahead < logformat.MaxRun
+	return h.Renames == m.renames && ahead > 0 && ahead < logformat.MaxRun
 }
 
 // behindMissed tells whether a batch of a producer that the log doesn't know has to wait for one that was refused. If not, the producer begins with it.

@@ -300,16 +300,6 @@ func (g *consumerGroup) unpend(producer int64, at place, o *internalv1.GroupOffs
 	}
 }
 
-// unstable tells whether a transaction that hasn't ended has committed an offset of a partition.
-func (g *consumerGroup) unstable(at place) bool {
-	for _, t := range g.pending {
-		if t[at] != nil {
-			return true
-		}
-	}
-	return false
-}
-
 // places returns the partitions that have offsets, in order.
 func (g *consumerGroup) places() []place {
 	return slices.SortedFunc(maps.Keys(g.offsets), comparePlaces)

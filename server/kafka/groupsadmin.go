@@ -181,7 +181,11 @@ func (s *Server) offsetDelete(ctx context.Context, c *client, req *kmsg.OffsetDe
 				case consumed(t.Topic):
 					rp.ErrorCode = kerr.GroupSubscribedToTopic.Code
 				default:
-					gone = append(gone, place{t.Topic, p.Partition})
+					for _, at := range topic.placesOf(p.Partition) {
+						if at.topic == t.Topic && topics.ownerOf(at, g.offsets[at]) == nil || topic.owns(g.offsets[at]) {
+							gone = append(gone, at)
+						}
+					}
 				}
 				r.Partitions = append(r.Partitions, rp)
 			}

@@ -220,8 +220,12 @@ func (g *consumerGroup) mayCommit(now time.Time, id, instance string, generation
 		return kerr.UnsupportedVersion // its client couldn't tell what STALE_MEMBER_EPOCH means
 	}
 	partitions := make([]consumers.Partition, len(all))
+	topics := g.lead.srv.topics()
 	for i, c := range all {
 		partitions[i] = consumers.Partition{Topic: topicID(c.offset.TopicId), Index: c.at.partition}
+		if renamed := topics.byOrigin[partitions[i].Topic]; renamed != nil {
+			partitions[i].Topic = renamed.id
+		}
 	}
 	err := g.consumers.Commit(id, generation, partitions)
 	if transactional && err == kerr.StaleMemberEpoch {

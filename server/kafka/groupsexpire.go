@@ -65,13 +65,14 @@ func (g *consumerGroup) expired(t *topics, now time.Time) (gone []place) {
 	consumed, ok := g.subscribed()
 	for at, o := range g.offsets {
 		since := time.UnixMilli(o.CommittedMs)
-		if g.alive(t, at) == nil {
+		topic := t.ownerOf(at, o)
+		if topic == nil {
 			if now.Sub(since) > sweepEvery { // a topic may be so new that this node hasn't heard of it
 				gone = append(gone, at)
 			}
 			continue
 		}
-		if catalog.KeepsOffset(t.byName[at.topic].def, o.CommittedMs) {
+		if catalog.KeepsOffset(topic.def, o.CommittedMs) {
 			continue
 		}
 		switch {
@@ -79,7 +80,7 @@ func (g *consumerGroup) expired(t *topics, now time.Time) (gone []place) {
 			if d.protocolType != "" && d.emptySince.After(since) {
 				since = d.emptySince
 			}
-		case d.state != consumers.Stable || !ok || consumed(at.topic):
+		case d.state != consumers.Stable || !ok || consumed(topic.name):
 			continue
 		}
 		if o.ExpiresMs != 0 && now.UnixMilli() >= o.ExpiresMs || o.ExpiresMs == 0 && now.Sub(since) >= retention {

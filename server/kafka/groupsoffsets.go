@@ -36,7 +36,7 @@ func checkOffset(t *topic, partition int32, offset int64, epoch int32, metadata 
 		return nil, kerr.OffsetMetadataTooLarge.Code
 	}
 	return &internalv1.GroupOffset{
-		Offset: offset, LeaderEpoch: epoch, Metadata: []byte(deref(metadata)), CommittedMs: now.UnixMilli(), TopicId: t.id[:],
+		Offset: offset, LeaderEpoch: epoch, Metadata: []byte(deref(metadata)), CommittedMs: now.UnixMilli(), TopicId: t.origin[:],
 	}, 0
 }
 
@@ -306,8 +306,8 @@ func (s *Server) fetchOffsets(ctx context.Context, c *client, q kmsg.OffsetFetch
 			}
 		}
 		if q.Topics == nil && g != nil {
-			for _, at := range g.places() {
-				if g.alive(topics, at) == nil || c.checkTopic(topics.byName[at.topic], at.topic) != nil {
+			for _, at := range g.livePlaces(topics) {
+				if c.checkTopic(topics.byName[at.topic], at.topic) != nil {
 					continue
 				}
 				if n := len(q.Topics); n == 0 || q.Topics[n-1].Topic != at.topic {
@@ -345,17 +345,8 @@ func (s *Server) fetchOffsets(ctx context.Context, c *client, q kmsg.OffsetFetch
 	return resp
 }
 
-// alive returns the offset of a partition, nil when there is none, or its topic has been dropped since.
-func (g *consumerGroup) alive(t *topics, at place) *internalv1.GroupOffset {
-	o, topic := g.offsets[at], t.byName[at.topic]
-	if o == nil || topic == nil || string(o.TopicId) != string(topic.id[:]) {
-		return nil
-	}
-	return o
-}
-
 func (g *consumerGroup) fetch(t *topics, at place, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
-	if stable && g.unstable(at) {
+	if stable && g.unstable(t, at) {
 		return noOffset(at.partition, kerr.UnstableOffsetCommit.Code)
 	}
 	r, o := noOffset(at.partition, 0), g.alive(t, at)

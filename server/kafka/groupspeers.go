@@ -96,11 +96,9 @@ func (g *consumerGroup) row(name string, topics *topics) *internalv1.GroupRow {
 		}
 		return at[p]
 	}
-	for p := range g.offsets {
-		if o := g.alive(topics, p); o != nil {
-			e := entry(p)
-			e.Offset, e.CommittedMs = o.Offset, o.CommittedMs
-		}
+	for _, p := range g.livePlaces(topics) {
+		e, o := entry(p), g.alive(topics, p)
+		e.Offset, e.CommittedMs = o.Offset, o.CommittedMs
 	}
 	for _, m := range d.members {
 		for t, partitions := range m.has {

@@ -27,6 +27,7 @@ const (
 func (t *topics) addOffsetsTopic(journal *topic) {
 	p := *journal
 	p.name, p.id, p.groupOffsets = internaltable.ConsumerOffsets, TopicID(t.state, journal.def.Stream.Id|1<<63), true
+	p.origin = p.id
 	p.def = &internalv1.StreamDef{Stream: journal.def.Stream, Internal: true, Configs: map[string]string{"cleanup.policy": "compact"}}
 	t.byName[p.name], t.byID[p.id] = &p, &p
 }

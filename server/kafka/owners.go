@@ -43,8 +43,11 @@ func (g *consumerGroup) admits(is access.Identity, uses bool) bool {
 
 // readableBy tells whether somebody may read all that a group has read: nobody takes a group over that he has nothing to do with.
 func (g *consumerGroup) readableBy(is access.Identity) bool {
-	p := g.lead.srv.Policy()
-	for at := range g.offsets {
+	p, topics := g.lead.srv.Policy(), g.lead.srv.topics()
+	for at, o := range g.offsets {
+		if topic := topics.ownerOf(at, o); topic != nil {
+			at.topic = topic.name
+		}
 		if p.Check(is, access.Select, relation(at.topic)) != nil {
 			return false
 		}

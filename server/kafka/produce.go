@@ -210,7 +210,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 		return err
 	}
 	at, stream := t.place(int(part.index))
-	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, CRC: crc, Unpacked: head.Unpacked, Width: uint32(width), Wait: p.wait, Gone: ctx.Done()}
+	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, CRC: crc, Unpacked: head.Unpacked, Width: uint32(width), Renames: t.def.Renames, Wait: p.wait, Gone: ctx.Done()}
 	rows, err := p.inspectRows(part, &batch)
 	if err != nil {
 		return err

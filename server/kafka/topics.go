@@ -22,6 +22,7 @@ type topics struct {
 	all      []*topic // by name; internal ones too
 	byName   map[string]*topic
 	byID     map[topicID]*topic
+	byOrigin map[topicID]*topic                // those that have been renamed
 	byLog    map[ids.StreamID]*topic           // by each lane
 	brokers  map[ids.NodeID]*internalv1.Member // those with a number that may serve
 	away     map[ids.NodeID]bool               // who holds replicas of which none is in sync, nor leads: a node that is down or new
@@ -65,7 +66,8 @@ func (t *topics) taken(name string) string {
 type topic struct {
 	of           *topics
 	name         string
-	id           topicID
+	id           topicID // changes with the name, because clients that send it still keep their state by name
+	origin       topicID // the ID before any rename, with which offsets are committed
 	def          *internalv1.StreamDef
 	partitions   int
 	internal     bool   // the cluster's own, or a coordinator's
@@ -92,7 +94,7 @@ func (s *Server) topics() *topics {
 }
 
 func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
-	t := &topics{state: st, maxBatch: maxBatch, byName: map[string]*topic{}, byID: map[topicID]*topic{}, byLog: map[ids.StreamID]*topic{}, brokers: map[ids.NodeID]*internalv1.Member{}}
+	t := &topics{state: st, maxBatch: maxBatch, byName: map[string]*topic{}, byID: map[topicID]*topic{}, byOrigin: map[topicID]*topic{}, byLog: map[ids.StreamID]*topic{}, brokers: map[ids.NodeID]*internalv1.Member{}}
 	for _, m := range st.GetMembers() {
 		if m.Broker > 0 && m.Kafka != "" && m.State != internalv1.MemberState_MEMBER_STATE_REMOVED && m.State != internalv1.MemberState_MEMBER_STATE_DEAD {
 			t.brokers[ids.NodeID(m.Id)] = m
@@ -119,6 +121,9 @@ func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
 		}
 		t.all = append(t.all, p)
 		t.byName[p.name], t.byID[p.id] = p, p
+		if p.id != p.origin {
+			t.byOrigin[p.origin] = p
+		}
 		if p.internal && p.name == internaltable.KafkaState {
 			t.addOffsetsTopic(p)
 		}
@@ -150,6 +155,9 @@ func (t *topics) topic(st *internalv1.ClusterState, def *internalv1.StreamDef) *
 		of: t, name: def.Stream.Name, id: TopicID(st, def.Stream.Id), def: def, partitions: layout.Partitions, layout: layout,
 		internal: def.Internal, table: len(def.Stream.PrimaryKey) > 0, logs: []ids.StreamID{ids.StreamID(def.Stream.Id)},
 	}
+	if p.origin = p.id; def.Renames > 0 {
+		p.id = idOf(string(p.origin[:]), uint64(def.Renames))
+	}
 	for _, id := range def.Stream.Topic.GetLanes() {
 		p.logs = append(p.logs, ids.StreamID(id))
 	}
@@ -172,6 +180,12 @@ func (t *topics) find(name string, id topicID) *topic {
 		return t.byName[name]
 	}
 	return t.byID[id]
+}
+
+// dropped reports whether a log has been dropped. IDs are never reused, so a higher one than any so far means that the state is outdated, as it is
+// while a node replays the Raft log at startup.
+func (t *topics) dropped(log uint64) bool {
+	return t.byLog[ids.StreamID(log)] == nil && log < t.state.GetNextObjectId()
 }
 
 // has tells whether the topic has a partition i.
