@@ -54,6 +54,14 @@ type Reader struct {
 
 // Read passes the records that req selects to send, merging the partitions in no particular order.
 func (rd *Reader) Read(ctx context.Context, def *millracev1.Stream, req *millracev1.ReadRequest, send func(*millracev1.ReadResponse) error) error {
+	// The client may know of added partitions before this node does.
+	_, err := rd.Applied.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
+		unknown := func(p uint32) bool { return int(p) >= c.PartitionsOf(def) }
+		return !slices.ContainsFunc(req.Partitions, unknown) && !slices.ContainsFunc(req.Positions, func(at *millracev1.Position) bool { return unknown(at.Partition) })
+	})
+	if err != nil {
+		return err
+	}
 	requests, err := rd.requests(def, req)
 	if err != nil {
 		return err

@@ -15,3 +15,17 @@ func TestJustStarted(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// A restarted node replays states from before the cluster grew. Readers must retry instead of failing.
+func TestPartitionsOfALaterGrowth(t *testing.T) {
+	n := &reading{Applied: &catalogcache.Applied{}}
+	n.Current.Store(&catalogcache.Snapshot{State: &internalv1.ClusterState{PartitionCount: 2}})
+	for _, asked := range [][]uint32{{1, 3, 5, 7}, {2}} {
+		if _, err := (Partitions{n}).partitionsOf(asked); !Elsewhere(err) {
+			t.Errorf("partitions %v: got %v", asked, err)
+		}
+	}
+	if _, err := (Partitions{n}).partitionsOf([]uint32{1, 1}); err == nil || Elsewhere(err) {
+		t.Errorf("a repeated partition: got %v", err)
+	}
+}

@@ -158,20 +158,20 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 	return err
 }
 
-// partitionsOf checks the partitions that another node asks for: each exists and comes once.
+// partitionsOf checks the partitions that another node asks for: each exists and comes once. A cluster never loses partitions, so an unknown one
+// means that this node's catalog is lagging, for example while it replays the Raft log at startup.
 func (pr Partitions) partitionsOf(numbers []uint32) ([]ids.PartitionID, error) {
-	total := pr.n.catalog().Partitions()
-	if total == 0 {
-		return nil, fault.New(fault.Unavailable, "this node has just started and has not received the cluster state yet; retry")
+	if len(numbers) == 0 {
+		return nil, fault.New(fault.Invalid, "no partitions were requested")
 	}
-	if len(numbers) == 0 || len(numbers) > total {
-		return nil, fault.New(fault.Invalid, "%d partitions were requested, but the cluster has %d", len(numbers), total)
-	}
-	seen := make([]bool, total)
+	seen := make([]bool, pr.n.catalog().Partitions())
 	parts := make([]ids.PartitionID, len(numbers))
 	for i, p := range numbers {
-		if int(p) >= total || seen[p] {
-			return nil, fault.New(fault.Invalid, "partition %d does not exist or was requested twice; the cluster has %d partitions", p, total)
+		switch {
+		case int(p) >= len(seen):
+			return nil, fault.New(fault.Unavailable, "partition %d is not known yet on one of the nodes; retry", p).WithRetryAfter(retry.Soon)
+		case seen[p]:
+			return nil, fault.New(fault.Invalid, "partition %d was requested twice", p)
 		}
 		seen[p], parts[i] = true, ids.PartitionID(p)
 	}

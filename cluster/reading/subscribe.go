@@ -1,6 +1,7 @@
 package reading
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -331,7 +332,7 @@ func (fo Follower) changesHere(ctx context.Context, req *internalv1.ChangesReque
 			return wasReplaced(fo.n.catalog().Views[view].GetName())
 		}))
 	}
-	if err := fo.checkStreamWidth(view, int(req.StreamPartitions)); err != nil {
+	if err := cmp.Or(fo.awaitColumns(ctx, view, req.Columns), fo.checkStreamWidth(view, int(req.StreamPartitions))); err != nil {
 		return err
 	}
 	checked := func(c change) error { // this node has closed the tick, so it has that tick's catalog

@@ -238,3 +238,17 @@ func (fo Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.
 		}
 	}
 }
+
+// awaitColumns brings this node's catalog up to date if it has a stream without some of the columns. Only then does their absence mean that they
+// have been dropped.
+func (fo Follower) awaitColumns(ctx context.Context, stream ids.StreamID, columns []string) error {
+	_, err := fo.n.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
+		def := c.Streams[stream]
+		if def == nil {
+			return true // logChanges has the subscriber retry
+		}
+		_, err := dataflow.NewDecoder(def.Stream, columns)
+		return err == nil
+	})
+	return err
+}

@@ -46,7 +46,7 @@ func (s *Server) severalLogs(t *txn.Transaction) commits.Ends {
 	}
 	topics, out, n := s.topics(), commits.Ends{}, 0
 	for _, p := range t.Partitions {
-		if stream := ids.StreamID(p.Stream); topics.byLog[stream] != nil { // else it was dropped
+		if stream := ids.StreamID(p.Stream); !topics.dropped(p.Stream) {
 			out[ids.PartitionID(p.Partition)] = append(out[ids.PartitionID(p.Partition)], stream)
 			n++
 		}
@@ -174,6 +174,9 @@ func (s *Server) Unresolved(p ids.PartitionID, id uint64) {
 
 func (s *Server) resolve(ctx context.Context, req *internalv1.ResolveEndRequest) (*internalv1.ResolveEndResponse, error) {
 	all, at := s.State().GetPartitions(), endCoordinator(req.Prepared)
+	if len(all) == 0 {
+		return nil, fault.New(fault.Unavailable, "this node has not received the cluster state yet; retry")
+	}
 	if int(at) >= len(all) {
 		return &internalv1.ResolveEndResponse{}, nil
 	}

@@ -143,9 +143,12 @@ func (s *Server) endTransaction(ctx context.Context, req *internalv1.EndTransact
 		}
 		return by[node]
 	}
-	// A partition whose topic was dropped has nothing left to end.
 	for _, p := range req.Partitions {
-		if t.byLog[ids.StreamID(p.Stream)] != nil && int(p.Partition) < len(t.state.Partitions) {
+		switch {
+		case t.dropped(p.Stream): // it has nothing left to end
+		case t.byLog[ids.StreamID(p.Stream)] == nil || int(p.Partition) >= len(t.state.Partitions):
+			rest.Partitions = append(rest.Partitions, p) // this node's catalog is lagging
+		default:
 			r := at(ids.NodeID(t.state.Partitions[p.Partition].Primary))
 			r.Partitions = append(r.Partitions, p)
 		}

@@ -22,6 +22,14 @@ import (
 
 // Digest implements millracev1.BackupServer.
 func (s *Service) Digest(ctx context.Context, req *millracev1.DigestRequest) (*millracev1.DigestResponse, error) {
+	if req.Backup == "" { // the objects may be newer than this node's catalog
+		known := func(c *catalogcache.Snapshot) bool {
+			return !slices.ContainsFunc(req.Objects, func(name string) bool { return !c.Known(name) })
+		}
+		if _, err := s.Applied.Lookup(ctx, known); err != nil {
+			return nil, err
+		}
+	}
 	st, tick, logs := s.Applied.Snapshot().State, ids.Tick(req.Tick), []*internalv1.ArchivedLog(nil)
 	if req.Backup != "" {
 		b, err := s.find(req.Backup)
