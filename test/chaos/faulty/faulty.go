@@ -61,8 +61,10 @@ type change struct{ file, from, to string }
 var changes = []change{
 	{"service/replacer/replacer.go", "> replaceGrace", "> switches.Grace(replaceGrace)"},
 	{"storage/options.go", "vfs.Default,", "switches.Disk(vfs.Default),"},
-	{"coordinator/attach.go", "time.Now().UnixMicro()", "switches.Micros(time.Now())"},
-	{"coordinator/leader.go", "time.Now().UnixMicro()", "switches.Micros(time.Now())"},
+	{"node/env.go", "return vfs.Default", "return switches.Disk(vfs.Default)"},
+	{"coordinator/attach.go", "time.Now().Add(c.cfg.WallOffset).UnixMicro()", "switches.Micros(time.Now())"},
+	{"coordinator/leader.go", "time.Now().Add(c.cfg.WallOffset).UnixMicro()", "switches.Micros(time.Now())"},
+	{"coordinator/leader.go", "now.Add(l.c.cfg.WallOffset).UnixMicro()", "switches.Micros(now)"},
 	{"coordinator/leader.go", "now.UnixMicro()", "switches.Micros(now)"},
 	{"cluster/catalogcache/await.go", "time.Now().UnixMicro()", "switches.Micros(time.Now())"},
 	{"partition/host.go", "h.cfg.Now().UnixMicro()", "switches.Micros(h.cfg.Now())"},
