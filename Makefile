@@ -83,8 +83,8 @@ test-upgrade: test-binaries # builds the previous release from git, upgrades a c
 	$(BINARIES) $(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/upgrade
 
 .PHONY: faults
-faults: # after a change of coordinator, partition, views/progress or their simulations: whether these find mistakes that are put in on purpose
-	$(GO) test -vet=off $(TEST_TAGS) -v -run '^TestDeliberateFaults$$' ./coordinator ./partition/replica ./views/progress
+faults: # after a change of coordinator, partition, views/progress or a simulation: whether these find mistakes that are put in on purpose
+	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition/replica ./views/progress ./test/simulation
 
 .PHONY: simulate-scale
 simulate-scale: # messages, bytes and moves of 50 and 200 simulated nodes with 1,024 partitions; see docs/operations/capacity.md

@@ -44,6 +44,9 @@ func mistake(name string) bool { return name == theMistake }
 // Planted tells whether this process has a mistake that its test makes itself.
 func Planted(name string) bool { return os.Getenv(variable) == name }
 
+// Setting returns the entry of a process's environment that gives it a mistake.
+func Setting(name string) string { return variable + "=" + name }
+
 // Build builds the tests of the package in the current folder with all mistakes, each off, and returns the program.
 func Build(t testing.TB, pkg string, all []Mistake) (bin string) {
 	t.Helper()
@@ -100,7 +103,7 @@ func Build(t testing.TB, pkg string, all []Mistake) (bin string) {
 func Run(t testing.TB, bin, mistake string, name func(out []byte) string, args ...string) (check, out string) {
 	t.Helper()
 	cmd := exec.Command(bin, args...)
-	cmd.Env = append(os.Environ(), variable+"="+mistake)
+	cmd.Env = append(os.Environ(), Setting(mistake))
 	b, err := cmd.CombinedOutput()
 	out = string(b[max(0, len(b)-2000):])
 	if err == nil {
