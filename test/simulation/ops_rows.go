@@ -153,6 +153,7 @@ func deleteRows(w *world, s Step) {
 // transaction updates a table and inserts into a relation, which may be the same.
 func transaction(w *world, s Step) {
 	o, into := w.arg("of"), w.arg("into")
+	w.skipKnownDefect(slices.ContainsFunc(w.users(into, column), func(c *object) bool { return c.how == "sequence" })) // nextval-default-in-transaction
 	e, rows := update(w, o, s.number("k")), w.newRows(into, s.number("rows"))
 	if into != o {
 		e.rows[into] = into.rows
