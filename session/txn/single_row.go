@@ -115,7 +115,7 @@ func (c *changer) autocommitLayout(ctx context.Context) *reading.Layout {
 // transactionLayout returns the layout of a single-row statement in a transaction, or of key lookups at its final tick. Otherwise it returns nil.
 func (c *changer) transactionLayout(ctx context.Context) *reading.Layout {
 	switch byKey := c.given == nil && len(reading.InputsOf(c.ch.Plan)) == 0 || reading.LooksForOne(c.ch.Plan, c.ch.Table); {
-	case c.wr.tc.tx.tick != 0 && c.wr.tc.tx.mustSee == 0 && byKey:
+	case c.wr.tc.tx.tick != 0 && c.wr.tc.tx.mustSee == 0 && byKey && !c.ch.Plan.ReadsSystem(): // that layout has no functions such as nextval
 		return c.wr.reader.pinnedLayout(ctx, c.ch.Table)
 	case c.wr.tc.tx.tick != 0 && c.wr.tc.tx.mustSee == 0 || !c.isSingleRow():
 		return nil
