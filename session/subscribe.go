@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -219,8 +220,30 @@ func (s *Session) openSubscription(ctx context.Context, st *syntax.Subscribe) (R
 		if err := out.Schema(changeFields(sub.Columns)); err != nil {
 			return "", err
 		}
-		return "SUBSCRIBE", sub.run(ctx, &rowSubscriber{out, sub.Columns, st.Progress})
+		planned := slices.Clone(sub.uses)
+		return "SUBSCRIBE", s.explainWiderType(ctx, planned, sub.run(ctx, &rowSubscriber{out, sub.Columns, st.Progress}))
 	}, nil
+}
+
+// explainWiderType reports a changed column, if that is why a subscription could not send a value in the type that its client was given.
+func (s *Session) explainWiderType(ctx context.Context, planned []resolve.Use, err error) error {
+	// The value may have arrived before the catalog that allows it.
+	if f, ok := errors.AsType[*fault.Error](err); !ok || f.GetSQLState() != "22003" || s.catalog.Sync(ctx) != nil {
+		return err
+	}
+	for _, use := range planned {
+		now := currentObject(s.catalog.Snapshot(), use.Object)
+		if now == nil {
+			continue
+		}
+		for _, was := range use.Object.Columns {
+			if at := now.Columns.Index(was.Name); at >= 0 && now.Columns[at].TypeName() != was.TypeName() {
+				return fault.SQL(fault.Conflict, "0A000", "the type of column %q of %q has changed; subscribe again, with AFTER TICK to continue", was.Name, now.Name).
+					WithReason(reading.ReasonColumnsChanged)
+			}
+		}
+	}
+	return err
 }
 
 // changeFields returns the columns of SUBSCRIBE.

@@ -98,7 +98,6 @@ type object struct {
 	// Tables, streams and sources.
 	rows      []row // a stream's include those that were truncated
 	truncated int64 // a stream's rows up to this id are removed
-	marked    bool  // its log may have the markers of transactions
 	narrow    bool  // v is an INTEGER
 	widened   bool  // v was an INTEGER, and new rows would not fit one
 	watched   bool  // it has had a view, a changelog or a sink, which may block changes of its columns

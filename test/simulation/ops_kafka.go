@@ -94,7 +94,7 @@ func kafkaTransaction(w *world, s Step) {
 	var batches []batch
 	for _, o := range w.all(stream) {
 		if _, ok := written[o]; ok {
-			written[o], o.marked = w.newRows(o, s.number("rows")), true
+			written[o] = w.newRows(o, s.number("rows"))
 			for partition, rows := range w.byPartition(w.qualified(o), written[o]) {
 				batches = append(batches, batch{w.qualified(o), partition, rows})
 			}

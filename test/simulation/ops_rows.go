@@ -153,13 +153,11 @@ func deleteRows(w *world, s Step) {
 // transaction updates a table and inserts into a relation, which may be the same.
 func transaction(w *world, s Step) {
 	o, into := w.arg("of"), w.arg("into")
-	w.skipKnownDefect(slices.ContainsFunc(w.users(into, column), func(c *object) bool { return c.how == "sequence" })) // nextval-default-in-transaction
 	e, rows := update(w, o, s.number("k")), w.newRows(into, s.number("rows"))
 	if into != o {
 		e.rows[into] = into.rows
 	}
 	e.rows[into] = slices.Concat(e.rows[into], rows)
-	into.marked = true
 	begin, end := "BEGIN", "COMMIT"
 	switch s.text("how") {
 	case "serializable":
@@ -181,7 +179,6 @@ func truncate(w *world, _ Step) {
 		w.write(effect{"TRUNCATE " + w.qualified(o), map[*object][]row{o: nil}})
 		return
 	}
-	w.skipKnownDefect(o.marked && len(w.users(o, sink)) > 0) // sink-after-truncated-marker
 	// TRUNCATE does not wait for sinks. One that has written everything must continue, and one that has not must fail.
 	for _, k := range w.users(o, sink) {
 		if !k.paused {

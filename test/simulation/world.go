@@ -103,10 +103,6 @@ func (w *world) skipIf(condition bool) {
 	}
 }
 
-// skipKnownDefect abandons a step that could trigger a defect from testdata/known, which would hide new ones. The workloads there set
-// known=true, and so still show theirs.
-func (w *world) skipKnownDefect(triggers bool) { w.skipIf(triggers && !w.settings.flag("known")) }
-
 // arg returns the object that an argument of the step names, and skips the step if it does not exist.
 func (w *world) arg(name string) *object {
 	o := w.find(w.step.text(name))
