@@ -36,7 +36,7 @@ func check(p *plan.Plan) error {
 	}
 	last := p.Stages[len(p.Stages)-1]
 	schema := last.Ops[len(last.Ops)-1].Schema
-	if p.RetainsChanges() || p.Stamped() {
+	if p.RetainsChanges() || p.Stamped() && p.Order == nil { // an ad hoc query has extra columns only for its order
 		schema = schema[:len(schema)-1]
 	}
 	if len(schema) != len(p.Output) && (len(schema) < len(p.Output) || slices.Max(p.Order) != len(schema)-1) {
