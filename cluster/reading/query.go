@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
@@ -168,6 +169,8 @@ func (pr Partitions) partitionsOf(numbers []uint32) ([]ids.PartitionID, error) {
 	parts := make([]ids.PartitionID, len(numbers))
 	for i, p := range numbers {
 		switch {
+		case p >= catalog.MaxPartitions:
+			return nil, fault.New(fault.Invalid, "partition %d cannot exist; a cluster has at most %d partitions", p, catalog.MaxPartitions)
 		case int(p) >= len(seen):
 			return nil, fault.New(fault.Unavailable, "partition %d is not known yet on one of the nodes; retry", p).WithRetryAfter(retry.Soon)
 		case seen[p]:
