@@ -47,10 +47,11 @@ BINARIES := MILLRACE_BINARY=$(CURDIR)/bin/millrace-test MILLRACE_FAULTY_BINARY=$
 test-binaries:
 	@MILLRACE_BINARY= MILLRACE_FAULTY_BINARY= $(GO) test -vet=off $(TEST_TAGS) -count=1 -timeout 1h -run '^TestBinaries$$' ./test/process
 
-# The packages that take the longest start first.
+# The packages that take the longest start first. The chaos test runs alone: beside other clusters, its replicas cannot catch up after a fault.
 .PHONY: test
 test: vet test-binaries # the tests that need only Go, a C compiler and make
-	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^TestDeliberateFaults$$' ./test ./test/browser ./test/... ./views ./storage ./node ./... || $(FAILED); } | $(SUMMARY)
+	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^Test(DeliberateFaults|Chaos)$$' ./test ./test/browser ./test/... ./views ./storage ./node ./... || $(FAILED); \
+	  $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -run '^TestChaos$$' ./test/chaos || $(FAILED); } | $(SUMMARY)
 
 # The race detector ignores C code, which is therefore compiled without optimization.
 RACE := CGO_CFLAGS=-O0 GORACE=atexit_sleep_ms=0 $(TEST) -timeout 30m -race -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"'
