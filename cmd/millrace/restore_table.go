@@ -136,7 +136,7 @@ const (
 func (c *objectCopy) copyRows(ctx context.Context) (n int64, err error) {
 	var columns []string
 	for _, c := range c.object.Stream.Columns {
-		if c.Generated == "" && c.Name != syntax.RowColumn { // others are computed, and numbered, anew
+		if c.Generated == "" && c.Name != syntax.RowColumn { // the copy computes generated columns and numbers its rows itself
 			columns = append(columns, quoted(c.Name))
 		}
 	}
