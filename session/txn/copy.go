@@ -148,7 +148,7 @@ func (t *CopyTarget) Append(ctx context.Context, rows *record.Delta) error {
 		defer func() { t.wr.copyFrom = 0 }()
 		copy(t.seen[:], t.seen[1:])
 		t.seen[copyAhead-1] = t.wr.reader.Seen
-		return t.wr.insertRows(ctx, t.stream.Name, own, number)
+		return t.wr.insertRows(ctx, t.stream, own, number)
 	}
 	records := make([]*millracev1.Record, rows.N)
 	for i := range records {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -51,7 +52,7 @@ func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*dml.Ch
 	limited, cancel := retry.WithinDeadline(ctx, wr.engine.limits.StatementTimeout)
 	defer cancel()
 	c := newChanger(wr, ch)
-	c.plan, c.given, c.seed = plan, given, newSeed()
+	c.plan, c.copied, c.given, c.seed = plan, given, given, newSeed()
 	wr.drawn = &statementNumbers{at: map[uint64]int{}}
 	defer func() { wr.drawn = nil }()
 	c.returned.memory = memory
@@ -82,8 +83,9 @@ func (c *changer) takeTurn(ctx context.Context) (done func(), err error) {
 	return func() { w.turn <- struct{}{} }, nil
 }
 
-// insertRows inserts the rows of COPY into a table. number lists the identity columns that need values.
-func (wr *Writer) insertRows(ctx context.Context, table string, rows *record.Delta, number []int) error {
+// insertRows inserts the rows of COPY, which have the columns of log, into its table. number lists the identity columns that need values.
+func (wr *Writer) insertRows(ctx context.Context, log *millracev1.Stream, rows *record.Delta, number []int) error {
+	table := log.Name
 	plan := func(c sql.Catalog) (*dml.Change, error) {
 		o, ok := c.Lookup(table)
 		if !ok || o.Kind != syntax.ObjectTable {
@@ -93,7 +95,7 @@ func (wr *Writer) insertRows(ctx context.Context, table string, rows *record.Del
 			return nil, err
 		}
 		p, err := dml.PlanDefaults(o, wr.names.Locale)
-		if err == nil && len(o.Columns) != len(rows.Cols) {
+		if err == nil && !sameLayout(o.Stream, log) {
 			err = fault.New(fault.Conflict, "the columns of table %q changed during COPY; retry", table)
 		}
 		ch := &dml.Change{Table: o, Plan: p, Kind: dml.ChangeInsert, Random: dml.RandomColumns(o), Numbered: number}
@@ -105,12 +107,26 @@ func (wr *Writer) insertRows(ctx context.Context, table string, rows *record.Del
 	return err
 }
 
+// sameLayout reports whether two definitions of a table have the same columns in the same positions, whatever their names.
+func sameLayout(a, b *millracev1.Stream) bool {
+	if a.Id != b.Id || len(a.Columns) != len(b.Columns) {
+		return false
+	}
+	for i := range a.Columns {
+		if columnNumber(a, i) != columnNumber(b, i) {
+			return false
+		}
+	}
+	return true
+}
+
 // changer executes one statement.
 type changer struct {
 	wr         *Writer
 	plan       func(sql.Catalog) (*dml.Change, error)
 	ch         *dml.Change
-	given      *record.Delta // rows to insert instead of the plan's; may be nil
+	copied     *record.Delta // the rows of COPY; otherwise nil
+	given      *record.Delta // rows to insert instead of the plan's: copied, or counted in a retry; may be nil
 	returned   returnedRows
 	enc        *formats.Encoder
 	generated  *dml.Generated // the table's generated columns; may be nil
@@ -142,10 +158,9 @@ func (c *changer) replan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.given != nil && len(c.given.Cols) != len(ch.Table.Columns) {
-		return fault.New(fault.Conflict, "the columns of table %q changed while the statement ran; retry", ch.Table.Name)
-	}
 	c.ch, c.returned.ch = ch, ch
+	// What was evaluated has the old columns. If the table has lost its last constraint, own would also collect rows that nothing commits.
+	c.given, c.counted, c.numbers, c.own, c.keyed = c.copied, nil, nil, nil, nil
 	return c.prepare()
 }
 
@@ -212,7 +227,6 @@ func (c *changer) run(ctx context.Context) error {
 	leave := func() {}
 	defer func() { leave() }()
 	ofOne := true // try the path for a single row first
-	given := c.given
 	for attempt := 0; ; attempt++ {
 		l, err := (*reading.Layout)(nil), error(nil)
 		if ofOne {
@@ -260,7 +274,6 @@ func (c *changer) run(ctx context.Context) error {
 		c.reads = readBy(l)
 		again, err := c.commit(ctx, writes, l.Tick)
 		if errors.Is(err, errOtherRules) {
-			c.given, c.counted = given, nil // the evaluated rows have the old columns
 			if err := c.replan(ctx); err != nil {
 				return err
 			}

@@ -78,7 +78,7 @@ func (c *changer) numberSource(at int) uint64 {
 	now, table := c.wr.catalog.Snapshot(), c.ch.Table.Stream
 	col := table.Columns[at]
 	if log := now.Streams[ids.StreamID(table.Id)].GetStream(); log.GetSchema() > table.Schema {
-		number := cmp.Or(col.Number, uint32(at+1)) // the first ALTER numbers the columns
+		number := columnNumber(table, at)
 		i := slices.IndexFunc(log.Columns, func(c *millracev1.Column) bool { return c.Number == number })
 		if i < 0 {
 			return 0
@@ -86,6 +86,11 @@ func (c *changer) numberSource(at int) uint64 {
 		col = log.Columns[i]
 	}
 	return now.NumbersOf(table.Id, col.Name)
+}
+
+// columnNumber returns the number that identifies a column through renames. Until the first ALTER, that is its position.
+func columnNumber(log *millracev1.Stream, at int) uint32 {
+	return cmp.Or(log.Columns[at].Number, uint32(at+1))
 }
 
 func (c *changer) numberColumn(ctx context.Context, rows *record.Delta, at int) error {

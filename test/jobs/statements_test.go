@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 )
 
 func (n *testNode) createTable(name string) {
@@ -155,6 +156,34 @@ func TestStatements(t *testing.T) {
 		p.resume()
 		must(t, <-s.done)
 		n.expect("SELECT b FROM renamed", "100")
+	})
+
+	run("COPY ends when its columns are replaced", func(t *testing.T, n *testNode) {
+		for i, c := range []struct{ action, want string }{
+			{"DROP COLUMN old, ADD COLUMN c BIGINT", ""}, {"ALTER v TYPE BIGINT USING v::bigint", ""}, {"RENAME old TO c", "9|9|9|9"},
+		} {
+			name := fmt.Sprint("copied", i)
+			n.createTable(name)
+			conn, err := n.connect(t.Context())
+			must(t, err)
+			defer conn.Close(t.Context())
+			exchange := func(messages ...pgproto3.FrontendMessage) pgproto3.BackendMessage {
+				for _, m := range messages {
+					conn.Frontend().Send(m)
+				}
+				must(t, conn.Frontend().Flush())
+				answer, err := conn.ReceiveMessage(t.Context())
+				must(t, err)
+				return answer
+			}
+			exchange(&pgproto3.Query{String: "COPY " + name + " FROM STDIN"})
+			n.sql("ALTER TABLE " + name + " " + c.action)
+			answer := exchange(&pgproto3.CopyData{Data: []byte("9\t9\t9\t9\n")}, &pgproto3.CopyDone{})
+			if e, failed := answer.(*pgproto3.ErrorResponse); failed != (c.want == "") || failed && !strings.Contains(e.Message, "changed during COPY") {
+				t.Errorf("%s: COPY returned %v", c.action, answer)
+			}
+			n.expect("SELECT * FROM "+name+" WHERE id = 9", c.want)
+		}
 	})
 
 	run("a temporary table", func(t *testing.T, n *testNode) {
