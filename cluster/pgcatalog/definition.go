@@ -96,11 +96,12 @@ func (d *definition) make(x *execution) []*madeRows {
 		}
 		out = append(out, made)
 	}
-	var first *Relation
+	// The address of the relations identifies the version of the whole catalog. An empty list has none, so its rows are not cached.
 	if all := x.relations(); len(all) > 0 {
-		first = &all[0]
+		kept(&d.ownRows, d.own, &all[0])
+	} else if d.own != nil {
+		out = append(out, &madeRows{rows: d.filled(x, d.own)})
 	}
-	kept(&d.ownRows, d.own, first)
 	kept(&d.systemRows, d.system, nil)
 	if d.session != nil {
 		out = append(out, &madeRows{rows: d.filled(x, d.session)})
