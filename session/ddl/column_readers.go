@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/define"
@@ -36,10 +37,15 @@ func namesAfter(changes []*internalv1.ColumnChange) map[string]string {
 	return out
 }
 
-// unaffectedBy reports whether a view has the same plan after columns of its input are renamed.
+// unaffectedBy reports whether a view has the same plan after columns of its input are renamed. A sink reads all columns but the hidden ones.
 func (al *Alterer) unaffectedBy(c *catalogcache.Snapshot, r catalogcache.Reader, of *sql.Object, names map[string]string) bool {
 	if r.View == nil {
-		return false
+		for column := range names {
+			if !record.IsComputed(column) {
+				return false
+			}
+		}
+		return true
 	}
 	now, err := compile.Fingerprint(r.View, al.node.Names(c))
 	if err != nil {
@@ -54,7 +60,7 @@ func (al *Alterer) unaffectedBy(c *catalogcache.Snapshot, r catalogcache.Reader,
 	return err == nil && bytes.Equal(now, then)
 }
 
-// unaffected returns the views that read a relation, but none of the columns that changes drop or rename.
+// unaffected returns the views and sinks that read a relation, but none of the columns that changes drop or rename.
 func (al *Alterer) unaffected(c *catalogcache.Snapshot, relation string, changes []*internalv1.ColumnChange) []*internalv1.ViewText {
 	names := namesAfter(changes)
 	of, ok := c.Lookup(relation)
@@ -64,7 +70,11 @@ func (al *Alterer) unaffected(c *catalogcache.Snapshot, relation string, changes
 	var out []*internalv1.ViewText
 	for _, r := range c.ReadersOf(of) {
 		if al.unaffectedBy(c, r, of, names) {
-			out = append(out, &internalv1.ViewText{Object: r.ID, Digest: catalog.DigestOf(r.View.Text)})
+			text := ""
+			if r.View != nil {
+				text = r.View.Text
+			}
+			out = append(out, &internalv1.ViewText{Object: r.ID, Digest: catalog.DigestOf(text)})
 		}
 	}
 	return out
