@@ -55,12 +55,16 @@ type logFollower struct {
 	positions bool // see IsPosition
 }
 
-// positioned is a subscriber of a stream that keeps offsets, and therefore accepts the rows that IsPosition describes.
+// positioned is a subscriber of a stream that keeps offsets, and therefore accepts the rows that IsPosition and IsRemoval describe.
 type positioned interface{ KeepsOffsets() }
 
 // IsPosition reports whether a change of a stream is no record, but only the last offset that has been read in a partition. That offset belongs to a
 // transaction's marker, an aborted record or a dead letter. A subscriber that did not pass it would later mistake its removal for lost records.
 func IsPosition(rows *record.Delta) bool { return rows != nil && rows.N == 1 && rows.Weight(0) == 0 }
+
+// IsRemoval reports whether a change of a stream is no record, but the last offset that had been removed from a partition when reading began or
+// resumed. Reading begins at a tick, so only the subscriber knows whether it has received the records up to that offset.
+func IsRemoval(rows *record.Delta) bool { return rows != nil && rows.N == 1 && rows.Weight(0) < 0 }
 
 // logChanges hands over a reader for each log that a stream has in a partition whose primary is here.
 func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesRequest, p ids.PartitionID, input func(func(put func(change) error) error)) error {
@@ -124,6 +128,9 @@ func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(chang
 	if err != nil {
 		return f.n.reads.Spared(f.p, err)
 	}
+	if err := f.reportStart(next, after+1, put); err != nil {
+		return err
+	}
 	for {
 		closed, err := f.n.follower.nextClosed(ctx, f.p, after)
 		if err != nil {
@@ -145,6 +152,22 @@ func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(chang
 		}
 		after = closed
 	}
+}
+
+// reportStart reports to a subscriber that keeps offsets why reading begins at an offset: the record before it is either too old or removed.
+func (f *logFollower) reportStart(next ids.Offset, tick ids.Tick, put func(change) error) error {
+	if !f.positions || next == 0 {
+		return nil
+	}
+	start, _, err := f.n.host.Start(f.p, f.log)
+	if err != nil {
+		return f.n.reads.Spared(f.p, err)
+	}
+	previous := f.position(next - 1)
+	if start >= next {
+		previous.Weights[0] = -1
+	}
+	return put(change{tick, previous})
 }
 
 // read decodes some records up to a closed tick, and tells where to go on and whether these were all.

@@ -6,8 +6,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/record"
 )
 
 // beginStream is begin for a stream: all its records come as changes, unless the target has them or they are passed over. What can be missing are those that
@@ -52,11 +54,35 @@ func (s *session) missed(ends map[int64]Extent) error {
 	}
 	for _, partition := range slices.Sorted(maps.Keys(ends)) {
 		if start, next := ends[partition].Start, s.progress.Offsets[partition]; start > next {
-			return fault.New(fault.Conflict, "TRUNCATE or retention deleted records %d to %d of partition %d before they were written to the target; ALTER SINK ... "+
-				"RESUME WITH (start = 'earliest') continues with the oldest remaining records", next, start-1, partition)
+			return errMissed(partition, next, start-1)
 		}
 	}
 	return nil
+}
+
+func errMissed(partition, first, last int64) error {
+	return fault.New(fault.Conflict, "TRUNCATE or retention deleted records %d to %d of partition %d before they were written to the target; ALTER SINK ... "+
+		"RESUME WITH (start = 'earliest') continues with the oldest remaining records", first, last, partition)
+}
+
+// gapCheck fails a feed whose unread records were deleted while it was connecting, for example to a partition's new primary.
+type gapCheck struct {
+	Changes
+	next map[int64]int64 // by partition: the offset after the highest one received
+}
+
+func (c gapCheck) Change(tick ids.Tick, rows *record.Delta, last bool) error {
+	if reading.IsRemoval(rows) {
+		if partition, removed := placeOf(rows, 0); removed >= c.next[partition] {
+			return errMissed(partition, c.next[partition], removed)
+		}
+		rows = nil
+	}
+	for i := 0; rows != nil && i < rows.N; i++ {
+		partition, offset := placeOf(rows, i)
+		c.next[partition] = max(c.next[partition], offset+1)
+	}
+	return c.Changes.Change(tick, rows, last)
 }
 
 // overtaken says which records retention has deleted, after the error of who reads them.

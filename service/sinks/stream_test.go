@@ -1,6 +1,7 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/record"
 )
 
 // end is a Feed that only has a newest tick, and a Store that remembers what it was told.
@@ -58,6 +60,36 @@ func TestBeginStream(t *testing.T) {
 			got = err.Error()
 		}
 		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestGapCheck(t *testing.T) {
+	const row, position, removal = 1, 0, -1
+	for _, c := range []struct {
+		name    string
+		changes [][3]int64 // weight, partition, offset
+		want    string
+	}{
+		{"written before", [][3]int64{{removal, 0, 4}}, "<nil>"},
+		{"received", [][3]int64{{row, 0, 5}, {position, 0, 6}, {removal, 0, 6}}, "<nil>"},
+		{"a transaction after a later record", [][3]int64{{row, 0, 7}, {row, 0, 5}, {removal, 0, 7}}, "<nil>"},
+		{"missed", [][3]int64{{row, 0, 5}, {removal, 0, 8}}, "records 6 to 8 of partition 0"},
+		{"missed in an added partition", [][3]int64{{removal, 1, 0}}, "records 0 to 0 of partition 1"},
+	} {
+		check := gapCheck{newGathering(t.Context(), &Work{Stream: true}, 0, nil), map[int64]int64{0: 5}}
+		var err error
+		for i, change := range c.changes {
+			d := &record.Delta{N: 1, Weights: change[:1]}
+			for _, value := range change[1:] {
+				column := record.NewColumn(record.BigInt, 1)
+				column.AppendInt(value)
+				d.Cols = append(d.Cols, column)
+			}
+			err = cmp.Or(err, check.Change(ids.Tick(i+1), d, true))
+		}
+		if got := fmt.Sprint(err); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

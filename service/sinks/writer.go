@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -235,7 +236,9 @@ func (s *session) followOnce(ctx context.Context) error {
 	g.resumeAt(s.interrupted(false))
 	g.limitRows(s.batchRows)
 	var to Changes = g
-	if !s.Stream && len(s.Sink.Key) == 0 {
+	if s.Stream {
+		to = gapCheck{g, maps.Clone(s.progress.Offsets)}
+	} else if len(s.Sink.Key) == 0 {
 		to = insertsOnly{g, s.health.Note}
 	}
 	var feed sync.WaitGroup

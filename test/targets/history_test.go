@@ -104,6 +104,12 @@ func TestSinksOfWidenedStreams(t *testing.T) {
 	await(t, "the record after TRUNCATE", func() bool { _, _, total := r.received(); return total == 11 })
 	sinkcheck.CatchUp(t, n)
 
+	// Nor does a sink miss the records from before it began.
+	n.SQL("CREATE STREAM older (k BIGINT) WITH (partitions = 1); INSERT INTO older VALUES (1), (2)")
+	later := sink("later", "older", ", snapshot = false")
+	n.SQL("ALTER SINK later PAUSE; TRUNCATE older; INSERT INTO older VALUES (3); ALTER SINK later RESUME")
+	await(t, "the first record of the sink", func() bool { _, _, total := later.received(); return total == 1 })
+
 	// Records of partitions that the sink has never seen are missed like any others.
 	n.SQL("ALTER SINK out PAUSE; ALTER STREAM s SET (partitions = 8); INSERT INTO s VALUES (0), (1), (3); TRUNCATE s; ALTER SINK out RESUME")
 	await(t, "the sink to fail", func() bool {
