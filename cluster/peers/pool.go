@@ -145,6 +145,7 @@ func Dial(dialer *certs.Dialer, address string, maxMessage, window int) (*grpc.C
 			return dialer.Dial(ctx, addr, certs.ProtocolGRPC)
 		}),
 		grpc.WithNoProxy(),
+		grpc.WithStreamInterceptor(withoutReplay),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: KeepaliveTime, Timeout: KeepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithInitialWindowSize(int32(window)),
 		grpc.WithInitialConnWindowSize(WindowBytes),
@@ -155,6 +156,16 @@ func Dial(dialer *certs.Dialer, address string, maxMessage, window int) (*grpc.C
 			Backoff:           backoff.Config{BaseDelay: reconnectAtFirst, Multiplier: 2, Jitter: 0.2, MaxDelay: reconnectAtMost},
 			MinConnectTimeout: connectTimeout,
 		}))
+}
+
+// withoutReplay turns off gRPC's transparent retries of a stream that has been opened. Callers reopen their streams themselves. gRPC would wait
+// for the new connection while it holds the stream's mutex, which stops the clock of the cluster simulation.
+func withoutReplay(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	stream, err := open(ctx, desc, conn, method, opts...)
+	if err == nil {
+		stream.Context() // gRPC does not retry a stream whose context has been read
+	}
+	return stream, err
 }
 
 // Close closes all connections. Later requests for one fail.
