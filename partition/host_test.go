@@ -154,7 +154,12 @@ func TestUnresponsiveIsRemoved(t *testing.T) {
 func TestTwoOfThreeLost(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, 1, nil).startAll()
-	c.must(0, 1, batchtest.Native(0, 0, "a"))
+	// On a busy machine, an append may time out and be repeated, or be acknowledged without n3.
+	c.must(0, 1, batchtest.Native(5, 1, "a"))
+	eventually(t, "the first record on n3", func() bool {
+		all, err := c.nodes["n3"].readAll(0, 1, 0)
+		return err == nil && len(all) == 1
+	})
 	c.isolate("n1", true)
 	c.isolate("n2", true)
 	if err := c.change(0, ids.Epoch(c.config(0).Epoch), func(cfg *internalv1.PartitionConfig) error {
@@ -163,7 +168,7 @@ func TestTwoOfThreeLost(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	c.must(0, 1, batchtest.Native(0, 0, "b"))
+	c.must(0, 1, batchtest.Native(5, 2, "b"))
 	if in := c.config(0).InSync; !sameMembers(in, "n3", "n4") {
 		t.Errorf("in sync are %v", in)
 	}

@@ -255,7 +255,7 @@ func (p *pauses) beforeStep(ctx context.Context, job *internalv1.Job) {
 		x.each(job)
 	}
 	x.mu.Lock()
-	stops := len(x.kinds) == x.at
+	stops := len(x.kinds) == x.at && job.State != internalv1.Job_STATE_UNDOING // a timeout may come before the step
 	x.kinds = append(x.kinds, job.Kind)
 	x.mu.Unlock()
 	if stops {
