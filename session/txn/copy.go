@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/millrace/millrace/access"
@@ -22,6 +23,7 @@ import (
 // CopyTarget appends COPY's rows to a stream, or inserts them into a table.
 type CopyTarget struct {
 	wr       *Writer
+	object   *sql.Object
 	stream   *millracev1.Stream // the stream, or the log of the table
 	enc      *formats.Encoder
 	all      record.Schema // all columns of the relation
@@ -51,11 +53,12 @@ func (t *CopyTarget) permitted() error {
 	return t.wr.catalog.Policy().Check(t.wr.auth.Current(), access.Insert, copyObject(t.stream))
 }
 
-// readDefaults evaluates the defaults of the columns.
-func (t *CopyTarget) readDefaults(ctx context.Context) error {
+// bind adopts the relation's current columns, and evaluates their defaults. It fails if a column that COPY lists has been dropped or replaced.
+func (t *CopyTarget) bind(ctx context.Context) error {
+	var o *sql.Object
 	p, err := resolve.Plan(ctx, t.wr.names, func(c sql.Catalog) (*plan.Plan, error) {
-		o, ok := c.Lookup(t.stream.Name)
-		if !ok {
+		var ok bool
+		if o, ok = c.Lookup(t.stream.Name); !ok || o.Stream.GetId() != t.stream.Id {
 			return nil, fault.SQL(fault.NotFound, "42P01", "unknown stream or table %q", t.stream.Name)
 		}
 		return dml.PlanDefaults(o, t.wr.names.Locale)
@@ -63,6 +66,12 @@ func (t *CopyTarget) readDefaults(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	for k, i := range t.at {
+		if t.at[k] = columnWithNumber(o.Stream, columnNumber(t.stream, i)); t.at[k] < 0 {
+			return fault.New(fault.Conflict, "column %q of table %q was dropped or converted during COPY; the earlier batches remain", t.given[k].Name, o.Name)
+		}
+	}
+	t.object, t.stream, t.all = o, o.Stream, catalogcache.SchemaOf(o.Stream.Columns)
 	l, err := t.wr.reader.Layout(ctx, p)
 	if err != nil {
 		return err
@@ -76,21 +85,13 @@ func (t *CopyTarget) readDefaults(ctx context.Context) error {
 
 // number draws a number for each row in the omitted columns whose DEFAULT uses a sequence.
 func (t *CopyTarget) number(ctx context.Context, rows *record.Delta) error {
-	var at []int
-	p, err := resolve.Plan(ctx, t.wr.names, func(c sql.Catalog) (p *plan.Plan, err error) {
-		o, ok := c.Lookup(t.stream.Name)
-		if !ok || len(o.Columns) != len(t.all) {
-			return nil, nil // the write reports the changed table
+	var among []int
+	for i, c := range t.stream.Columns {
+		if !slices.Contains(t.at, i) && c.Default != "" {
+			among = append(among, i)
 		}
-		var among []int
-		for i := range t.all {
-			if !slices.Contains(t.at, i) && o.Stream.Columns[i].Default != "" {
-				among = append(among, i)
-			}
-		}
-		p, at, err = dml.PlanVolatileDefaults(o, among, rows.N)
-		return p, err
-	})
+	}
+	p, at, err := dml.PlanVolatileDefaults(t.object, among, rows.N)
 	if err != nil || p == nil {
 		return err
 	}
@@ -117,6 +118,19 @@ func (t *CopyTarget) Append(ctx context.Context, rows *record.Delta) error {
 	if err := cmp.Or(t.permitted(), t.wr.Throttle(ctx)); err != nil {
 		return err
 	}
+	for {
+		err := t.appendBound(ctx, rows)
+		if !errors.Is(err, errOtherColumns) {
+			return err
+		}
+		if err := t.bind(ctx); err != nil { // each further round needs another ALTER
+			return err
+		}
+	}
+}
+
+// appendBound writes rows with the columns that bind has found.
+func (t *CopyTarget) appendBound(ctx context.Context, rows *record.Delta) error {
 	full := &record.Delta{N: rows.N, Cols: make([]record.Column, len(t.all))}
 	for k, i := range t.at {
 		full.Cols[i] = rows.Cols[k]
@@ -173,14 +187,15 @@ func (wr *Writer) CopyInto(ctx context.Context, relation string, columns []strin
 	if err != nil {
 		return nil, err
 	}
-	t := &CopyTarget{wr: wr, stream: def, all: catalogcache.SchemaOf(def.Columns)}
+	t := &CopyTarget{wr: wr, stream: def}
+	if err := t.bind(ctx); err != nil {
+		return nil, err
+	}
+	def = t.stream
 	if t.enc, err = formats.NewEncoder(def); err != nil {
 		return nil, err
 	}
 	t.enc.Tick, _ = wr.engine.leader.LastTick()
-	if err := t.readDefaults(ctx); err != nil {
-		return nil, err
-	}
 	if columns == nil {
 		for i, f := range t.all {
 			if f.Name != syntax.RowColumn && def.Columns[i].Generated == "" {

@@ -94,10 +94,10 @@ func (wr *Writer) insertRows(ctx context.Context, log *millracev1.Stream, rows *
 		if err := wr.auth.Check(access.Insert, access.Object{Class: access.Relation, Name: table, Kind: string(o.Kind)}); err != nil {
 			return nil, err
 		}
-		p, err := dml.PlanDefaults(o, wr.names.Locale)
-		if err == nil && !sameLayout(o.Stream, log) {
-			err = fault.New(fault.Conflict, "the columns of table %q changed during COPY; retry", table)
+		if !sameLayout(o.Stream, log) {
+			return nil, errOtherColumns
 		}
+		p, err := dml.PlanDefaults(o, wr.names.Locale)
 		ch := &dml.Change{Table: o, Plan: p, Kind: dml.ChangeInsert, Random: dml.RandomColumns(o), Numbered: number}
 		return ch, err
 	}
@@ -106,6 +106,9 @@ func (wr *Writer) insertRows(ctx context.Context, log *millracev1.Stream, rows *
 	_, err := wr.runChange(ctx, plan, rows, memory)
 	return err
 }
+
+// errOtherColumns means that the rows of COPY do not have the table's current columns. Nothing has been written.
+var errOtherColumns = errors.New("the table's columns have changed")
 
 // sameLayout reports whether two definitions of a table have the same columns in the same positions, whatever their names.
 func sameLayout(a, b *millracev1.Stream) bool {

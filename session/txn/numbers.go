@@ -3,7 +3,6 @@ package txn
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -78,8 +77,7 @@ func (c *changer) numberSource(at int) uint64 {
 	now, table := c.wr.catalog.Snapshot(), c.ch.Table.Stream
 	col := table.Columns[at]
 	if log := now.Streams[ids.StreamID(table.Id)].GetStream(); log.GetSchema() > table.Schema {
-		number := columnNumber(table, at)
-		i := slices.IndexFunc(log.Columns, func(c *millracev1.Column) bool { return c.Number == number })
+		i := columnWithNumber(log, columnNumber(table, at))
 		if i < 0 {
 			return 0
 		}
@@ -91,6 +89,16 @@ func (c *changer) numberSource(at int) uint64 {
 // columnNumber returns the number that identifies a column through renames. Until the first ALTER, that is its position.
 func columnNumber(log *millracev1.Stream, at int) uint32 {
 	return cmp.Or(log.Columns[at].Number, uint32(at+1))
+}
+
+// columnWithNumber returns the position of a column, or -1.
+func columnWithNumber(log *millracev1.Stream, number uint32) int {
+	for at := range log.Columns {
+		if columnNumber(log, at) == number {
+			return at
+		}
+	}
+	return -1
 }
 
 func (c *changer) numberColumn(ctx context.Context, rows *record.Delta, at int) error {

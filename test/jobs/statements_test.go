@@ -158,9 +158,10 @@ func TestStatements(t *testing.T) {
 		n.expect("SELECT b FROM renamed", "100")
 	})
 
-	run("COPY ends when its columns are replaced", func(t *testing.T, n *testNode) {
+	run("COPY follows its columns", func(t *testing.T, n *testNode) {
 		for i, c := range []struct{ action, want string }{
 			{"DROP COLUMN old, ADD COLUMN c BIGINT", ""}, {"ALTER v TYPE BIGINT USING v::bigint", ""}, {"RENAME old TO c", "9|9|9|9"},
+			{"ADD COLUMN c BIGINT DEFAULT 5", "9|9|9|9|5"},
 		} {
 			name := fmt.Sprint("copied", i)
 			n.createTable(name)
@@ -179,7 +180,7 @@ func TestStatements(t *testing.T) {
 			exchange(&pgproto3.Query{String: "COPY " + name + " FROM STDIN"})
 			n.sql("ALTER TABLE " + name + " " + c.action)
 			answer := exchange(&pgproto3.CopyData{Data: []byte("9\t9\t9\t9\n")}, &pgproto3.CopyDone{})
-			if e, failed := answer.(*pgproto3.ErrorResponse); failed != (c.want == "") || failed && !strings.Contains(e.Message, "changed during COPY") {
+			if e, failed := answer.(*pgproto3.ErrorResponse); failed != (c.want == "") || failed && !strings.Contains(e.Message, "during COPY") {
 				t.Errorf("%s: COPY returned %v", c.action, answer)
 			}
 			n.expect("SELECT * FROM "+name+" WHERE id = 9", c.want)
