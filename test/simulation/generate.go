@@ -51,9 +51,9 @@ func Generate(seed uint64) Workload {
 		if !complete || s.text("new") != "" && len(g.objects) >= maxObjects {
 			continue
 		}
-		if o.concurrent && g.chance(40) {
-			if into := g.writerFor(s); into != "" {
-				s.Args["writer"] = into
+		if o.concurrent && g.chance(60) {
+			if into := g.writerFor(s); into != "" && (s.Op != "drop" || into != s.text("of")) {
+				s.Args["writer"], s.Args["writes"], s.Args["pace"] = into, oneOf(g, writeMethods...), oneOf(g, "1us", "100us", "1ms", "1ms")
 			}
 		}
 		if !o.calm && g.chance(faults) {

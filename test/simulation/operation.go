@@ -14,7 +14,7 @@ type operation struct {
 
 	essential  bool // every seed enables it
 	calm       bool // the generator adds no fault to it
-	concurrent bool // the generator may add a writer that inserts rows while it runs
+	concurrent bool // the generator may add a writer that adds rows while it runs
 }
 
 // operations has one family for each file ops_*.go.

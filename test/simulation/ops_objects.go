@@ -36,7 +36,7 @@ var objectOperations = []operation{
 	},
 	{name: "silence", weight: 1, run: silence, draw: func(g *generator) string { return "of=" + g.pick(alert) }},
 	{
-		name: "drop", weight: 3, essential: true, run: drop,
+		name: "drop", weight: 3, concurrent: true, essential: true, run: drop,
 		draw: func(g *generator) string {
 			return "of=" + g.pick(append([]kind{alert, sink, index, sequence, function, enum, domain, schema, role, dashboard, receiver, secret, connection}, relationKinds...)...)
 		},

@@ -45,6 +45,10 @@ func insertStatement(name string, rows []row) string {
 	return fmt.Sprintf("INSERT INTO %s (id, k, v) VALUES %s", name, valuesList(rows))
 }
 
+func mergeStatement(name string, rows []row) string {
+	return fmt.Sprintf("MERGE INTO %s t USING (VALUES %s) s (id, k, v) ON t.id = s.id WHEN NOT MATCHED THEN INSERT (id, k, v) VALUES (s.id, s.k, s.v)", name, valuesList(rows))
+}
+
 // effect is a statement with the rows that it leaves in tables and streams.
 type effect struct {
 	sql  string
@@ -98,7 +102,7 @@ func insert(w *world, s Step) {
 	}
 	switch s.text("how") {
 	case "merge":
-		sql = fmt.Sprintf("MERGE INTO %s t USING (VALUES %s) s (id, k, v) ON t.id = s.id WHEN NOT MATCHED THEN INSERT (id, k, v) VALUES (s.id, s.k, s.v)", name, valuesList(rows))
+		sql = mergeStatement(name, rows)
 	case "with":
 		sql = fmt.Sprintf("WITH added AS (%s RETURNING id) SELECT count(*) FROM added", sql)
 	case "do":

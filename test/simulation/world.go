@@ -7,8 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -132,42 +130,6 @@ func (w *world) newRows(o *object, n int) (rows []row) {
 		rows = append(rows, r)
 	}
 	return rows
-}
-
-// startWriter inserts rows concurrently with a step that has the argument "writer". finish waits for it and updates the model.
-func (w *world) startWriter(s Step) (finish func()) {
-	o := w.find(s.text("writer"))
-	if o == nil {
-		return func() {}
-	}
-	rows, name := w.newRows(o, 8), w.qualified(o)
-	var acknowledged int
-	var writing sync.WaitGroup
-	writing.Go(func() {
-		c, err := w.connect(s.number("via")+1, "writer")
-		if err != nil {
-			return
-		}
-		defer c.close()
-		for i := range rows {
-			if _, err := c.exec(insertStatement(name, rows[i:i+1])); err != nil {
-				w.tolerate(err)
-				return
-			}
-			acknowledged++
-			time.Sleep(time.Millisecond << i)
-		}
-		if c.noteTick() != nil {
-			acknowledged-- // makes finish settle, which catches up with the ticks
-		}
-	})
-	return func() {
-		writing.Wait()
-		o.rows = slices.Concat(o.rows, rows[:acknowledged])
-		if acknowledged < len(rows) {
-			w.resolveRows(o, rows[acknowledged:acknowledged+1])
-		}
-	}
 }
 
 // logf adds a line to the trace.
