@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -93,7 +95,10 @@ func (c *changer) keep(ctx context.Context, l *reading.Layout, changes *changeSe
 	if err := c.wr.mergeInto(changes, c.ch.Table, c.own); err != nil || c.rules == nil {
 		return err
 	}
-	k := c.wr.newChecker(l, changes)
+	k, err := c.wr.newChecker(l, changes, c.rules)
+	if err != nil {
+		return err
+	}
 	k.inTransaction, k.events = c.wr.tc.tx.status == txOpen, c.own.events
 	return k.enforce(ctx)
 }
@@ -117,22 +122,16 @@ func (c *changer) appendKeyed(ctx context.Context, writes map[ids.PartitionID]*w
 	return c.applySet(ctx, set, writes)
 }
 
-// sameRules reports whether the changed tables still have the constraints that the changes were checked against.
-func (wr *Writer) sameRules(changes *changeSet) bool {
-	c := wr.catalog.Snapshot()
-	for _, t := range changes.tables {
-		if now, err := c.CurrentTable(t.table.Stream.Id); err != nil || !t.rules.same(rulesOf(c, now)) {
-			return false
-		}
-	}
-	return true
+// hasCurrentRules reports whether the changed tables still have the constraints that the changes were checked against.
+func (c *changeSet) hasCurrentRules(now *catalogcache.Snapshot) bool {
+	return !slices.ContainsFunc(c.tables, func(t *tableChanges) bool { return !t.rules.isCurrent(now, t.table) })
 }
 
 // validateConstraints returns a tick at which a transaction's changes satisfy all constraints. That is the tick of its reads, unless they must be
 // checked again.
 func (wr *Writer) validateConstraints(ctx context.Context, changes *changeSet, tick ids.Tick) (ids.Tick, error) {
-	if !wr.sameRules(changes) {
-		return 0, fault.SQL(fault.Conflict, "40001", "the constraints of a table changed before the transaction committed; retry the transaction").WithReason("SERIALIZATION_FAILURE")
+	if !changes.hasCurrentRules(wr.catalog.Snapshot()) {
+		return 0, errOtherRules
 	}
 	if !changes.recheck {
 		return tick, nil
@@ -175,7 +174,7 @@ func (wr *Writer) freshChecker(ctx context.Context, changes *changeSet) (k *cons
 			}
 			l, err := wr.reader.layoutSince(ctx, scanOf(t.table), 0)
 			if err == nil {
-				k = wr.newChecker(l, changes)
+				k, err = wr.newChecker(l, changes, nil)
 			}
 			return err
 		})

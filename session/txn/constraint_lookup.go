@@ -30,10 +30,15 @@ type constraintChecker struct {
 	seen          []keyEvent // changed rows whose referential actions have run
 }
 
-func (wr *Writer) newChecker(l *reading.Layout, changes *changeSet) *constraintChecker {
-	stored := *l
+// newChecker fails with errOtherRules unless the changes and the running statement, whose rules may be nil, have the current constraints. The
+// numbers of facts are only valid within one version of them.
+func (wr *Writer) newChecker(l *reading.Layout, changes *changeSet, statement *keyRules) (*constraintChecker, error) {
+	c, stored := wr.catalog.Snapshot(), *l
+	if !changes.hasCurrentRules(c) || statement != nil && !statement.isCurrent(c, statement.table) {
+		return nil, errOtherRules
+	}
 	stored.Own = nil
-	return &constraintChecker{wr: wr, c: wr.catalog.Snapshot(), l: &stored, changes: changes, rules: map[uint64]*keyRules{}, readers: map[uint64]*changer{}}
+	return &constraintChecker{wr: wr, c: c, l: &stored, changes: changes, rules: map[uint64]*keyRules{}, readers: map[uint64]*changer{}}, nil
 }
 
 func (k *constraintChecker) rulesOf(log uint64) (*keyRules, error) {

@@ -97,6 +97,12 @@ func (r *keyRules) same(other *keyRules) bool {
 		slices.EqualFunc(r.parents, other.parents, func(a, b parentRule) bool { return a.Id == b.Id })
 }
 
+// isCurrent reports whether a table has these rules, which may be nil, in a catalog.
+func (r *keyRules) isCurrent(c *catalogcache.Snapshot, table *sql.Object) bool {
+	now, err := c.CurrentTable(table.Stream.Id)
+	return err == nil && r.same(rulesOf(c, now))
+}
+
 // of returns the facts of row i, or nil if there is no row.
 func (r *keyRules) of(d *record.Delta, i int) []string {
 	if r == nil || d == nil {

@@ -249,7 +249,7 @@ func (c *changer) run(ctx context.Context) error {
 			attempt--
 			continue
 		}
-		if reading.IsReplaced(err) {
+		if reading.IsReplaced(err) || errors.Is(err, errOtherRules) {
 			if err := c.replan(ctx); err != nil {
 				return err
 			}
@@ -310,8 +310,10 @@ func (c *changer) optimisticLayout(ctx context.Context, first bool) (*reading.La
 	return rd.layoutSince(ctx, c.readPlan(), 0)
 }
 
-// errOtherRules means that the table's columns or constraints changed after the statement was checked.
-var errOtherRules = errors.New("the table's constraints have changed")
+// errOtherRules means that the table's columns or constraints changed after the statement was planned. Outside a transaction, the statement
+// is planned again.
+var errOtherRules = fault.SQL(fault.Conflict, "40001", "the constraints of a table changed before the transaction committed; retry the transaction").
+	WithReason("SERIALIZATION_FAILURE")
 
 // commit commits the changes if the table's columns and constraints are unchanged. They either commit before a job fills a new column or validates
 // a new constraint, or are computed with it.

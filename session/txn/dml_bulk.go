@@ -221,7 +221,10 @@ func (w *bulkWriter) checkConstraints(ctx context.Context) error {
 		}
 		return nil
 	}
-	k := c.wr.newChecker(w.l, &changeSet{})
+	k, err := c.wr.newChecker(w.l, &changeSet{}, c.rules)
+	if err != nil {
+		return err
+	}
 	for _, p := range c.rules.parents {
 		if c.ch.Truncate && p.child == c.ch.Table.Stream.Id {
 			continue // the referencing rows are deleted too

@@ -33,7 +33,10 @@ func (c *changer) findConflicts(ctx context.Context, l *reading.Layout, rows *re
 	if changes == nil {
 		changes = &changeSet{}
 	}
-	k := c.wr.newChecker(l, changes)
+	k, err := c.wr.newChecker(l, changes, c.rules)
+	if err != nil {
+		return nil, err
+	}
 	for _, at := range c.ch.Arbiters.Uniques {
 		u := c.rules.uniques[at]
 		values := map[string]bool{}

@@ -158,6 +158,23 @@ func TestStatements(t *testing.T) {
 		n.expect("SELECT b FROM renamed", "100")
 	})
 
+	run("a transaction does not mix two versions of the constraints", func(t *testing.T, n *testNode) {
+		for i, action := range []string{"ADD UNIQUE (n)", "DROP CONSTRAINT $t_v"} {
+			name := fmt.Sprint("mixed", i)
+			text := strings.NewReplacer("$t", name).Replace
+			n.createTable(name)
+			n.sql(text("ALTER TABLE $t ADD CONSTRAINT $t_v UNIQUE (v), ADD FOREIGN KEY (n) REFERENCES $t (id)"))
+			conn, err := n.connect(t.Context())
+			must(t, err)
+			defer conn.Close(t.Context())
+			must(t, conn.Exec(t.Context(), text("BEGIN; INSERT INTO $t (id, v, n) VALUES (8, '8', 8)")).Close())
+			n.sql(text("ALTER TABLE $t " + action))
+			if err := conn.Exec(t.Context(), text("UPDATE $t SET n = 9, id = 9 WHERE id = 8")).Close(); stateOf(err) != "40001" {
+				t.Errorf("%s: got %v, want SQLSTATE 40001", action, err)
+			}
+		}
+	})
+
 	run("COPY follows its columns", func(t *testing.T, n *testNode) {
 		for i, c := range []struct{ action, want string }{
 			{"DROP COLUMN old, ADD COLUMN c BIGINT", ""}, {"ALTER v TYPE BIGINT USING v::bigint", ""}, {"RENAME old TO c", "9|9|9|9"},
