@@ -53,6 +53,8 @@ const (
 	prepareTime  = 10 * time.Second
 	// endWithin is how long partitions are told that a transaction is aborted. Those that don't hear it ask.
 	endWithin = time.Second
+	// abortWithin is how long an abort is repeated in the background for the partitions that have not confirmed it.
+	abortWithin = 10 * time.Second
 )
 
 // Commit makes all writes count at one tick that isn't below seen, or none of them, as long as what they claim holds. It tries again, until ctx ends, while
@@ -319,5 +321,15 @@ func (t *attempt) abort(writes []Write) {
 			req.Partitions = append(req.Partitions, &internalv1.CommitPartition{Partition: uint32(w.Partition)})
 		}
 	}
-	t.srv.end(req, endWithin)
+	if req.Partitions = t.srv.end(req, endWithin); len(req.Partitions) == 0 {
+		return
+	}
+	// A partition that was not prepared would hold the transaction's keys for a long time before it asks.
+	t.srv.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(t.srv.ctx, abortWithin)
+		defer cancel()
+		for tries := 1; len(req.Partitions) > 0 && retry.Pause(ctx, betweenTries(tries)) == nil; tries++ {
+			req = &internalv1.CommitEndRequest{Transaction: t.id, Partitions: t.srv.end(req, endWithin)}
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -62,4 +63,50 @@ func TestHungNode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// flakyPeer is a node that cannot be reached until some time. It then receives relayed calls, and answers none.
+type flakyPeer struct {
+	hungPeer
+	grpc.ClientStream
+	ctx     context.Context
+	until   time.Time
+	reached chan *internalv1.CommitEndRequest
+}
+
+func (p flakyPeer) Conn(ids.NodeID) (grpc.ClientConnInterface, error) { return p, nil }
+
+func (p flakyPeer) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	if p.ctx = ctx; time.Now().Before(p.until) {
+		return nil, status.Error(codes.Unavailable, "connection reset")
+	}
+	return p, nil
+}
+
+func (p flakyPeer) SendMsg(m any) error {
+	p.reached <- m.(*internalv1.CommitCalls).Calls[0].End
+	return nil
+}
+
+func (p flakyPeer) RecvMsg(any) error {
+	<-p.ctx.Done()
+	return p.ctx.Err()
+}
+
+func TestAbortOutlastsBrokenConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		peer := flakyPeer{until: time.Now().Add(3 * time.Second), reached: make(chan *internalv1.CommitEndRequest, 1)}
+		state := &internalv1.ClusterState{Partitions: []*internalv1.PartitionConfig{{Primary: "flaky"}}}
+		s := New(Deps{Self: "me", Peers: peer, State: func() *internalv1.ClusterState { return state }, Changed: func() <-chan struct{} { return nil }})
+		s.ctx = t.Context()
+		(&attempt{srv: s, id: 7}).abort([]Write{{Log: 1}})
+		select {
+		case req := <-peer.reached:
+			if req.Transaction != 7 || req.Tick != 0 || len(req.Partitions) != 1 {
+				t.Errorf("the partition received %v", req)
+			}
+		case <-time.After(abortWithin):
+			t.Error("the partition still holds the transaction's keys")
+		}
+	})
 }
