@@ -92,7 +92,7 @@ func (fo Follower) NamedAt(ctx context.Context, view *sql.Object, tick ids.Tick)
 // moveOn moves a subscriber from a replaced view to its successor. It sends the difference between their rows as one change, at the tick of the swap.
 func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeTicks) error {
 	if !extends(to.Columns, from.Columns) || len(to.Columns) != len(out.columns) && !out.widens {
-		return columnsChanged(from)
+		return columnsChanged(from.Name)
 	}
 	wait, cancel := retry.WithinDeadline(ctx, fo.n.cfg.StatementTimeout)
 	defer cancel()
@@ -112,8 +112,8 @@ func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeT
 	return nil
 }
 
-func columnsChanged(view *sql.Object) error {
-	return fault.SQL(fault.Conflict, "0A000", "view %q was replaced by one with other columns; subscribe again", view.Name).WithReason(ReasonColumnsChanged)
+func columnsChanged(relation string) error {
+	return fault.SQL(fault.Conflict, "0A000", "the columns of %q have changed; subscribe again", relation).WithReason(ReasonColumnsChanged)
 }
 
 // extends tells whether columns are those of before, with more behind them or none.

@@ -104,7 +104,7 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 		return err
 	} else {
 		if !extends(columns, old.Columns) {
-			return columnsChanged(old)
+			return columnsChanged(old.Name)
 		}
 		view = old
 	}

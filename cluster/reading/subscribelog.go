@@ -262,16 +262,20 @@ func (fo Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.
 	}
 }
 
-// awaitColumns brings this node's catalog up to date if it has a stream without some of the columns. Only then does their absence mean that they
-// have been dropped.
+// awaitColumns fails if a stream lacks some of the columns. It first brings this node's catalog up to date, because they may be new.
 func (fo Follower) awaitColumns(ctx context.Context, stream ids.StreamID, columns []string) error {
+	var lacking *internalv1.StreamDef
 	_, err := fo.n.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
-		def := c.Streams[stream]
-		if def == nil {
-			return true // logChanges has the subscriber retry
+		lacking = nil
+		if def := c.Streams[stream]; def != nil { // otherwise logChanges has the subscriber retry
+			if _, err := dataflow.NewDecoder(def.Stream, columns); err != nil {
+				lacking = def
+			}
 		}
-		_, err := dataflow.NewDecoder(def.Stream, columns)
-		return err == nil
+		return lacking == nil
 	})
+	if err == nil && lacking != nil {
+		return columnsChanged(lacking.Stream.Name)
+	}
 	return err
 }
