@@ -38,20 +38,28 @@ func Generate(seed uint64) Workload {
 	w.Cluster, _ = parseStep(fmt.Sprintf("cluster seed=%d nodes=%d partitions=%d keys=%d latency=%s skew=%s compact=%d",
 		seed, g.nodes, oneOf(g, 1, 2, 2, 3), oneOf(g, 3, 8, 30), oneOf(g, "0s", "200us", "2ms"), oneOf(g, "0s", "0s", "300ms", "-300ms"), oneOf(g, 4<<10, 16<<20)))
 
+	// Simulated time is what costs, so a workload of nothing but changes under writes tries the most interleavings.
+	racing := g.chance(40)
 	var lottery []*operation
 	for i, o := range operations {
+		if racing && !o.concurrent && (!o.essential || o.name == "sleep") {
+			continue
+		}
 		if o.essential || g.chance(60) {
 			lottery = append(lottery, slices.Repeat([]*operation{&operations[i]}, o.weight*oneOf(g, 1, 1, 3))...)
 		}
 	}
 	faults := oneOf(g, 0, 10, 20, 40)
+	if racing {
+		faults /= 4
+	}
 	for steps := 40 + g.IntN(60); len(w.Steps) < steps; {
 		o := oneOf(g, lottery...)
 		s, complete := parseStep(o.name + " " + o.draw(g))
 		if !complete || s.text("new") != "" && len(g.objects) >= maxObjects {
 			continue
 		}
-		if o.concurrent && g.chance(60) {
+		if o.concurrent && (racing || g.chance(60)) {
 			if into := g.writerFor(s); into != "" && (s.Op != "drop" || into != s.text("of")) {
 				s.Args["writer"], s.Args["writes"], s.Args["pace"] = into, oneOf(g, writeMethods...), oneOf(g, "1us", "100us", "1ms", "1ms")
 			}

@@ -246,12 +246,15 @@ func (m *model) evaluate(p *plan) []row {
 	return p.template.evaluate(inputs, p)
 }
 
-// appendOnly reports whether no row ever leaves a relation, apart from expiry and replacement.
+// appendOnly reports whether a relation is a stream, or a view over streams that no row ever leaves, apart from expiry and replacement.
 func (m *model) appendOnly(o *object) bool {
 	if len(o.inputs) == 0 {
 		return o.kind != table
 	}
-	return templates[o.how].appendOnly && !slices.ContainsFunc(o.inputs, func(h string) bool { return !m.appendOnly(m.find(h)) })
+	return templates[o.how].appendOnly && !slices.ContainsFunc(o.inputs, func(h string) bool {
+		in := m.find(h)
+		return len(in.inputs) > 0 && in.kind != plain || !m.appendOnly(in)
+	})
 }
 
 // valuesList returns rows as the list of a VALUES clause.

@@ -139,7 +139,8 @@ func (s *subscriber) follow(ctx context.Context, c *session) {
 	}
 	sql := "SUBSCRIBE TO " + what + " WITH (progress = true)" + resume
 	results := c.conn.Exec(ctx, sql)
-	for pending, first := map[row]int64{}, true; results.NextResult(); {
+	first := true
+	for pending := map[row]int64{}; results.NextResult(); {
 		for r := results.ResultReader(); r.NextRow(); first = false {
 			if first {
 				c.note(sql, nil)
@@ -159,7 +160,7 @@ func (s *subscriber) follow(ctx context.Context, c *session) {
 	}
 	c.w.logf("  n%d %s: %s: %v %s", c.member.number, s.handle, sql, err, reasonOf(err))
 	switch {
-	case is(err, "72000", "RECORDS_REMOVED"):
+	case is(err, "72000", "RECORDS_REMOVED"), first && is(err, "COLUMNS_CHANGED"):
 		s.mu.Lock()
 		s.tick = 0
 		s.mu.Unlock()

@@ -211,7 +211,7 @@ func is(err error, codes ...string) bool {
 func transient(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	return !ok || strings.HasPrefix(pg.Code, "08") ||
-		is(err, "57P01", "57P03", "57014", "40001", "40003", "OUTCOME_UNKNOWN", "TABLE_BUSY", "RECORDS_IN_USE", "BEING_REPLACED", "TRANSACTION_ABORTED", "JOB_CONTINUES")
+		is(err, "53000", "57P01", "57P03", "57014", "40001", "40003", "OUTCOME_UNKNOWN", "TABLE_BUSY", "RECORDS_IN_USE", "BEING_REPLACED", "TRANSACTION_ABORTED", "JOB_CONTINUES")
 }
 
 // tolerate fails the run unless an error is transient.
