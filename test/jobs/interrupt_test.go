@@ -300,6 +300,7 @@ func keepWriting(n *testNode, all []*trial) (stop func()) {
 
 // TestInterruptEveryStep cancels each change before each of its steps, and stops the node and restores a backup there, while rows are written.
 func TestInterruptEveryStep(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, dir, &pauses{})
