@@ -92,14 +92,14 @@ func (c *sessionCluster) DrainTable(ctx context.Context, log uint64, width int) 
 	return c.widener.Drain(ctx, log, width)
 }
 
-// AwaitWriters ignores errors, because a node that stays unreachable for the statement timeout has no running statement by then.
-func (c *sessionCluster) AwaitWriters(ctx context.Context, index uint64) {
-	peers.AskAll(ctx, c.peers, c.applied.Snapshot(), c.engine.Limits().StatementTimeout, func(ctx context.Context, client internalv1.QueryClient) (*internalv1.ProgressResponse, error) {
+func (c *sessionCluster) AwaitWriters(ctx context.Context, index uint64) (all bool) {
+	_, silent := peers.AskAll(ctx, c.peers, c.applied.Snapshot(), c.engine.Limits().StatementTimeout, func(ctx context.Context, client internalv1.QueryClient) (*internalv1.ProgressResponse, error) {
 		if client == nil {
 			return &internalv1.ProgressResponse{}, c.engine.AwaitWriters(ctx, index)
 		}
 		return client.Progress(ctx, &internalv1.ProgressRequest{Settled: index})
 	})
+	return len(silent) == 0
 }
 
 func (c *sessionCluster) RetryConnector(ctx context.Context, object uint64) {

@@ -17,12 +17,13 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 	last := h.state
 	h.state = st
 	newCatalog := last == nil || !slices.Equal(last.Streams, st.Streams) || last.NextObjectId != st.NextObjectId || last.Replicas != st.Replicas ||
-		last.Archive != st.Archive ||
+		last.Archive != st.Archive || !slices.Equal(last.Views, st.Views) ||
 		last.Version != st.Version
 	if newCatalog {
 		before := h.cat
 		h.cat = replica.NewCatalog(st)
 		h.cat.NoteWidenings(before, st.Index)
+		h.cat.NoteRedefinitions(before, st.Index)
 		h.counts.forget(h.cat)
 	}
 	h.resize(len(st.Partitions))

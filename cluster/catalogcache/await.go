@@ -151,20 +151,38 @@ const StaleGrace = time.Second
 // dropped and made anew for the old one. Where no tick comes it goes on with what it knows; whether that is enough
 // is decided by who reads.
 func (a *Applied) CatchUp(ctx context.Context, seen ids.Tick) error {
-	reached := func(c *Snapshot) bool {
-		index, ok := a.Clock.at(seen)
-		return ok && c.State.Index >= index
-	}
-	if seen == 0 || reached(a.Current.Load()) { // the usual case needs no timer
+	if a.covers(a.Current.Load(), seen) { // the usual case needs no timer
 		return nil
 	}
 	try, cancel := context.WithTimeout(ctx, StaleGrace)
 	defer cancel()
-	err := a.Await(try, func(c *Snapshot) (bool, error) { return reached(c), nil })
+	err := a.Await(try, func(c *Snapshot) (bool, error) { return a.covers(c, seen), nil })
 	if ctx.Err() == nil {
 		return nil
 	}
 	return err
+}
+
+// covers reports whether a catalog is at least as new as a tick.
+func (a *Applied) covers(c *Snapshot, tick ids.Tick) bool {
+	if tick == 0 {
+		return true
+	}
+	index, ok := a.Clock.at(tick)
+	return ok && c.State.Index >= index
+}
+
+// Covering waits for a catalog that is at least as new as a tick. Unlike CatchUp, it does not give up before ctx ends.
+func (a *Applied) Covering(ctx context.Context, tick ids.Tick) (*Snapshot, error) {
+	now := a.Current.Load()
+	if a.covers(now, tick) {
+		return now, nil
+	}
+	err := a.Await(ctx, func(c *Snapshot) (bool, error) {
+		now = c
+		return a.covers(c, tick), nil
+	})
+	return now, err
 }
 
 // Stream finds a stream by name.

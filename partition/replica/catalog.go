@@ -21,6 +21,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 	c.upgraded = catalog.ReachedVersion17(st)
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
+	c.definitions = definitionsOf(st, c.Streams)
 	c.originalWidth = uint32(catalog.OriginalPartitions(st))
 	return c
 }
@@ -37,6 +38,9 @@ type Catalog struct {
 	Archive *internalv1.ArchiveDef // nil: none
 
 	insertOnly map[ids.StreamID]bool // see insertOnlyTables
+
+	definitions map[ids.StreamID]*definition
+	redefinedAt uint64 // the highest definition.since
 
 	originalWidth uint32 // of a log without a Topic
 	widenedAt     uint64 // a Raft index that is not below that of any log's widening; 0: no log has been widened

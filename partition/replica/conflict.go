@@ -88,7 +88,7 @@ func (r *Replica) changed(q *Request) bool {
 		return q.UnchangedSince < r.lastOldTick(q.Stream) || st != nil && (st.next > st.committed || st.lastTick > q.UnchangedSince)
 	}
 	c := r.changesOf(q.Stream, st)
-	if q.UnchangedSince != 0 && c.known > q.UnchangedSince || c.all != 0 && c.all != q.Producer {
+	if q.UnchangedSince != 0 && max(c.known, r.primary.definedTicks[q.Stream]) > q.UnchangedSince || c.all != 0 && c.all != q.Producer {
 		return true
 	}
 	for _, k := range q.Keys {

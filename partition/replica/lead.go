@@ -40,6 +40,9 @@ type primaryState struct {
 	widenedTick ids.Tick                // the first tick that was issued at or after that index
 	adopted     map[ids.StreamID]uint64 // by table, the widening whose rows this partition has copied completely
 
+	definedAt    uint64                    // the Raft index up to which definedTicks is complete
+	definedTicks map[ids.StreamID]ids.Tick // by table, a tick that has its current definition
+
 	held          []*Request
 	hushed        ids.StreamID  // appends to it wait: see PauseAppends; 0: none
 	hushedUntil   time.Duration // at most

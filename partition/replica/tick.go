@@ -24,6 +24,7 @@ func (r *Replica) Tick(now time.Duration, t ids.Tick, index uint64) {
 	}
 	ps.newest = t
 	r.noteWidenedTick(t, index)
+	r.noteRedefinedTick(t, index)
 	r.moveOn(now)
 	for _, p := range ps.peers {
 		if p.mode == modeStreaming && p.commitSent < r.commit && (p.newsAt == 0 || now-p.newsAt >= newsPause) {

@@ -25,8 +25,9 @@ import (
 
 // Cluster coordinates a catalog change with the other nodes.
 type Cluster interface {
-	// AwaitWriters waits until no reachable node still commits a change that was checked against a catalog older than index.
-	AwaitWriters(ctx context.Context, index uint64)
+	// AwaitWriters waits until no reachable node still commits a change that was checked against a catalog older than index. It reports
+	// whether all live nodes have answered.
+	AwaitWriters(ctx context.Context, index uint64) (all bool)
 	// RequireUpgrade rejects a feature that a node of the cluster does not support yet.
 	RequireUpgrade(feature string) error
 	// DrainTable is widener.Widener.Drain.

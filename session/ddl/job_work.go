@@ -26,9 +26,17 @@ import (
 
 // WorkOnTable implements jobs.Tables.
 func (al *Alterer) WorkOnTable(ctx context.Context, job *internalv1.Job, step *internalv1.JobStep) error {
-	if step.AwaitWriters {
-		al.cluster.AwaitWriters(ctx, al.catalog.State().Index)
+	// The primaries reject the later writes of a node that does not answer. One that it has already prepared ends before a read of the table does,
+	// but may count only at a later tick, so the work is done twice.
+	if step.AwaitWriters && !al.cluster.AwaitWriters(ctx, al.catalog.State().Index) {
+		if err := al.fillAndCheck(ctx, job, step); err != nil {
+			return err
+		}
 	}
+	return al.fillAndCheck(ctx, job, step)
+}
+
+func (al *Alterer) fillAndCheck(ctx context.Context, job *internalv1.Job, step *internalv1.JobStep) error {
 	if err := al.reader.CatchUp(ctx); err != nil {
 		return err
 	}

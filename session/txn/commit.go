@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/dml"
 )
 
@@ -30,7 +32,11 @@ func (wr *Writer) commitChanges(ctx context.Context, changes *changeSet, tick id
 func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Tick, reads *readSet) error {
 	ctx, cancel := retry.WithinDeadline(ctx, wr.engine.limits.StatementTimeout)
 	defer cancel()
-	defer wr.engine.writers.begin(wr.catalog.Snapshot())() // before the check of the schemas, so that a job cannot overlook this commit
+	now, err := wr.catalog.Covering(ctx, tick)
+	if err != nil {
+		return err
+	}
+	defer wr.engine.writers.begin(now)() // before the check of the schemas, so that a job cannot overlook this commit
 	var tables []*tableCommit
 	for _, t := range changes.tables {
 		c, err := wr.newTableCommit(t, tick)
@@ -105,26 +111,34 @@ func addChanges(set *CommitSet, tables []*tableCommit, streams []*streamChanges)
 // tableCommit is a transaction's changes of one table.
 type tableCommit struct {
 	*changer
-	rows  []*changedRow
-	since ids.Tick // the newest tick at which the rows are known to be unchanged
+	checked *keyRules // the constraints that the rows were checked against
+	rows    []*changedRow
+	since   ids.Tick // the newest tick at which the rows are known to be unchanged
 }
 
 func (wr *Writer) newTableCommit(t *tableChanges, tick ids.Tick) (*tableCommit, error) {
 	table := t.table
-	def := wr.catalog.Snapshot().Streams[ids.StreamID(table.Stream.Id)]
-	switch {
-	case def == nil:
-		return nil, fault.SQL(fault.NotFound, "42P01", "table %q was dropped before the transaction committed", table.Name)
-	case def.Stream.Schema != table.Stream.Schema || wr.catalog.Snapshot().Views[ids.StreamID(table.ID)] == nil:
-		return nil, fault.SQL(fault.Conflict, "40001", "the columns of table %q changed before the transaction committed; retry the transaction", table.Name)
+	if err := checkSameColumns(wr.catalog.Snapshot(), table); err != nil {
+		return nil, err
 	}
-	c := &tableCommit{changer: newChanger(wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate}), since: tick}
+	c := &tableCommit{changer: newChanger(wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate}), checked: t.rules, since: tick}
 	for _, r := range t.rows {
 		if r.value != nil || r.stored { // otherwise it was inserted and deleted again
 			c.rows = append(c.rows, r)
 		}
 	}
 	return c, c.prepare()
+}
+
+// checkSameColumns fails if a table has been altered or dropped since a transaction changed it.
+func checkSameColumns(now *catalogcache.Snapshot, table *sql.Object) error {
+	switch def := now.Streams[ids.StreamID(table.Stream.Id)]; {
+	case def == nil:
+		return fault.SQL(fault.NotFound, "42P01", "table %q was dropped before the transaction committed", table.Name)
+	case def.Stream.Schema != table.Stream.Schema || now.Views[ids.StreamID(table.ID)] == nil:
+		return fault.SQL(fault.Conflict, "40001", "the columns of table %q changed before the transaction committed; retry the transaction", table.Name)
+	}
+	return nil
 }
 
 // check verifies at a new tick that the stored rows are as the transaction read them, and advances since to that tick.
@@ -135,6 +149,16 @@ func (c *tableCommit) check(ctx context.Context) error {
 	l, err := c.wr.reader.layoutSince(ctx, c.tablePlan(), 0)
 	if err != nil {
 		return err
+	}
+	now, err := c.wr.catalog.Covering(ctx, l.Tick) // the conflict may be a change of the definition
+	if err != nil {
+		return err
+	}
+	if err := checkSameColumns(now, c.ch.Table); err != nil {
+		return err
+	}
+	if !c.checked.isCurrent(now, c.ch.Table) {
+		return errOtherRules
 	}
 	for part := range slices.Chunk(c.rows, maxKeysPerRead) {
 		if err := c.checkRows(ctx, l, part); err != nil {

@@ -291,7 +291,7 @@ func (c *changer) run(ctx context.Context) error {
 				return err
 			}
 		}
-		// The next tick includes the conflicting change.
+		c.wr.engine.leader.RequestTick() // it includes the conflicting change
 		if err := retry.Pause(ctx, retry.AfterConflict(attempt+1)); err != nil {
 			return fault.Wrap(fault.Unavailable, err, "table %q: too many concurrent changes of the same rows; retry", c.ch.Table.Name).
 				WithReason("TABLE_BUSY")
@@ -318,7 +318,10 @@ var errOtherRules = fault.SQL(fault.Conflict, "40001", "the constraints of a tab
 // commit commits the changes if the table's columns and constraints are unchanged. They either commit before a job fills a new column or validates
 // a new constraint, or are computed with it.
 func (c *changer) commit(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
-	now := c.wr.catalog.Snapshot()
+	now, err := c.wr.catalog.Covering(ctx, tick) // the primaries accept the rows unless the definition has changed after tick
+	if err != nil {
+		return false, err
+	}
 	defer c.wr.engine.writers.begin(now)()
 	if table, err := now.CurrentTable(c.ch.Table.Stream.Id); err != nil || table.Stream.Schema != c.ch.Table.Stream.Schema || !c.rules.same(rulesOf(now, table)) {
 		return false, errOtherRules

@@ -131,6 +131,9 @@ func (c *changer) bulkLocks() []ids.StreamID {
 
 // commitBulk commits if the table still has the columns and constraints that the changes were computed for.
 func (c *changer) commitBulk(ctx context.Context, bulk *commits.Bulk) (ids.Tick, error) {
+	if err := c.wr.catalog.Sync(ctx); err != nil { // its batches state no snapshot, so the primaries cannot check the definition
+		return 0, err
+	}
 	now := c.wr.catalog.Snapshot()
 	defer c.wr.engine.writers.begin(now)()
 	table, err := now.CurrentTable(c.ch.Table.Stream.Id)

@@ -55,8 +55,8 @@ var plantedMistakes = []plantedMistake{
 		needs: []string{`^create-recent .*retention=2s`, `^create-sink .*how=id .*of=recent`, `^insert .*into=stream`, `^backup`, `^restore`}, caught: []string{"sink"},
 	},
 	{
-		name: "a constraint is validated while older inserts still commit", file: "session/ddl/job_work.go",
-		from: "if step.AwaitWriters {", to: "if step.AwaitWriters && !MISTAKE {",
+		name: "a primary accepts a row that was checked before a new constraint", file: "partition/replica/redefined.go",
+		from: "&& d.since <= index {", to: "&& d.since <= index && !MISTAKE {",
 		workload: "race", caught: []string{"shape"},
 	},
 	{
