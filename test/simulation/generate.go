@@ -69,7 +69,11 @@ func Generate(seed uint64) Workload {
 			maps.Copy(s.Args, fault.Args)
 		}
 		g.track(s)
-		s.Args["via"] = strconv.Itoa(g.IntN(g.nodes))
+		via := g.IntN(g.nodes)
+		s.Args["via"] = strconv.Itoa(via)
+		if s.text("victim") != "" && (s.text("writer") != "" || s.text("delay") != "") && g.chance(50) { // the concurrent client's node, while it commits
+			s.Args["victim"], s.Args["after"] = strconv.Itoa((via+1)%g.nodes), g.between(100*time.Microsecond, 20*time.Millisecond).String()
+		}
 		w.Steps = append(w.Steps, s)
 	}
 	return w
