@@ -231,7 +231,11 @@ func (h *Host) trimTo(t queuedTrim) {
 	if !hd.r.Removed() && hd.r.Role() != replica.RolePrimary && hd.r.SetCleaning(t.stream, t.clean) {
 		l = hd.r.Log(t.stream)
 	}
+	stored := hd.r.CommitIsStored()
 	hd.mu.Unlock()
+	if !stored { // the search would miss batches. As with those that are not committed here yet, the next announcement trims them
+		return
+	}
 	start := min(t.start, l.Committed)
 	if start <= l.Local {
 		if start == l.Local && t.since != 0 {

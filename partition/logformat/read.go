@@ -119,6 +119,8 @@ func Search(r storage.Reader, p ids.PartitionID, stream ids.StreamID, start, end
 		case kept:
 			at = Position{head.Base, head.StreamBytes, head.LSN}
 			hi = min(head.Base, o) // the batch at o may have been removed meanwhile
+		case head.End() <= lo:
+			return at, fault.New(fault.Unavailable, "partition %d, stream %d: the batch at offset %d is not stored", p, stream, o)
 		default:
 			lo = head.End()
 			if at.LSN == 0 {

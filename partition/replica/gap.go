@@ -44,6 +44,9 @@ func (r *Replica) takeAfterGap(now time.Duration, e *entry, gapTerm logformat.Te
 	return true
 }
 
+// CommitIsStored reports whether all committed entries are on disk. They may not be after a gap or a reset.
+func (r *Replica) CommitIsStored() bool { return r.commit <= r.durable && r.opDone >= r.loadOp }
+
 // skipRemoved makes a stream's log continue at an entry whose predecessors were in gaps. Retention has removed them, and therefore
 // all earlier batches.
 func (r *Replica) skipRemoved(st *streamLog, e *entry) {
