@@ -2,6 +2,7 @@ package grpcserver
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -72,6 +74,9 @@ func (s *Server) finish(method string, start time.Time, panicked any, err error)
 	if panicked != nil {
 		err = s.Scope.Recovered(panicked)
 	}
+	if errors.Is(err, context.Canceled) && s.Scope.Serving().Err() != nil && isOfBackup(method) {
+		err = reading.Stopping() // the client has not canceled the call, and may repeat it on another node
+	}
 	if err != nil {
 		st := fault.Status(err)
 		s.Metrics.Called(method, st.Code().String(), time.Since(start))
@@ -79,6 +84,10 @@ func (s *Server) finish(method string, start time.Time, panicked any, err error)
 	}
 	s.Metrics.Called(method, codes.OK.String(), time.Since(start))
 	return nil
+}
+
+func isOfBackup(method string) bool {
+	return strings.HasPrefix(method, "/"+millracev1.Backup_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+internalv1.Archives_ServiceDesc.ServiceName+"/")
 }
 
 // admittedStream is a call whose context carries the client's identity.
