@@ -414,9 +414,8 @@ func (t *target) catchCut() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.catchUp()
-	t.arrivals = g.state.Arrivals()
 	if applied, at, ok := g.state.Rest(t.at, t.applied); ok {
-		t.applied, t.cut = applied, at
+		t.applied, t.cut, t.arrivals = applied, at, g.state.Arrivals()
 	}
 }
 

@@ -354,6 +354,7 @@ func (g *Group[R]) reach(source, n int, credit []Credit) []Credit {
 	}
 	in := &g.sources[source]
 	g.base.Positions[source] = in.pending[n-1].at
+	g.arrivals++
 	bytes := int64(0)
 	for _, p := range in.pending[:n] {
 		if p.feed == in.feed {
@@ -469,7 +470,7 @@ func (g *Group[R]) Done() ids.Tick { return g.front.Done }
 // Complete is the tick up to which everything of one source is here.
 func (g *Group[R]) Complete(source int) ids.Tick { return g.front.Sources[source].Complete() }
 
-// Arrivals counts the steps that have come, so that idle targets know when to store their positions anew.
+// Arrivals rises when a step arrives, and again when its tick is complete. Idle targets store their positions after it has risen.
 func (g *Group[R]) Arrivals() uint64 { return g.arrivals }
 
 // Heard tells whether a source has sent anything.
