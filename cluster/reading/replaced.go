@@ -113,7 +113,7 @@ func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeT
 }
 
 func columnsChanged(relation string) error {
-	return fault.SQL(fault.Conflict, "0A000", "the columns of %q have changed; subscribe again", relation).WithReason(ReasonColumnsChanged)
+	return fault.SQL(fault.Conflict, "0A000", "%q now has other columns; subscribe again", relation).WithReason(ReasonColumnsChanged)
 }
 
 // extends tells whether columns are those of before, with more behind them or none.
