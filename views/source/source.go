@@ -351,7 +351,8 @@ func (s *Source) checkReaders() error {
 		fresh := r.pos.Offset == 0 && r.pos.Through < s.view.Created
 		switch {
 		case start <= r.pos.Low():
-		case fresh && (since <= s.view.ID || s.startDoes(r)):
+		// A target that found the log empty may have passed the view's creation without a step of this source, and so without an offset.
+		case r.pos.Offset == 0 && since <= s.view.ID, fresh && s.startDoes(r):
 			r.pos.Offset = start
 		case s.plan.Log.Compacted() && r.lastResort:
 			// What was removed is told by later records: the view's rows would be right now, but not its changes since it was made.

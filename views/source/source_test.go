@@ -173,6 +173,29 @@ func TestGivenUpChunk(t *testing.T) {
 	c.expect(0, 60)
 }
 
+// emptiedLog is a log whose first 40 records were removed before the object with the ID since was created.
+type emptiedLog struct {
+	*memLog
+	since ids.StreamID
+}
+
+func (l emptiedLog) Start(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID, error) {
+	return 40, l.since, nil
+}
+
+// TestReaderWithoutOffset: a target that found the log empty has a tick but no offset. It lacks nothing, unless records were removed since.
+func TestReaderWithoutOffset(t *testing.T) {
+	for since, last := range map[ids.StreamID]int64{100: 60, 101: 40} {
+		l := emptiedLog{newMemLog(), since}
+		l.end = 40
+		s := newTestSource(t, l, 1)
+		c := collect(t, s, progress.Position{Through: 5})
+		l.fill(6, 20)
+		readTo(s, 6)
+		c.expect(40, last)
+	}
+}
+
 // TestBulkTransaction: a backfill reads a bulk transaction in place. A live scan spreads it over sub-ticks, and can resume at any of them.
 func TestBulkTransaction(t *testing.T) {
 	const begin, commit = 10 * progress.TickStep, 20 * progress.TickStep
