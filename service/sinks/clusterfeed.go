@@ -92,6 +92,17 @@ func (f *viewFeed) Rows(ctx context.Context, tick ids.Tick, fn func(*record.Delt
 	return f.runner.Gateway.Query(ctx, p, l, emit)
 }
 
+// retained implements Work.Retained. It reads the rows, because each partition discards its history independently.
+func (f *viewFeed) retained(ctx context.Context, tick ids.Tick) (bool, error) {
+	unsorted := *f
+	unsorted.order, unsorted.key = nil, nil
+	err := unsorted.Rows(ctx, tick, func(*record.Delta) error { return nil })
+	if ctx.Err() != nil || fault.Retryable(err) && !fault.HasReason(err, views.ReasonTickNotRetained) {
+		return false, err
+	}
+	return err == nil, nil
+}
+
 // sortBy adds a sort to a plan of reading.ScanAll.
 func sortBy(p *plan.Plan, keys []plan.SortKey) {
 	last := &p.Stages[1]

@@ -55,6 +55,8 @@ type Work struct {
 	Duplicates func(ctx context.Context) ([][]record.Value, error)
 	// Expires, if set, reports whether the target may have rows that the view's retention has removed. The sink must not delete those.
 	Expires func() bool
+	// Retained, if set, reports whether the feed can still read all rows as of a tick.
+	Retained func(context.Context, ids.Tick) (bool, error)
 	// Round is raised to begin anew at Start: Earliest or Latest.
 	Round uint64
 	Start string

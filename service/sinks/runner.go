@@ -253,7 +253,7 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 	for _, column := range w.Sink.Key {
 		feed.key = append(feed.key, w.Pick[column])
 	}
-	w.Feed, w.Duplicates = feed, r.duplicateSearch(feed, w)
+	w.Feed, w.Duplicates, w.Retained = feed, r.duplicateSearch(feed, w), feed.retained
 	w.Expires = func() bool { return r.Applied.Snapshot().RowsExpire(feed.current().ID, w.Created) }
 	return w, nil
 }

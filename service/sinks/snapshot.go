@@ -16,23 +16,46 @@ const (
 	snapshotRoundKey = -3
 )
 
-// whole writes all rows as of the newest tick, or repeats an interrupted initial snapshot.
+// whole writes all rows, or repeats an interrupted initial snapshot.
 func (s *session) whole(ctx context.Context) error {
 	s.health.Set(connect.Snapshot)
-	tick, err := s.Feed.Newest(ctx)
+	newest, err := s.Feed.Newest(ctx)
 	if err != nil {
 		return err
 	}
+	if s.at != 0 || s.progress.Tick != 0 || s.Restored != 0 || s.Retained == nil || !s.expires() {
+		return s.snapshotAt(ctx, newest)
+	}
+	// The first snapshot of rows that expire is as of the sink's creation. A later one would lack the rows that expired while the target was unavailable.
+	if !s.startsLate {
+		retained, err := s.Retained(ctx, s.Created)
+		if err != nil {
+			return err
+		}
+		if retained {
+			err = s.snapshotAt(ctx, s.Created)
+			s.startsLate = err != nil && outage(err) == nil && ctx.Err() == nil // the remedy may be to correct a row
+			return err
+		}
+	}
+	if err = s.snapshotAt(ctx, newest); err == nil {
+		s.health.Note("the first snapshot is later than the sink's creation, so the target lacks any row that expired in between")
+	}
+	return err
+}
+
+// snapshotAt writes all rows as of a tick, unless an interrupted snapshot continues at its own.
+func (s *session) snapshotAt(ctx context.Context, tick ids.Tick) error {
 	if _, gathers := s.sink.(connect.Gatherer); s.at != 0 || s.keepsTick || s.unsupported.Load() == nil || gathers {
 		return s.resumableSnapshot(ctx, tick)
 	}
 	return s.pinnedSnapshot(ctx, tick)
 }
 
-// resumableSnapshot continues a snapshot that an outage has interrupted, or else starts one at the newest tick.
-func (s *session) resumableSnapshot(ctx context.Context, newest ids.Tick) error {
+// resumableSnapshot continues a snapshot that an outage has interrupted, or else starts one at a tick.
+func (s *session) resumableSnapshot(ctx context.Context, tick ids.Tick) error {
 	resumed := s.interrupted(true)
-	err := s.writeWhole(ctx, &connect.Commit{Tick: uint64(cmp.Or(resumed, newest)), Previous: uint64(s.at)})
+	err := s.writeWhole(ctx, &connect.Commit{Tick: uint64(cmp.Or(resumed, tick)), Previous: uint64(s.at)})
 	if err == nil || outage(err) != nil || errors.Is(err, connect.ErrCantReplace) || s.progress.Offsets[partialTickKey] == 0 {
 		return err
 	}
@@ -45,11 +68,11 @@ func (s *session) resumableSnapshot(ctx context.Context, newest ids.Tick) error 
 
 // pinnedSnapshot writes the initial snapshot to a target that cannot take rows back, such as a queue. Every attempt uses the tick of the first attempt.
 // With a newer tick, the messages would get other IDs, and the target would never be told about rows that were deleted between the attempts.
-func (s *session) pinnedSnapshot(ctx context.Context, newest ids.Tick) error {
+func (s *session) pinnedSnapshot(ctx context.Context, first ids.Tick) error {
 	tick := ids.Tick(s.progress.Offsets[snapshotTickKey])
 	repeated := tick != 0 && uint64(s.progress.Offsets[snapshotRoundKey]) == s.Round
 	if !repeated {
-		tick = newest
+		tick = first
 		s.progress.Offsets[snapshotTickKey], s.progress.Offsets[snapshotRoundKey] = int64(tick), int64(s.Round)
 		if err := s.save(ctx, s.progress.Tick); err != nil {
 			return err

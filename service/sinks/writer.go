@@ -50,6 +50,8 @@ type Writer struct {
 	timeouts  int // since the target last reached a newer tick
 	batchRows int // the size at which a batch is full; 0 for fullRows
 
+	startsLate bool // the target has rejected the snapshot as of the sink's creation
+
 	mu   sync.Mutex
 	dead DeadLetters
 }
