@@ -53,7 +53,7 @@ func (a *Applied) AgreedSwapTick(ctx context.Context, view ids.StreamID) (ids.Ti
 	var d *internalv1.ViewDef
 	err := a.Await(ctx, func(c *Snapshot) (bool, error) {
 		d = c.Views[view]
-		return d.GetSwapIndex() == 0 || d.FirstTick != 0 || d.ReplacedBy != 0, nil
+		return d.GetSwapIndex() == 0 || d.FirstTick != 0 || d.ReplacedBy != 0 && c.Predecessor(d.Id) == nil, nil
 	})
 	if err != nil || d == nil {
 		return 0, err

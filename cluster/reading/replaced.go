@@ -48,10 +48,11 @@ func (fo Follower) replaced(view *sql.Object, err error) bool {
 func (fo Follower) successor(ctx context.Context, view *sql.Object) (*sql.Object, error) {
 	find := func(c *catalogcache.Snapshot) *sql.Object {
 		newest := c.Newest(view.ID)
-		// A reader must pass through every version whose rows expire, because no later version has them.
+		// A reader must pass through every version whose rows expire, because no later version has them. The same applies to an append-only
+		// version, because the target of a sink recognizes a repeated row only by its tick.
 		for d := c.Views[ids.StreamID(view.ID)]; d.GetReplacedBy() != 0; {
 			next := c.Objects[ids.StreamID(d.ReplacedBy)]
-			if d = c.Views[ids.StreamID(d.ReplacedBy)]; next != nil && (next.Plan.Retention > 0 || d.GetExpired() != nil) {
+			if d = c.Views[ids.StreamID(d.ReplacedBy)]; next != nil && (next.Plan.Retention > 0 || d.GetExpired() != nil || next.Plan.IsAppendOnly()) {
 				return next
 			}
 		}
@@ -90,7 +91,8 @@ func (fo Follower) NamedAt(ctx context.Context, view *sql.Object, tick ids.Tick)
 }
 
 // moveOn moves a subscriber from a replaced view to its successor. It sends the difference between their rows as one change, at the tick of the swap.
-func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeTicks) error {
+// ended is the error that ended the subscription to the replaced view. moveOn returns it if the subscriber must first resume that subscription.
+func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeTicks, ended error) error {
 	if !extends(to.Columns, from.Columns) || len(to.Columns) != len(out.columns) && !out.widens {
 		return columnsChanged(from.Name)
 	}
@@ -99,6 +101,11 @@ func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeT
 	first, err := fo.n.AgreedSwapTick(wait, ids.StreamID(to.ID))
 	if err != nil {
 		return fault.Wrap(fault.Unavailable, err, "the replacement of view %q has not taken effect yet", to.Name)
+	}
+	// A node that missed a tick, or a broken connection, ends the subscription early. The remaining changes would then get the tick of the swap,
+	// and a sink that repeats them would send them under other IDs.
+	if resumable(ended) && out.done < ids.Tick(fo.n.catalog().Views[ids.StreamID(from.ID)].GetLastTick()) {
+		return ended
 	}
 	tick := max(first, out.done+1)
 	rows, err := fo.swapDifference(ctx, from, to, out.done, tick)

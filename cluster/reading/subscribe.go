@@ -121,19 +121,24 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 		} else if wider == nil && fo.replaced(view, err) {
 			next, serr := fo.successor(ctx, view)
 			if serr == nil && next != nil {
-				if err = fo.moveOn(ctx, view, next, out); err == nil {
+				if err = fo.moveOn(ctx, view, next, out, err); err == nil {
 					view = next
 					continue
 				}
 			}
 		}
-		if !fault.Retryable(err) || fault.HasReason(err, views.ReasonTickNotRetained) {
+		if !resumable(err) {
 			return err
 		}
 		if retry.Pause(ctx, retry.Soon) != nil {
 			return fo.ended(ctx, view)
 		}
 	}
+}
+
+// resumable reports whether a subscription that ended with err can continue after its last tick.
+func resumable(err error) bool {
+	return fault.Retryable(err) && !fault.HasReason(err, views.ReasonTickNotRetained)
 }
 
 // ended says why a subscription's context has: who subscribes again elsewhere, or later, may go on then.

@@ -148,12 +148,6 @@ func TestReplacementsWhileRowsExpire(t *testing.T) {
 	n.SQL("CREATE STREAM ids (id BIGINT) WITH (key = 'id'); CREATE "+view, 100)
 	n.SQL("CREATE SINK hook FROM recent WITH (connector = 'webhook', url = '%s', commit = '20ms')", hook.url)
 	subscriber := follow(t, n, "recent")
-	process.Eventually(t, func() error {
-		if sink := n.Show("SHOW SINKS")[0]; sink["state"] != "running" {
-			return fmt.Errorf("the sink has not written its snapshot: %v", sink)
-		}
-		return nil
-	})
 	var ids []int64
 	var writing sync.WaitGroup
 	done := make(chan struct{})
@@ -188,4 +182,27 @@ func TestReplacementsWhileRowsExpire(t *testing.T) {
 	slices.Sort(want)
 	sinkcheck.CatchUp(t, n)
 	hook.expect(t, want...)
+}
+
+// The ID of a message has the tick of its change, so that tick must not depend on how far the sink lags behind the replacements.
+func TestLaggingSinkKeepsTicks(t *testing.T) {
+	n := start(t)
+	hook := newWebhook(t)
+	const view = "MATERIALIZED VIEW positive AS SELECT id FROM ids WHERE id > %d"
+	n.SQL("CREATE STREAM ids (id BIGINT); INSERT INTO ids VALUES (10); CREATE "+view, 0)
+	n.SQL("CREATE SINK hook FROM positive WITH (connector = 'webhook', url = '%s', commit = '20ms')", hook.url)
+	hook.expect(t, `upsert {"id":10}`)
+	sinkcheck.CatchUp(t, n)
+	n.SQL("ALTER SINK hook PAUSE")
+	const replace = "CREATE OR REPLACE " + view + "; ALTER MATERIALIZED VIEW positive WAIT FOR REPLACEMENT"
+	n.SQL(replace, 1)
+	changes := subscribe(t, n, "SUBSCRIBE TO positive WITH (progress = true)")
+	changes()
+	n.SQL("INSERT INTO ids VALUES (20)")
+	want, _ := changes()
+	n.SQL(replace, 2)
+	n.SQL("ALTER SINK hook RESUME")
+	if got := hook.expect(t, `upsert {"id":20}`); got != want {
+		t.Errorf("the row has the tick %s for the sink, and %s for a subscriber", got, want)
+	}
 }
