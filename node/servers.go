@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -90,12 +91,20 @@ func (n *Node) composeServers() {
 func (s *servers) loops(p *ports, scope *lifetime.Scope) []func() error {
 	return []func() error{
 		p.shared.Run,
-		func() error { return s.grpc.Serve(p.shared.GRPC) },
-		func() error { return s.refusing.Serve(p.shared.Refused) },
+		func() error { return unlessStopped(s.grpc.Serve(p.shared.GRPC)) },
+		func() error { return unlessStopped(s.refusing.Serve(p.shared.Refused)) },
 		func() error { return s.pg.Serve(p.pg) },
 		func() error { return s.kafka.Serve(p.kafka) },
 		func() error { return s.http.Serve(listener.Web(p.http, p.certs, scope)) },
 	}
+}
+
+// unlessStopped discards the error of a gRPC server that was stopped before it began to serve.
+func unlessStopped(err error) error {
+	if errors.Is(err, grpc.ErrServerStopped) {
+		return nil
+	}
+	return err
 }
 
 // stopClients stops the PostgreSQL, Kafka and gRPC servers, and waits at most timeout for each.
