@@ -113,15 +113,18 @@ func (j *Journal) follow(ctx context.Context, all *sync.WaitGroup, st *internalv
 		id := ids.PartitionID(p.Id)
 		l := j.leads[id]
 		leads := stream != 0 && p.Primary == string(j.cfg.Self)
-		if l != nil && (!leads || l.stream != stream) {
+		if l != nil && (l.stream != stream || l.outdated(p)) {
 			l.stop()
 			delete(j.leads, id)
 			l = nil
 		}
 		if l == nil && leads {
 			l = newLead(ctx, j, id, stream)
+			l.followed.Store(p.Epoch)
 			j.leads[id] = l
 			all.Go(func() { l.run() })
+		} else if leads {
+			l.followed.Store(p.Epoch)
 		}
 	}
 }
@@ -190,7 +193,12 @@ func (j *Journal) Lead(key string) (*Lead, error) {
 	if len(st.GetPartitions()) == 0 {
 		return nil, moved()
 	}
-	return j.At(partitionOf(st, key))
+	p := st.Partitions[partitionOf(st, key)]
+	l, err := j.At(ids.PartitionID(p.Id))
+	if err == nil && l.outdated(p) { // follow has not seen this state yet
+		return nil, moved()
+	}
+	return l, err
 }
 
 // At returns this node's lead of a partition; errors as of Lead.

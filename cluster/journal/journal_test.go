@@ -313,6 +313,9 @@ func TestEpochOfLead(t *testing.T) {
 		t.Fatalf("an append after another one may have led: %v", err)
 	}
 	eventually(t, "a lead of the new epoch", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 42 })
+	// A coordinator whose markers are rejected writes nothing, so it must notice without a write.
+	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch, f.since = 44, 44 })
+	eventually(t, "a lead after the second gap", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 44 })
 }
 
 func write(l *Lead, k, v string) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 const (
@@ -26,6 +27,8 @@ type Lead struct {
 	phase  atomic.Int32
 	states map[byte]State
 	alive  atomic.Int64 // bytes of log.alive
+
+	followed atomic.Uint64 // the partition's epoch in the last cluster state that the journal has seen
 
 	mu     sync.Mutex
 	queue  []*request
@@ -66,6 +69,12 @@ func (l *Lead) Partition() ids.PartitionID { return l.id }
 // Epoch is the partition's as its log was read, and known from State.Loaded on: no earlier lead had a higher one. The state of the cluster by which the lead
 // began won't do, as a node that starts goes through old ones.
 func (l *Lead) Epoch() ids.Epoch { return l.epoch }
+
+// outdated reports whether another node leads the partition, or may have led it in an epoch that the journal has not seen. The lead would lack
+// that node's entries, and partitions would reject its markers.
+func (l *Lead) outdated(p *internalv1.PartitionConfig) bool {
+	return p.Primary != string(l.j.cfg.Self) || p.Epoch > l.followed.Load()+1
+}
 
 // State returns the state of a kind of coordinator, as its Kind.Open made it.
 func (l *Lead) State(prefix byte) State { return l.states[prefix] }

@@ -29,7 +29,8 @@ func (g *log) load() bool {
 	for warned := false; ; {
 		end, err := l.j.cfg.Logs.End(l.id, l.stream)
 		// Before the primary has heard the in-sync replicas it may take the log for shorter than what was acknowledged.
-		if err == nil && end.Established {
+		current := end.Established && uint64(end.Epoch) >= l.followed.Load()
+		if err == nil && current {
 			if g.next == end.End {
 				g.bytes, l.epoch = end.Bytes, end.Epoch
 				return true
@@ -40,7 +41,7 @@ func (g *log) load() bool {
 			warned = true
 			l.j.cfg.Log.Error("a Kafka coordinator could not read its state; its groups and transactions are unavailable", "partition", l.id, "error", err)
 		}
-		if (err != nil || !end.Established) && !l.pause(5*time.Millisecond) {
+		if (err != nil || !current) && !l.pause(5*time.Millisecond) {
 			return false
 		}
 	}
