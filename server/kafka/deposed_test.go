@@ -35,4 +35,7 @@ func TestCutOffPrimaryDoesNotResetConsumers(t *testing.T) {
 	if _, _, code := k.srv.epochEnd(t.Context(), topic, 0, -1, 1000); code != kerr.NotLeaderForPartition.Code {
 		t.Errorf("cut off, an unknown epoch has the code %d", code)
 	}
+	if code := k.srv.fetchOffsets(t.Context(), nil, kmsg.OffsetFetchRequestGroup{Group: "g"}, 8, false).ErrorCode; code != kerr.CoordinatorNotAvailable.Code {
+		t.Errorf("cut off, a group's offsets have the code %d", code)
+	}
 }

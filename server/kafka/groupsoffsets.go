@@ -294,6 +294,11 @@ func noOffset(partition int32, code int16) kmsg.OffsetFetchResponseGroupTopicPar
 func (s *Server) fetchOffsets(ctx context.Context, c *client, q kmsg.OffsetFetchRequestGroup, version int16, stable bool) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = q.Group
+	// A coordinator that was replaced while it was cut off would return offsets that have since been committed again or reset.
+	if !s.confirmLeadership(ctx) {
+		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
+		return resp
+	}
 	topics := s.topics()
 	if is, _ := topics.ofSource(q.Group); is {
 		return s.fetchPositions(ctx, q)
