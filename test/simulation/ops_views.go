@@ -12,7 +12,8 @@ var viewOperations = []operation{
 	{
 		name: "create-view", weight: 8, essential: true, concurrent: true, run: createView,
 		draw: func(g *generator) string {
-			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "top"), view, ""
+			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "top", "hop", "session"), view, ""
+			inputs := inputKinds
 			switch how {
 			case "call":
 				more = " f=" + g.pick(function)
@@ -20,11 +21,13 @@ var viewOperations = []operation{
 				more = " b=" + g.pick(inputKinds...)
 			case "sum":
 				k = total
+			case "hop":
+				k, inputs = total, []kind{stream}
 			}
 			if g.chance(20) {
 				k = plain
 			}
-			return fmt.Sprintf("new=%s how=%s a=%s p=%d%s", g.fresh(k), how, g.pick(inputKinds...), 2+g.IntN(4), more)
+			return fmt.Sprintf("new=%s how=%s a=%s p=%d%s", g.fresh(k), how, g.pick(inputs...), 2+g.IntN(4), more)
 		},
 	},
 	{

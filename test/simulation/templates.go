@@ -46,14 +46,25 @@ var templates = map[string]*template{
 		},
 	},
 	"sum": {
-		sql: "SELECT a.k AS id, min(a.k) AS k, (sum(v) + {p})::bigint AS v FROM {a} a WHERE {true} GROUP BY a.k",
+		sql:      "SELECT a.k AS id, min(a.k) AS k, (sum(v) + {p})::bigint AS v FROM {a} a WHERE {true} GROUP BY a.k",
+		evaluate: sumByK,
+	},
+	"hop": { // each record is in two windows
+		sql: `SELECT w.k AS id, min(w.k) AS k, (sum(v) / 2 + {p})::bigint AS v FROM (SELECT k, sum(v) AS v
+			FROM HOP({a}, _time, INTERVAL '1 second', INTERVAL '2 seconds') a WHERE {true} GROUP BY k, window_start, window_end) w GROUP BY w.k`,
+		evaluate: sumByK,
+	},
+	"session": { // id is the time
+		sql: `SELECT min(id) AS id, k, (sum(v) + {p})::bigint AS v
+			FROM SESSION((SELECT id, k, v, to_timestamp(id) AS at FROM {a} a WHERE {true}), at, INTERVAL '10 seconds', k) GROUP BY k, window_start, window_end`,
 		evaluate: func(in [][]row, p *plan) (out []row) {
 			for k, group := range byK(in[0]) {
-				sum := p.parameter
-				for _, r := range group {
-					sum += r.v
+				for i, r := range group {
+					if i == 0 || r.id-group[i-1].id >= 10 {
+						out = append(out, row{r.id, k, p.parameter})
+					}
+					out[len(out)-1].v += r.v
 				}
-				out = append(out, row{k, k, sum})
 			}
 			return out
 		},
@@ -82,6 +93,17 @@ var templates = map[string]*template{
 	"hysteresis": {sql: "SELECT id, k, v FROM {a} a WHERE v > 15 * {p} AND {true}"},
 	"temporal":   {sql: "SELECT a.id, a.k, coalesce(b.v, 0) AS v FROM {a} a LEFT JOIN {b} FOR SYSTEM_TIME AS OF a._time b ON b.id = a.k WHERE {true}"},
 	"since":      {sql: "SELECT a.k AS id, min(a.k) AS k, count(*) AS v FROM {a} a WHERE {true} GROUP BY a.k"},
+}
+
+func sumByK(in [][]row, p *plan) (out []row) {
+	for k, group := range byK(in[0]) {
+		sum := p.parameter
+		for _, r := range group {
+			sum += r.v
+		}
+		out = append(out, row{k, k, sum})
+	}
+	return out
 }
 
 func byK(rows []row) map[int64][]row {
