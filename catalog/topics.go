@@ -144,7 +144,7 @@ func editStream(s *internalv1.StreamDef) *internalv1.StreamDef {
 		Internal: s.Internal, Configs: maps.Clone(s.Configs), Connector: s.Connector, Comments: maps.Clone(s.Comments), NumbersSet: s.NumbersSet,
 		Uniques: slices.Clone(s.Uniques), References: slices.Clone(s.References), Temporary: s.Temporary, ConstraintComments: maps.Clone(s.ConstraintComments),
 		KeyName: s.KeyName, ChangelogOf: s.ChangelogOf, Widening: s.Widening, LaterFunctions: slices.Clone(s.LaterFunctions), VacuumTick: s.VacuumTick,
-		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames}
+		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames, TruncatedTick: s.TruncatedTick}
 }
 
 func (a *application) alterTopic(c *internalv1.AlterTopic) error {
@@ -173,16 +173,16 @@ func (a *application) alterTopic(c *internalv1.AlterTopic) error {
 	return nil
 }
 
-// truncateStream marks a stream as truncated, so that views know that its logs are incomplete.
+// truncateStream marks a stream as truncated, so that views and subscriptions know that its logs are incomplete.
 func (a *application) truncateStream(c *internalv1.TruncateStream) error {
 	o, err := a.toAlter(c.Name, kindStream, false)
 	if err != nil {
 		return err
 	}
 	a.res.ObjectId = o.id
-	if at := a.stream(o.id); !a.st.Streams[at].Stream.Truncated {
+	if at := a.stream(o.id); !a.st.Streams[at].Stream.Truncated || c.LastTick > a.st.Streams[at].TruncatedTick {
 		def := editStream(a.st.Streams[at])
-		def.Stream.Truncated = true
+		def.Stream.Truncated, def.TruncatedTick = true, max(def.TruncatedTick, c.LastTick)
 		a.setStream(at, def)
 	}
 	return nil

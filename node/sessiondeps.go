@@ -73,7 +73,7 @@ func (a sessionAppender) Append(ctx context.Context, req *millracev1.AppendReque
 	return a.Appender.Append(auth.Trusted(ctx), req) // the session has authorized it
 }
 
-func (a sessionAppender) Ends(ctx context.Context, stream uint64) ([]uint64, error) {
+func (a sessionAppender) Ends(ctx context.Context, stream uint64) ([]uint64, ids.Tick, error) {
 	return a.truncator.Ends(ctx, stream)
 }
 

@@ -140,10 +140,10 @@ func (h *Hub) Newest(ctx context.Context, o *sql.Object, minTick ids.Tick) (*rea
 	return h.cfg.Gateway.Readable(ctx, []reading.Input{in}, max(minTick, first), h.cfg.Written(), h.cfg.MaxStaleness)
 }
 
-// firstTick returns the first tick at which a view has its name, and 0 for a stream.
+// firstTick returns the first tick at which a view has its name, or after which TRUNCATE has removed no record of a stream.
 func (h *Hub) firstTick(ctx context.Context, o *sql.Object) (ids.Tick, error) {
 	if o.Kind == syntax.ObjectStream {
-		return 0, nil
+		return ids.Tick(h.cfg.Catalog.Snapshot().Streams[ids.StreamID(o.ID)].GetTruncatedTick()), nil
 	}
 	swapped, err := h.cfg.Catalog.SwapTick(ctx, o.ID)
 	return max(swapped, h.cfg.Catalog.CreatedTick(o)), err

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -47,6 +48,7 @@ func logColumns(o *sql.Object) []string {
 type logFollower struct {
 	n       *reading
 	p       ids.PartitionID
+	stream  ids.StreamID
 	log     ids.StreamID
 	number  int64 // of the stream's partition
 	decoder *formats.Decoder
@@ -87,7 +89,7 @@ func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesReques
 			decoder.AvroSource = fo.n.avro(ctx)
 		}
 		found = true
-		f := &logFollower{n: fo.n, p: p, log: log, number: int64(i), decoder: decoder, positions: req.Positions}
+		f := &logFollower{n: fo.n, p: p, stream: ids.StreamID(req.View), log: log, number: int64(i), decoder: decoder, positions: req.Positions}
 		input(func(put func(change) error) error { return f.follow(ctx, after, put) })
 	}
 	if !found { // the stream has fewer partitions than the cluster
@@ -155,13 +157,21 @@ func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(chang
 }
 
 // reportStart reports to a subscriber that keeps offsets why reading begins at an offset: the record before it is either too old or removed.
+// Any other subscriber gets an error if TRUNCATE has removed records of the tick or a later one.
 func (f *logFollower) reportStart(next ids.Offset, tick ids.Tick, put func(change) error) error {
-	if !f.positions || next == 0 {
+	def := f.n.catalog().Streams[f.stream]
+	if next == 0 || !f.positions && tick > ids.Tick(def.GetTruncatedTick()) {
 		return nil
 	}
 	start, _, err := f.n.host.Start(f.p, f.log)
-	if err != nil {
+	switch {
+	case err != nil:
 		return f.n.reads.Spared(f.p, err)
+	case !f.positions && start >= next:
+		return fault.New(fault.NotFound, "TRUNCATE has removed records of stream %q after tick %d; subscribe again without AFTER TICK", def.Stream.Name, tick-1).
+			WithReason(partition.ReasonRemoved)
+	case !f.positions:
+		return nil
 	}
 	previous := f.position(next - 1)
 	if start >= next {

@@ -3,6 +3,7 @@ package truncate
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -36,20 +37,23 @@ type Truncator struct {
 	StatementTimeout time.Duration
 }
 
-// Ends returns the end offset of each partition of a stream. All nodes must run this release, because an older one would truncate the stream.
-func (t *Truncator) Ends(ctx context.Context, stream uint64) ([]uint64, error) {
+// Ends returns the end offset of each partition of a stream, and the tick of its newest batch. All nodes must run this release, because an older one
+// would truncate the stream.
+func (t *Truncator) Ends(ctx context.Context, stream uint64) ([]uint64, ids.Tick, error) {
 	def, err := t.definition(stream)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	ends := make([]uint64, t.Applied.Snapshot().PartitionsOf(def))
-	return ends, t.onEachPrimary(ctx, def, len(ends), func(ctx context.Context, node ids.NodeID, partitions []uint32) error {
+	count := t.Applied.Snapshot().PartitionsOf(def)
+	ends, ticks := make([]uint64, count), make([]uint64, count)
+	err = t.onEachPrimary(ctx, def, len(ends), func(ctx context.Context, node ids.NodeID, partitions []uint32) error {
 		res, err := t.truncateAt(ctx, node, &internalv1.TruncateRequest{Stream: stream, Partitions: partitions, FindEnds: true})
 		for k, end := range res.GetEnds() {
-			ends[partitions[k]] = end
+			ends[partitions[k]], ticks[partitions[k]] = end, res.LastTick
 		}
 		return err
 	})
+	return ends, ids.Tick(slices.Max(ticks)), err
 }
 
 // Stream removes the records below the result of Ends. Without ends, it removes the records that the stream has now.
@@ -157,19 +161,19 @@ func (t *Truncator) Local(ctx context.Context, req *internalv1.TruncateRequest) 
 		return nil, fault.New(fault.Unavailable, "a node's catalog does not have the stream yet; retry")
 	}
 	// All ends are fixed first, so that records that arrive during the wait for one partition are kept in the others.
-	ends := make([]uint64, len(req.Partitions))
+	ends, last := make([]uint64, len(req.Partitions)), ids.Tick(0)
 	for k, i := range req.Partitions {
 		p, log, ok := c.Place(def, int(i))
 		end, err := host.End(p, log)
 		if !ok || err != nil || !end.Established {
 			return nil, fault.New(fault.Unavailable, "partition %d has no primary at the moment", i)
 		}
-		if ends[k] = uint64(end.End); k < len(req.Ends) {
+		if ends[k], last = uint64(end.End), max(last, end.LastTick); k < len(req.Ends) {
 			ends[k] = min(ends[k], req.Ends[k])
 		}
 	}
 	if req.FindEnds {
-		return &internalv1.TruncateResponse{Ends: ends}, nil
+		return &internalv1.TruncateResponse{Ends: ends, LastTick: uint64(last)}, nil
 	}
 	var g errgroup.Group
 	g.SetLimit(16)

@@ -5207,6 +5207,7 @@ func (x *SetArchive) GetUrl() string {
 type TruncateStream struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	LastTick      uint64                 `protobuf:"varint,2,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"` // of the newest batch that is removed; 0 before cluster version 18
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5246,6 +5247,13 @@ func (x *TruncateStream) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *TruncateStream) GetLastTick() uint64 {
+	if x != nil {
+		return x.LastTick
+	}
+	return 0
 }
 
 // KeepChanges gives a view a log of how its rows change, which Kafka's clients read as a topic of the view's name; or takes it away.
@@ -8227,9 +8235,10 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\asubject\x18\x04 \x01(\tR\asubject\"\x1e\n" +
 	"\n" +
 	"SetArchive\x12\x10\n" +
-	"\x03url\x18\x01 \x01(\tR\x03url\"$\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\"A\n" +
 	"\x0eTruncateStream\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"5\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\"5\n" +
 	"\vKeepChanges\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04drop\x18\x02 \x01(\bR\x04drop\"\x7f\n" +

@@ -304,7 +304,8 @@ func (x *TruncateRequest) GetEnds() []uint64 {
 
 type TruncateResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ends          []uint64               `protobuf:"varint,1,rep,packed,name=ends,proto3" json:"ends,omitempty"` // for each of the partitions, if find_ends is set
+	Ends          []uint64               `protobuf:"varint,1,rep,packed,name=ends,proto3" json:"ends,omitempty"`                  // for each of the partitions, if find_ends is set
+	LastTick      uint64                 `protobuf:"varint,2,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"` // of the newest batch below those ends
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +345,13 @@ func (x *TruncateResponse) GetEnds() []uint64 {
 		return x.Ends
 	}
 	return nil
+}
+
+func (x *TruncateResponse) GetLastTick() uint64 {
+	if x != nil {
+		return x.LastTick
+	}
+	return 0
 }
 
 type RetryRequest struct {
@@ -4107,9 +4115,10 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x1b\n" +
 	"\tfind_ends\x18\x03 \x01(\bR\bfindEnds\x12\x12\n" +
-	"\x04ends\x18\x04 \x03(\x04R\x04ends\"&\n" +
+	"\x04ends\x18\x04 \x03(\x04R\x04ends\"C\n" +
 	"\x10TruncateResponse\x12\x12\n" +
-	"\x04ends\x18\x01 \x03(\x04R\x04ends\"&\n" +
+	"\x04ends\x18\x01 \x03(\x04R\x04ends\x12\x1b\n" +
+	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\"&\n" +
 	"\fRetryRequest\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\"\x0f\n" +
 	"\rRetryResponse\"\xd0\x01\n" +

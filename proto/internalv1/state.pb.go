@@ -2153,6 +2153,7 @@ type StreamDef struct {
 	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"` // the views with lower IDs were created before max_ahead last changed
 	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                    // how often it has been renamed since cluster version 18
 	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`          // the most recent ones, oldest first
+	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`   // of the newest batch that TRUNCATE has removed since cluster version 18
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2332,6 +2333,13 @@ func (x *StreamDef) GetFormerNames() []string {
 		return x.FormerNames
 	}
 	return nil
+}
+
+func (x *StreamDef) GetTruncatedTick() uint64 {
+	if x != nil {
+		return x.TruncatedTick
+	}
+	return 0
 }
 
 // LaterFunction is a function that a stored expression must not call, because it got its name after the expression was defined.
@@ -4112,7 +4120,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xdd\t\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\x85\n" +
+	"\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
 	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x10\n" +
@@ -4140,7 +4149,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"vacuumTick\x12'\n" +
 	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x12\x19\n" +
 	"\arenames\x18\xc3\x01 \x01(\rR\arenames\x12\"\n" +
-	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x1a:\n" +
+	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x12&\n" +
+	"\x0etruncated_tick\x18\xc5\x01 \x01(\x04R\rtruncatedTick\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

@@ -49,7 +49,7 @@ type Appender interface {
 	Send(ctx context.Context, stream *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error))
 	Append(context.Context, *millracev1.AppendRequest) (*millracev1.AppendResponse, error)
 	// Ends returns the end offset of each partition of a stream. The cluster must be upgraded.
-	Ends(ctx context.Context, stream uint64) ([]uint64, error)
+	Ends(ctx context.Context, stream uint64) ([]uint64, ids.Tick, error)
 }
 
 // Quotas enforces the append rates of roles.

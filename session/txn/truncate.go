@@ -146,14 +146,14 @@ func (wr *Writer) streamToTruncate(ctx context.Context, t *syntax.Truncate) (*sq
 // truncateStream removes a stream's records as retention does: offsets continue, and views keep what they have computed.
 func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.Output) error {
 	// The ends are fixed first. A job that is resumed after a failure would otherwise remove records that were appended after the statement.
-	trim := &internalv1.Trim{}
+	trim, last := &internalv1.Trim{}, ids.Tick(0)
 	if catalog.Upgraded(wr.catalog.State()) {
 		var err error
-		if trim.Ends, err = wr.engine.appender.Ends(ctx, o.ID); err != nil {
+		if trim.Ends, last, err = wr.engine.appender.Ends(ctx, o.ID); err != nil {
 			return err
 		}
 	}
-	mark := &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: o.Name}}}
+	mark := &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: o.Name, LastTick: uint64(last)}}}
 	_, err := wr.tc.RunJob(ctx, jobs.Request{Start: &internalv1.StartJob{
 		Job: &internalv1.Job{Kind: internalv1.Job_KIND_TRUNCATE_STREAM, Object: o.ID},
 		Plan: &internalv1.JobPlan{Steps: []*internalv1.JobStep{
