@@ -50,13 +50,13 @@ var templates = map[string]*template{
 		evaluate: sumByK,
 	},
 	"hop": { // each record is in two windows
-		sql: `SELECT w.k AS id, min(w.k) AS k, (sum(v) / 2 + {p})::bigint AS v FROM (SELECT k, sum(v) AS v
-			FROM HOP({a}, _time, INTERVAL '1 second', INTERVAL '2 seconds') a WHERE {true} GROUP BY k, window_start, window_end) w GROUP BY w.k`,
+		sql: "SELECT w.k AS id, min(w.k) AS k, (sum(v) / 2 + {p})::bigint AS v FROM (SELECT k, sum(v) AS v " +
+			"FROM HOP({a}, _time, INTERVAL '1 second', INTERVAL '2 seconds') a WHERE {true} GROUP BY k, window_start, window_end) w GROUP BY w.k",
 		evaluate: sumByK,
 	},
 	"session": { // id is the time
-		sql: `SELECT min(id) AS id, k, (sum(v) + {p})::bigint AS v
-			FROM SESSION((SELECT id, k, v, to_timestamp(id) AS at FROM {a} a WHERE {true}), at, INTERVAL '10 seconds', k) GROUP BY k, window_start, window_end`,
+		sql: "SELECT min(id) AS id, k, (sum(v) + {p})::bigint AS v " +
+			"FROM SESSION((SELECT id, k, v, to_timestamp(id) AS at FROM {a} a WHERE {true}), at, INTERVAL '10 seconds', k) GROUP BY k, window_start, window_end",
 		evaluate: func(in [][]row, p *plan) (out []row) {
 			for k, group := range byK(in[0]) {
 				for i, r := range group {
