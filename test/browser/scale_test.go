@@ -23,7 +23,6 @@ type large struct {
 	console.Backend // what isn't asked
 	cluster         *millracev1.DescribeResponse
 	figures         *console.Figures
-	history         []console.Series
 }
 
 func newLarge() *large {
@@ -44,21 +43,26 @@ func newLarge() *large {
 		}
 		l.cluster.Partitions = append(l.cluster.Partitions, part)
 	}
-	now := time.Now().UnixMilli()
 	for i := range 1000 {
 		l.figures.Views = append(l.figures.Views, console.View{Name: fmt.Sprintf("view_%04d", i), State: "live"})
 		l.figures.Streams = append(l.figures.Streams, console.Stream{Def: &millracev1.Stream{}, Name: fmt.Sprintf("stream_%04d", i)})
 	}
+	return l
+}
+
+// History returns an hour of samples that ends now, because the console shows no current rate from old ones.
+func (l *large) History(context.Context, time.Time) (all []console.Series, _ error) {
+	s, now := console.Series{Name: "records"}, time.Now().UnixMilli()
+	for t := range int64(720) {
+		s.At, s.Values = append(s.At, now-(719-t)*5000), append(s.Values, 10)
+	}
 	for _, n := range l.cluster.Nodes {
-		for i := range 200 { // as many as a node names
-			s := console.Series{Node: n.Name, Name: "records", Object: fmt.Sprintf("stream_%04d", i)}
-			for t := range int64(720) {
-				s.At, s.Values = append(s.At, now-(720-t)*5000), append(s.Values, 10)
-			}
-			l.history = append(l.history, s)
+		for _, stream := range l.figures.Streams[:200] { // as many as a node names
+			s.Node, s.Object = n.Name, stream.Name
+			all = append(all, s)
 		}
 	}
-	return l
+	return all, nil
 }
 
 // Describe implements console.Backend; so do the others.
@@ -69,12 +73,11 @@ func (l *large) Enter(r *http.Request) (*http.Request, error) { return r, nil }
 func (l *large) Who(context.Context) (access.Identity, error) {
 	return access.Identity{How: access.Unasked}, nil
 }
-func (l *large) Can(context.Context, console.Ability, string) bool            { return true }
-func (l *large) Sees(context.Context, string) bool                            { return true }
-func (l *large) Figures(context.Context) (*console.Figures, error)            { return l.figures, nil }
-func (l *large) Problems(context.Context) ([]health.Problem, error)           { return nil, nil }
-func (l *large) Begin(context.Context) (console.Session, error)               { return emptySession{}, nil }
-func (l *large) History(context.Context, time.Time) ([]console.Series, error) { return l.history, nil }
+func (l *large) Can(context.Context, console.Ability, string) bool  { return true }
+func (l *large) Sees(context.Context, string) bool                  { return true }
+func (l *large) Figures(context.Context) (*console.Figures, error)  { return l.figures, nil }
+func (l *large) Problems(context.Context) ([]health.Problem, error) { return nil, nil }
+func (l *large) Begin(context.Context) (console.Session, error)     { return emptySession{}, nil }
 
 // Objects returns chains of five views, each of which also reads a stream.
 func (l *large) Objects(context.Context) (*console.Objects, error) {
