@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -319,9 +320,13 @@ func (h *Host) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, f
 		missing()
 		return
 	}
+	current, late := hd.inbound, logformat.TermOf(t).Less(hd.r.Term())
 	hd.attach(in)
 	fn(hd.r)
 	h.settle(hd, &out)
+	if late && current != nil { // a former primary gets its rejection, but not the acknowledgements that the current one waits for
+		hd.attach(current)
+	}
 	hd.mu.Unlock()
 	h.finish(&out)
 }
