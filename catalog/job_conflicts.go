@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -39,6 +40,8 @@ func errBusy(job *internalv1.Job) error {
 
 // checkJobConflicts rejects a command that has changed what another job relies on. Dropping the relation is allowed, and ends the job.
 func (a *application) checkJobConflicts(old *internalv1.ClusterState) error {
+	before := depgraph.Of(old)
+	after := before.Next(a.st)
 	for _, job := range old.Jobs {
 		// The remaining steps or the undo of these kinds refer to the relation by its name.
 		named := job.Kind == internalv1.Job_KIND_CREATE_TABLE || job.Kind == internalv1.Job_KIND_TRUNCATE_STREAM && job.Step == 0
@@ -50,7 +53,8 @@ func (a *application) checkJobConflicts(old *internalv1.ClusterState) error {
 			continue
 		}
 		was, now := old.Streams[(&application{st: old}).stream(job.Object)], a.st.Streams[at]
-		if was.Stream.Name != now.Stream.Name || !named && !sameDefinition(was, now) || job.ExcludesReaders && gainedReader(old, a.st, job.Object) ||
+		if was.Stream.Name != now.Stream.Name || !named && !sameDefinition(was, now) ||
+			job.ExcludesReaders && after != before && gainedReader(readersIn(old, before, job.Object), readersIn(a.st, after, job.Object)) ||
 			refersToUnvalidated(old, a.st, job, now) {
 			return errBusy(job)
 		}
@@ -67,24 +71,29 @@ func sameDefinition(a, b *internalv1.StreamDef) bool {
 }
 
 // Readers returns all objects that read a stream or a table's log, as values for AlterColumns.Unaffected.
-func Readers(st *internalv1.ClusterState, log uint64) (out []*internalv1.ViewText) {
+func Readers(st *internalv1.ClusterState, log uint64) []*internalv1.ViewText {
+	return readersIn(st, depgraph.Of(st), log)
+}
+
+// readersIn is Readers with the state's graph, whose indexes are then built only once for many relations.
+func readersIn(st *internalv1.ClusterState, g *depgraph.Graph, log uint64) (out []*internalv1.ViewText) {
 	if rows := RowsOf(st, log); rows != nil {
 		log = rows.Id
 	}
 	a := &application{st: st}
-	for _, n := range a.graph().Readers(log) {
+	for _, n := range g.Readers(log) {
 		out = append(out, &internalv1.ViewText{Object: n.ID, Digest: DigestOf(a.viewText(n.ID))})
 	}
 	return out
 }
 
 // gainedReader reports whether a relation has a reader that it did not have before, or one with another text.
-func gainedReader(old, st *internalv1.ClusterState, log uint64) bool {
+func gainedReader(before, after []*internalv1.ViewText) bool {
 	had := map[uint64]uint64{}
-	for _, r := range Readers(old, log) {
+	for _, r := range before {
 		had[r.Object] = r.Digest
 	}
-	return slices.ContainsFunc(Readers(st, log), func(r *internalv1.ViewText) bool { return had[r.Object] != r.Digest })
+	return slices.ContainsFunc(after, func(r *internalv1.ViewText) bool { return had[r.Object] != r.Digest })
 }
 
 // refersToUnvalidated reports whether a new foreign key needs a unique constraint that the job may still have to drop.
