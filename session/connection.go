@@ -195,7 +195,7 @@ func (s *Session) Began(st syntax.Statement) func(error) {
 // Open begins a query or subscription for a cursor. The result may be run once, while the session executes other statements.
 func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 	var run func(context.Context, result.Output) (string, error)
-	err := s.catalog.CatchUp(ctx, s.reader.Seen)
+	err := s.reader.CatchUpCatalog(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -95,7 +95,7 @@ func statementTimeout(cause error) error {
 
 // prepare returns a statement's parameters and columns. The columns are nil if it returns no rows.
 func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []record.Type) (*compile.Description, error) {
-	if err := s.catalog.CatchUp(ctx, s.reader.Seen); err != nil {
+	if err := s.reader.CatchUpCatalog(ctx); err != nil {
 		return nil, err
 	}
 	st, err := s.names.Rebind(ctx, st)
@@ -131,7 +131,7 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 
 // RunNested authorizes and runs a statement, without the timeout, metrics and error handling of Do.
 func (s *Session) RunNested(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
-	if err := s.catalog.CatchUp(ctx, s.reader.Seen); err != nil {
+	if err := s.reader.CatchUpCatalog(ctx); err != nil {
 		return "", err
 	}
 	st, err := s.names.Rebind(ctx, st)

@@ -115,6 +115,13 @@ func TestCutOff(t *testing.T) {
 		}
 		return ""
 	})
+	behind := fmt.Sprintf("SET statement_timeout = '1500ms'; SET min_tick = %d; ", newest)
+	for _, statement := range []string{"SHOW GRANTS ON v", "DESCRIBE v"} {
+		if r := cli(t, nil, "sql", "--addr", at, "--format", "json", "-c", behind+statement); r.code == 0 || r.out != "" {
+			t.Errorf("%s needs tick %d, but returned %s", statement, newest, r.out)
+		}
+	}
+	answers(t, at, fmt.Sprintf("SET min_tick = %d; SHOW min_tick", newest), fmt.Sprintf(`{"min_tick":"%d"}`, newest))
 	eventually(t, func() string {
 		r := cli(t, nil, "sql", "--addr", at, "--format", "json", "-c", "SELECT count(*) FROM v")
 		if r.code != 1 || !strings.Contains(r.err, "max_staleness") {

@@ -20,6 +20,9 @@ import (
 )
 
 func (ex *Executor) Describe(ctx context.Context, st *syntax.Describe, out result.Output) (string, error) {
+	if err := ex.reader.RequireMinTick(ctx); err != nil {
+		return "", err
+	}
 	switch st.Kind {
 	case syntax.ObjectFunction:
 		return ex.showCreateFunction(ctx, st, out)

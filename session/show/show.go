@@ -9,6 +9,11 @@ import (
 )
 
 func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output) (string, error) {
+	if ex.showsObjects(st.What) {
+		if err := ex.reader.RequireMinTick(ctx); err != nil {
+			return "", err
+		}
+	}
 	var t *result.Table
 	var err error
 	switch st.What {
@@ -81,6 +86,16 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 	}
 	ex.hideRows(st.What, t)
 	return "SHOW", t.Write(out)
+}
+
+// showsObjects is false for settings, and for the statements that diagnose a node that has lost its leader.
+func (ex *Executor) showsObjects(what string) bool {
+	switch what {
+	case "all", "nodes", "problems", "statements":
+		return false
+	}
+	_, err := ex.settings.ShowSetting(what)
+	return err != nil
 }
 
 // showFields returns the columns of a SHOW statement.

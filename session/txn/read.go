@@ -29,6 +29,21 @@ func (rd *Reader) CatchUp(ctx context.Context) error {
 	})
 }
 
+// CatchUpCatalog waits briefly for a catalog that is as new as the ticks that the session has seen, and as its min_tick.
+func (rd *Reader) CatchUpCatalog(ctx context.Context) error {
+	return rd.catalog.CatchUp(ctx, max(rd.Seen, rd.MinTick))
+}
+
+// RequireMinTick waits until the catalog is as new as min_tick. It is for statements that return definitions without reading at a tick.
+func (rd *Reader) RequireMinTick(ctx context.Context) error {
+	wait, cancel := retry.WithinDeadline(ctx, rd.engine.limits.StatementTimeout)
+	defer cancel()
+	if _, err := rd.catalog.Covering(wait, rd.MinTick); err != nil {
+		return fault.Wrap(fault.Unavailable, err, "this node has not received min_tick %d from the cluster's leader", rd.MinTick)
+	}
+	return nil
+}
+
 // PlanRead plans a statement and chooses its tick. It plans again if a view was replaced meanwhile. now is as in openQuery.
 func (rd *Reader) PlanRead(ctx context.Context, now bool, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Layout, error) {
 	return rd.planRead(ctx, now, false, f)
