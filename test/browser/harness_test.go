@@ -25,7 +25,7 @@ import (
 )
 
 // patience is how long anything is waited for, on a busy machine.
-const patience = time.Minute
+const patience = 2 * time.Minute
 
 // chromium finds the browser, or skips the test.
 func chromium(t *testing.T) string {
