@@ -49,8 +49,8 @@ func (x *table) fill() {
 }
 
 // state returns the number of rows and the sum of v, after checking that the table and all views agree on them at one tick.
-func (x *table) state() (string, error) {
-	rows, err := x.Try(`SELECT count(*) || ' ' || coalesce(sum(v), 0) FROM t
+func (x *table) state(minTick int64) (string, error) {
+	rows, err := x.Try(fmt.Sprintf("SET min_tick = %d; ", minTick) + `SELECT count(*) || ' ' || coalesce(sum(v), 0) FROM t
 		UNION ALL SELECT n || ' ' || coalesce(v, 0) FROM total
 		UNION ALL SELECT coalesce(sum(n), 0) || ' ' || coalesce(sum(v), 0) FROM groups
 		UNION ALL SELECT coalesce(n, 0) || ' ' || coalesce(v, 0) FROM regrouped`)
@@ -66,10 +66,12 @@ func (x *table) state() (string, error) {
 	return rows[0][0], nil
 }
 
+// settled returns the state after all earlier writes. Without min_tick, a new connection gets an older tick if a view lags by a second.
 func (x *table) settled() (state string) {
 	x.t.Helper()
+	now := time.Now().UnixMicro()
 	process.Eventually(x.t, func() (err error) {
-		state, err = x.state()
+		state, err = x.state(now)
 		return err
 	})
 	return state
@@ -85,7 +87,7 @@ func (x *table) change(statement, after string) {
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		for ctx.Err() == nil {
-			if got, err := x.state(); err != nil {
+			if got, err := x.state(0); err != nil {
 				x.t.Logf("a read during %s: %v", statement, err)
 			} else if got != before && got != after {
 				x.t.Errorf("during %s: read %q, which is neither %q nor %q", statement, got, before, after)
