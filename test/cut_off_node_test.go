@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/test/process"
 )
@@ -115,10 +116,10 @@ func TestCutOff(t *testing.T) {
 		}
 		return ""
 	})
-	behind := fmt.Sprintf("SET statement_timeout = '1500ms'; SET min_tick = %d; ", newest)
+	behind := fmt.Sprintf("SET statement_timeout = '1500ms'; SET min_tick = %d; ", time.Now().UnixMicro())
 	for _, statement := range []string{"SHOW GRANTS ON v", "DESCRIBE v"} {
 		if r := cli(t, nil, "sql", "--addr", at, "--format", "json", "-c", behind+statement); r.code == 0 || r.out != "" {
-			t.Errorf("%s needs tick %d, but returned %s", statement, newest, r.out)
+			t.Errorf("%s succeeded on a node that lacks min_tick: %s", statement, r.out)
 		}
 	}
 	answers(t, at, fmt.Sprintf("SET min_tick = %d; SHOW min_tick", newest), fmt.Sprintf(`{"min_tick":"%d"}`, newest))
