@@ -4,11 +4,11 @@ GO ?= go
 # For a debugger, use plain "go build".
 #  - Our stores do not use Zstandard, so Pebble gets the Go implementation that the binary has anyway, instead of compiling the C library.
 #  - Libraries that do not process records, or only rarely, are compiled without inlining.
-#  - The compiler and the linker collect garbage only when they near 1 GiB.
+#  - The compiler and the linker collect garbage only when they near 1 GiB. They run at a low priority, so that they do not starve running tests.
 #  - -trimpath makes the build independent of the checkout's directory.
 NOT_INLINED := github.com/goccy github.com/leodido github.com/minio/minio-go github.com/colinmarc github.com/jcmturner github.com/twmb/avro \
   github.com/twmb/franz-go/pkg/kadm github.com/bufbuild github.com/gogo github.com/getsentry github.com/pingcap go.uber.org/zap github.com/miekg
-export GOFLAGS := $(shell $(GO) env GOFLAGS) '-toolexec=env GOGC=off GOMEMLIMIT=1GiB' -trimpath -tags=pebblegozstd -gcflags=all=-dwarf=false \
+export GOFLAGS := $(shell $(GO) env GOFLAGS) '-toolexec=nice env GOGC=off GOMEMLIMIT=1GiB' -trimpath -tags=pebblegozstd -gcflags=all=-dwarf=false \
   $(foreach prefix,$(NOT_INLINED),'-gcflags=$(prefix)/...=-l -dwarf=false')
 export CGO_CFLAGS ?= -O1
 TEST_TAGS := -tags invariants,pebblegozstd
