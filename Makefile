@@ -79,6 +79,10 @@ SYSTEM_PACKAGES = ./test/tools ./connect/postgres ./test/brokers $(sort $(dir $(
 test-systems: test-binaries # the tests against real servers, which it installs and starts; ALL=1 adds the slow ones and other versions. See test/systems/README.md
 	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
+.PHONY: test-systems-core
+test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test ./connect/redis ./connect/nats ./connect/mqtt ./backup
+test-systems-core: test-systems # the part that CI runs
+
 .PHONY: test-upgrade
 test-upgrade: test-binaries # builds the previous release from git, upgrades a cluster of it under load, and runs its black-box tests against this binary
 	$(BINARIES) $(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/upgrade

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -48,6 +49,7 @@ func tableOf(t *testing.T, rs []readRecord) map[string]string {
 // and compares what the log says of the rows with what was acknowledged: with the fronts of logs removed, and with all of
 // the log, where a copy that came too late would bring an old row back.
 func TestCompaction(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	for _, keep := range []bool{false, true} {
 		t.Run(fmt.Sprintf("keep=%v", keep), func(t *testing.T) { testCompaction(t, keep) })

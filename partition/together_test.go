@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/storage"
@@ -36,12 +37,10 @@ func (n *node) together(since ids.Tick, keys []uint64, value string, parts ...id
 
 // TestAppendTogetherAfterPowerLoss: what was appended to several partitions at once is in all of them after a crash, or in none, at one tick; and all that was acknowledged is there.
 func TestAppendTogetherAfterPowerLoss(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	const partitions, writers = 4, 4
-	crashes := 6
-	if testing.Short() { // each crash copies the whole disk, which is slow with the race detector
-		crashes = 2
-	}
+	crashes := testsize.Pick(3, 6) // each crash copies the whole disk
 	seed := firstSeed()
 	t.Logf("run it again with -sim.base=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -235,6 +236,7 @@ func checkMiddle(t *testing.T, addr string) {
 
 // All nodes die at once in mid-send: each acknowledged record is there, once, and the views are right.
 func TestKillAllInMidSend(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	servers := cluster(t, 3)
 	sql(t, servers[0].grpc, createFlights)

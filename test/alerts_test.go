@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/systems"
 )
 
@@ -168,6 +169,7 @@ func TestAlerts(t *testing.T) {
 
 // TestAlertFailover kills the node that tells a receiver while that is down: each change is told once, and none that isn't true.
 func TestAlertFailover(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	servers := cluster(t, 3)
 	told := newHook(t, "")

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/chaos/faulty"
 	"github.com/millrace/millrace/test/process"
 )
@@ -27,6 +28,7 @@ type stepped struct {
 // stream in: the median of the clocks is what counts. Ticks never go back and stay at the time, records are dated well,
 // nothing that is younger than the retention is removed, and appends, reads, a view and a subscription go on.
 func TestClockSteps(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	c := startStepped(t)
 	sql(t, c.addrs, `CREATE STREAM s0 (k TEXT, n BIGINT) WITH (key = 'k', retention = '30 minutes');

@@ -11,12 +11,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/millrace/millrace/internal/testsize"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 // TestLargeBetweenNodes: what is larger than a message between nodes gets from one to the other all the same: rows of queries, of
 // views' stages and of subscriptions, and single rows.
 func TestLargeBetweenNodes(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	first := serve(t, "n1", "--replicas", "1")
 	servers := []*server{first, serve(t, "n2", "--join", first.gossip)}

@@ -157,6 +157,7 @@ func (w *traffic) ask(s *server) (end func()) {
 // TestRollingRestart stops and starts every node in turn, under load: the client sees no error, nor does one of PostgreSQL's
 // protocol but for the node that stops.
 func TestRollingRestart(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	servers := cluster(t, 3)
 	w := startTraffic(t, addresses(servers...)...)
@@ -330,6 +331,7 @@ func TestRemovedNodeExitsSuccessfully(t *testing.T) {
 
 // TestRemoveADeadNode: what it held is made anew elsewhere, at once.
 func TestRemoveADeadNode(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	servers := cluster(t, 4)
 	w := startTraffic(t, addresses(servers...)...)

@@ -19,16 +19,17 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/millrace/millrace/datagen"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/systems"
 )
 
-var writeNexmark = flag.Bool("write-nexmark", false, "TestSystemNexmarkResults writes PostgreSQL's results to nexmark/results.txt")
+var writeNexmark = flag.Bool("write-nexmark", false, "TestSystemNexmarkResults writes PostgreSQL's results to nexmark/results-*.txt")
 
-// Events of the test, and how many of them there are in a second of event time.
-const (
-	nexmarkEvents    = 100_000
-	nexmarkEventRate = 3000
-	nexmarkResults   = "nexmark/results.txt"
+// The number of events, and how many of them there are in a second of event time. Both sizes span the same time, and therefore the same windows.
+var (
+	nexmarkEvents    = testsize.Pick(10_000, 100_000)
+	nexmarkEventRate = nexmarkEvents * 3 / 100
+	nexmarkResults   = fmt.Sprintf("nexmark/results-%d.txt", nexmarkEvents)
 )
 
 // nexmarkQuery is a file of nexmark/.
@@ -107,13 +108,13 @@ func TestSystemNexmarkResults(t *testing.T) {
 	}
 	defer c.Close(context.Background())
 	pgExec(t, c, "SET TIME ZONE 'UTC'; "+nexmarkFile(t, "nexmark/postgres/schema.sql"), pgx.QueryExecModeSimpleProtocol)
-	g, err := datagen.NewNexmark(datagen.All, nexmarkEventRate, nil)
+	g, err := datagen.NewNexmark(datagen.All, int64(nexmarkEventRate), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := uint64(0)
 	_, err = c.CopyFrom(ctx, pgx.Identifier{"raw"}, []string{"j"}, pgx.CopyFromFunc(func() ([]any, error) {
-		if n++; n > nexmarkEvents {
+		if n++; n > uint64(nexmarkEvents) {
 			return nil, nil
 		}
 		return []any{string(g.AppendJSON(nil, n-1))}, nil
@@ -165,8 +166,8 @@ func TestNexmark(t *testing.T) {
 	s := nodes[0]
 	queries := nexmarkQueries(t)
 	for _, kind := range []string{"person", "auction"} {
-		sql(t, s.grpc, fmt.Sprintf("CREATE STREAM %s WITH (source = 'nexmark', kind = '%[1]s', events = %d, rate = 10000, event_rate = %d)",
-			kind, nexmarkEvents, nexmarkEventRate))
+		sql(t, s.grpc, fmt.Sprintf("CREATE STREAM %s WITH (source = 'nexmark', kind = '%[1]s', events = %d, rate = %d, event_rate = %d)",
+			kind, nexmarkEvents, nexmarkEvents/10, nexmarkEventRate))
 	}
 	schema := nexmarkFile(t, "nexmark/schema.sql")
 	sql(t, s.grpc, schema[strings.Index(schema, "CREATE STREAM bid"):])
@@ -175,7 +176,7 @@ func TestNexmark(t *testing.T) {
 	sent := make(chan result, 1)
 	go func() {
 		sent <- cli(t, nil, "send", "bid", "--addr", strings.Join(addresses(nodes...), ","), "--datagen", "nexmark:bid", "--events", strconv.Itoa(nexmarkEvents),
-			"--event-rate", strconv.Itoa(nexmarkEventRate), "--rate", "5000", "--json")
+			"--event-rate", strconv.Itoa(nexmarkEventRate), "--rate", strconv.Itoa(nexmarkEvents/20), "--json")
 	}()
 	eventually(t, func() string {
 		if n := nexmarkCount(t, s, "bid"); n <= 0 {

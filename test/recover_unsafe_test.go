@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 // TestRecoverUnsafe loses all in-sync replicas of some partitions for good while the cluster keeps its quorum, and has
 // another node take them over as an operator's choice.
 func TestRecoverUnsafe(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	servers := []*server{serve(t, "n1", "--replicas", "1", "--partitions", "32")} // each partition on one node only; so many that each node has some
 	for i := 2; i <= 4; i++ {

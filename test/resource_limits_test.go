@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/millrace/millrace/internal/testsize"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -74,6 +75,7 @@ func saysWhen(t *testing.T, st *grpcstatus.Status, reason string) time.Duration 
 // TestOverload has 24 connections send batches of 8 MiB as fast as they can to a node with little memory for them: what it
 // can't hold it refuses with a delay, its memory stays bounded, and others are served meanwhile.
 func TestOverload(t *testing.T) {
+	testsize.Slow(t)
 	s := serve(t, "n1", "--in-flight", "16MiB", "--ingest-memory", "32MiB", "--conn-in-flight", "16MiB", "--memory", "1536MiB", "--partitions", "2")
 	sql(t, s.grpc, "CREATE STREAM heavy (a BIGINT, k TEXT) WITH (format = 'json'); CREATE STREAM light (a BIGINT) WITH (format = 'json')")
 	records := rawRecords(noise(7 << 20))
@@ -188,6 +190,7 @@ func TestTooManyRows(t *testing.T) {
 
 // TestBulkLoadInLittleMemory sends records that unpack to much, far faster than views work on them. No tick has more of them than views have room for.
 func TestBulkLoadInLittleMemory(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	const records = 12_000
 	s := serveLittle(t)
@@ -201,6 +204,7 @@ func TestBulkLoadInLittleMemory(t *testing.T) {
 
 // TestLargeTableInLittleMemory: a table's rows are built anew from its log, though they are more than one tick may be.
 func TestLargeTableInLittleMemory(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	const rows = 9_000
 	s := serveLittle(t, "--partitions", "1")
@@ -242,6 +246,7 @@ func eventuallyCounts(t *testing.T, s *server, query string, want int) {
 
 // TestTransactionInLittleMemory: views get all of a transaction at once. One that they have no room for is refused; the largest that is taken fits into a view that holds it once.
 func TestTransactionInLittleMemory(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	s := serveLittle(t)
 	sql(t, s.grpc, `CREATE TABLE t (i BIGINT PRIMARY KEY, txt TEXT);
@@ -293,6 +298,7 @@ func TestAppendRefusal(t *testing.T) {
 // TestSlowReaders opens 200 subscriptions and 100 reads that never take what comes: the node holds little for them, and one
 // that does take it isn't held back.
 func TestSlowReaders(t *testing.T) {
+	testsize.Slow(t)
 	s := serve(t, "n1", "--max-readers", "301")
 	sql(t, s.grpc, "CREATE STREAM s (a BIGINT, k TEXT) WITH (format = 'json'); CREATE MATERIALIZED VIEW v AS SELECT a, k FROM s")
 	before := memoryOf(t, s)
@@ -359,6 +365,7 @@ func TestSlowReaders(t *testing.T) {
 // TestDiskNearlyFull fills a small disk: appends are refused with a delay while there is room to run, all else goes on; when
 // a stream is dropped there is room again, and the producer that waited goes on by itself.
 func TestDiskNearlyFull(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	disk := filepath.Join(t.TempDir(), "disk")
 	if err := os.Mkdir(disk, 0o755); err != nil {
@@ -496,6 +503,7 @@ func TestDiskFull(t *testing.T) {
 
 // TestOneDiskNearlyFull: where one node of three has hardly any room, the others lead its partitions, and producers go on.
 func TestOneDiskNearlyFull(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	disk := filepath.Join(t.TempDir(), "disk")
 	if err := os.Mkdir(disk, 0o755); err != nil {

@@ -13,11 +13,13 @@ import (
 
 	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // A cluster moves from plaintext to TLS by two rolling restarts, and a client that writes all the while sees no error. Then strangers are refused.
 func TestMoveToTLS(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
 	if r := cli(t, nil, "certs", dir, "--host", "db1"); r.code != 0 {

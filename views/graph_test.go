@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -453,6 +454,7 @@ func TestRandomGraph(t *testing.T) {
 
 // TestGraphPlans runs each plan alone, on one node and on three, and reads it at old ticks too.
 func TestGraphPlans(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		for _, v := range []testView{histogram(), relayed(), deep(), diamond(), everywhere(5), finals(0)} {

@@ -423,6 +423,7 @@ func (c *testCluster) live(n int) bool {
 
 // TestCrashInHistory crashes nodes again and again while they read a view's history.
 func TestCrashInHistory(t *testing.T) {
+	testsize.SlowWithRace(t)
 	t.Parallel()
 	seeds := seedsOf(1, 0, 2)
 	required := len(seeds)

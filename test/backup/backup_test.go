@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/process"
@@ -311,6 +312,7 @@ func TestViewsOverDeletedRecords(t *testing.T) {
 
 // TestCopyRate asserts only a lower bound on the duration, which a busy machine cannot violate.
 func TestCopyRate(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	const rate, burst = 1 << 20, 9 << 20 // the burst is one batch of the largest size
 	n := process.Start(t, "--partitions", "1", "--copy-rate", fmt.Sprint(rate))

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -168,6 +169,7 @@ func TestSubscriberReceivesOneChange(t *testing.T) {
 
 // TestKillDuringUpdate kills the node at random moments of the write and of the views' work on it.
 func TestKillDuringUpdate(t *testing.T) {
+	testsize.Slow(t)
 	x, random := newTable(t), rand.New(rand.NewPCG(systems.Seed(t), 0))
 	began := time.Now()
 	x.SQL("UPDATE t SET v = v + 1")

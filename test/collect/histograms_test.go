@@ -14,10 +14,12 @@ import (
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
 func TestHistograms(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n, now := process.Start(t), time.Now().UnixMilli()
 	write := func(stream string, count int, h *writev2.Histogram) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/systems"
 	"github.com/millrace/millrace/views"
 )
@@ -413,7 +414,7 @@ func seconds(micros *int64) int {
 // TestExpiry runs each timed view twice, from the start and from a later step, with crashes and with backfills in many pieces.
 func TestExpiry(t *testing.T) {
 	first := systems.Seed(t)
-	for n := range uint64(systems.Steps(t, 3)) {
+	for n := range uint64(systems.Steps(t, testsize.Pick(1, 3))) {
 		t.Run(fmt.Sprint(first+n), func(t *testing.T) { runTimed(t, first+n) })
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -138,6 +139,7 @@ func (l *loaded) check(width int) {
 
 // Nodes, the leader among them, are killed while the cluster grows and everything is widened under load. Running the command again completes it.
 func TestKillsDuringGrowth(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	l := startLoaded(t, 3, 2)
 	for i, partitions := range []int{4, 8} {

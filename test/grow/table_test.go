@@ -116,7 +116,7 @@ func TestWidenTableUnderStatements(t *testing.T) {
 		}
 		return err
 	}))
-	for _, width := range []int{2, 4, 12} {
+	for _, width := range testsize.Pick([]int{2, 12}, []int{2, 4, 12}) {
 		c.grow(width, "--widen")
 		for _, w := range workers {
 			w.advance(t)

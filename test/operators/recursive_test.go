@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 var graph = newCatalog(`CREATE STREAM t_edges (a BIGINT, b BIGINT, w BIGINT); CREATE STREAM t_roots (n BIGINT); CREATE STREAM t_closed (n BIGINT);
@@ -147,6 +148,7 @@ func expectState(t *testing.T, what string, err error, state, message string) {
 }
 
 func TestRecursionLimits(t *testing.T) {
+	testsize.Slow(t)
 	in := input{"t_roots": inserts([]row{{"n": 1}}), "t_edges": inserts([]row{{"a": 1, "b": 1}, {"a": 1, "b": 1}})}
 	for term, message := range map[string]string{
 		"UNION SELECT n + 1, c FROM r":                       "did not finish after",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -149,7 +150,7 @@ func TestPrunedEqualsUnpruned(t *testing.T) {
 			}
 		}
 		q := &queries{rng, node.SQL("SELECT %s FROM events WHERE n %% 97 = 0 OR at IS NULL ORDER BY n", strings.Join(boundedColumns, ", "))}
-		for i := range 40 {
+		for i := range testsize.Pick(15, 40) {
 			p := q.next()
 			compare(p)
 			c := explain(t, node, p.setup, p.pruned)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -125,6 +126,7 @@ func TestChangelogAfterLostChanges(t *testing.T) {
 
 // TestChangelogOfLargeSnapshot kills the node while a snapshot that needs several commits is being appended.
 func TestChangelogOfLargeSnapshot(t *testing.T) {
+	testsize.Slow(t)
 	n := start(t, "--memory", "256MiB")
 	const rows = 4000 // of 8 kB, which exceeds the memory for one pass of a repair
 	n.SQL(`CREATE TABLE ids (id INT PRIMARY KEY); INSERT INTO ids SELECT generate_series(1, %d);

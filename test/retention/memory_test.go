@@ -3,11 +3,13 @@ package retention
 import (
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
 // The partitions of a view end a large tick one after the other, because together they would exceed the node's limit.
 func TestSelfJoinOfALargeTransaction(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n := process.Start(t, "--memory", "256MiB", "--query-memory", "64MiB")
 	n.SQL(`CREATE TABLE t (id BIGINT PRIMARY KEY, k BIGINT, v TEXT);

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -41,6 +42,7 @@ func TestCopyFindsRepeatedKeys(t *testing.T) {
 
 // Lookups are right whether a row is cached, has been evicted, or has not been read since a restart.
 func TestLookupsBeyondTheCache(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	const rows = 50_000
 	n := process.Start(t, "--memory", "256MiB")

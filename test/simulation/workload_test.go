@@ -15,7 +15,7 @@ import (
 func TestWorkloads(t *testing.T) {
 	t.Parallel()
 	workloads := map[string]Workload{}
-	for seed := range uint64(testsize.Pick(2, 20)) {
+	for seed := range uint64(testsize.Pick(1, 20)) {
 		workloads[fmt.Sprint("seed-", seed+1)] = Generate(seed + 1)
 	}
 	files, err := filepath.Glob("testdata/regressions/*.workload")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
@@ -82,7 +83,7 @@ func testJoins(t *testing.T, postGIS *database) {
 			t.Errorf("the plan is not indexed, or that of all pairs is: %s", query)
 		}
 	}
-	rounds, returned := systems.Steps(t, 6), make([]int, len(queries))
+	rounds, returned := systems.Steps(t, testsize.Pick(4, 6)), make([]int, len(queries))
 	for round := range rounds {
 		if round == rounds/2 {
 			node.Restart()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/fakes3"
 	"github.com/millrace/millrace/test/process"
@@ -244,6 +245,7 @@ func lastSuccess(t *testing.T, n *process.Node) (seconds float64) {
 }
 
 func TestArchiveOutage(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	s3, err := fakes3.Start("127.0.0.1")
 	if err != nil {

@@ -5,12 +5,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/fakes3"
 	"github.com/millrace/millrace/test/process"
 )
 
 // TestFailoverWithTieredStorage fails over to a standby that has followed a stream while its records moved to the archive.
 func TestFailoverWithTieredStorage(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	s3, err := fakes3.Start("127.0.0.1")
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -52,6 +53,7 @@ func (r *rig) collected() {
 }
 
 func TestBackupSharesSegments(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	r := settledRig(t, 24)
 	url, segments := r.s3.URL(), r.s3.Segments()

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/fakes3"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/s3test"
@@ -169,6 +170,7 @@ func TestOptions(t *testing.T) {
 }
 
 func TestArchiveDown(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	r := coldRig(t, 6)
 	cold := r.records
@@ -232,6 +234,7 @@ func TestDamagedSegment(t *testing.T) {
 }
 
 func TestKillsDuringUploads(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	r := newRig(t)
 	r.run(0, "cluster", "archive", r.s3.URL(), "--addr", r.GRPC)
