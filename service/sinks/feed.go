@@ -51,6 +51,8 @@ type Work struct {
 	Epochs int64
 	// Ends returns which records a stream has, by partition. Only set of one.
 	Ends func(ctx context.Context) (map[int64]Extent, error)
+	// Truncated returns the tick of the newest batch that TRUNCATE has removed from a stream. It is set with Ends.
+	Truncated func() ids.Tick
 	// Duplicates, if set, returns some of the keys that several rows have now.
 	Duplicates func(ctx context.Context) ([][]record.Value, error)
 	// Expires, if set, reports whether the target may have rows that the view's retention has removed. The sink must not delete those.

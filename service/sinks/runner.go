@@ -238,6 +238,7 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 		}
 		feed := &logFeed{runner: r, stream: reading.FollowedLog(reads, read)}
 		w.Stream, w.Feed, w.Ends = true, feed, feed.ends
+		w.Truncated = func() ids.Tick { return r.Applied.Snapshot().TruncatedTick(ids.StreamID(reads.ID)) }
 		for i := range w.Sink.Columns {
 			w.Pick = append(w.Pick, i)
 		}

@@ -50,6 +50,9 @@ func (s *session) beginStream(ctx context.Context) error {
 func (s *session) missed(ends map[int64]Extent) error {
 	// The first session notes all partitions, so one without an offset was added since, and the sink needs all its records.
 	if _, begun := s.progress.Offsets[0]; !begun {
+		if s.Truncated() > max(s.Created, s.at) {
+			return fault.New(fault.Conflict, "TRUNCATE deleted records that were appended after the sink's creation, before it had started; %s", resumeEarliest)
+		}
 		return nil
 	}
 	for _, partition := range slices.Sorted(maps.Keys(ends)) {
@@ -60,9 +63,11 @@ func (s *session) missed(ends map[int64]Extent) error {
 	return nil
 }
 
+const resumeEarliest = "ALTER SINK ... RESUME WITH (start = 'earliest') continues with the oldest remaining records"
+
 func errMissed(partition, first, last int64) error {
-	return fault.New(fault.Conflict, "TRUNCATE or retention deleted records %d to %d of partition %d before they were written to the target; ALTER SINK ... "+
-		"RESUME WITH (start = 'earliest') continues with the oldest remaining records", first, last, partition)
+	return fault.New(fault.Conflict, "TRUNCATE or retention deleted records %d to %d of partition %d before they were written to the target; %s",
+		first, last, partition, resumeEarliest)
 }
 
 // gapCheck fails a feed whose unread records were deleted while it was connecting, for example to a partition's new primary.

@@ -53,6 +53,7 @@ func TestBeginStream(t *testing.T) {
 		e := &end{}
 		s := &session{Writer: &Writer{Store: e}, progress: c.was, at: c.at, Work: &Work{
 			Feed: e, Stream: true, Round: c.round, Start: c.start, Sink: connect.SinkSpec{Options: options}, Ends: func(context.Context) (map[int64]Extent, error) { return now, nil },
+			Created: 10, Truncated: func() ids.Tick { return 10 },
 		}}
 		err = s.begin(t.Context())
 		got := fmt.Sprintf("at %d, next %v", e.saved.Tick, e.saved.Offsets)
@@ -61,6 +62,26 @@ func TestBeginStream(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestTruncateBeforeFirstSession(t *testing.T) {
+	for _, c := range []struct {
+		truncated ids.Tick
+		round     uint64
+		fails     bool
+	}{{10, 0, false}, {11, 0, true}, {11, 1, false}} {
+		options, err := connect.ParseOptions(connect.SinkOptions, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &session{Writer: &Writer{Store: &end{}}, Work: &Work{
+			Stream: true, Created: 10, Round: c.round, Start: Earliest, Sink: connect.SinkSpec{Options: options}, Truncated: func() ids.Tick { return c.truncated },
+			Ends: func(context.Context) (map[int64]Extent, error) { return map[int64]Extent{0: {5, 20}}, nil },
+		}}
+		if err := s.begin(t.Context()); (err != nil) != c.fails {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

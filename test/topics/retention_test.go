@@ -68,12 +68,16 @@ func TestTruncateStream(t *testing.T) {
 	n.refuses("TRUNCATE logs, missing", "missing")
 	n.refuses("TRUNCATE alias", "run TRUNCATE logs")
 	n.must(n.compare("SELECT count(*) FROM logs", "[[100]]"))
+	before := n.SQL("SELECT min(_tick) - 1 FROM logs")[0][0]
 
 	conn, err := pgx.Connect(t.Context(), n.URL())
 	n.must(err)
 	defer conn.Close(t.Context())
 	n.must(conn.PgConn().ExecParams(t.Context(), "TRUNCATE logs, t", nil, nil, nil, nil).Read().Err)
 	n.must(n.compare("SELECT (SELECT count(*) FROM logs), (SELECT count(*) FROM alias), (SELECT count(*) FROM t)", "[[0 0 0]]"))
+	for _, stream := range []string{"logs", "alias"} {
+		n.refuses("SUBSCRIBE TO "+stream+" AFTER TICK "+before, "TRUNCATE has removed")
+	}
 	n.SQL("INSERT INTO logs VALUES (1); TRUNCATE logs; INSERT INTO logs VALUES (2)")
 	n.Restart()
 	n.expect("SELECT n FROM logs", "[[2]]")
