@@ -150,6 +150,58 @@ func TestArchiveDuringTrim(t *testing.T) {
 	}
 }
 
+// TestArchiveOfCopiedLog restores the archive of a node that has copied a log without its removed beginning.
+func TestArchiveOfCopiedLog(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond })
+	p := c.state.Partitions[0]
+	p.Primary, p.Replicas, p.InSync = "n1", []string{"n1"}, []string{"n1"}
+	c.startAll()
+	for i := range 10 {
+		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint("v", i)))
+	}
+	source := c.nodes["n1"].host
+	if _, err := source.TrimTo(t.Context(), 0, 1, 6); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the index is trimmed", func() bool { return !stores(source.store, logformat.IndexKey(0, 6)) })
+	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = []string{"n1", "n2"} })
+	eventually(t, "n2 is in sync", func() bool { return len(c.config(0).InSync) == 2 })
+	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Primary = "n2" })
+	c.must(0, 1, batchtest.Native(0, 0, "v10"))
+	copied := c.nodes["n2"]
+	if !stores(copied.host.store, logformat.StreamKey(0, 1)) {
+		t.Error("the copy does not store where its log starts")
+	}
+
+	// Earlier releases did not store it.
+	b := copied.host.store.NewBatch()
+	defer b.Close()
+	b.Delete(logformat.StreamKey(0, 1))
+	if err := copied.host.store.Commit(b, true); err != nil {
+		t.Fatal(err)
+	}
+	archive := takeArchive(t, copied)
+	defer archive.Close()
+	tick := c.must(0, 1, batchtest.Native(0, 0, "v11")).Tick
+	eventually(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
+	if err := archive.Cut(tick); err != nil {
+		t.Fatal(err)
+	}
+	restored := newCluster(t, 1, 1, patient)
+	restored.state.Partitions[0].Epoch, restored.tick = 100, tick+1
+	restoreArchive(t, archive, restored.nodes["n1"])
+	restored.startAll().must(0, 1, batchtest.Native(0, 0, "v12"))
+	if got, err := restored.nodes["n1"].readAll(0, 1, 0); err != nil || len(got) != 7 || got[0].offset != 6 || got[0].value != "v6" {
+		t.Errorf("%v, %v", got, err)
+	}
+}
+
+func stores(s *storage.Store, key []byte) bool {
+	_, closer, err := s.Get(key)
+	return err == nil && closer.Close() == nil
+}
+
 // TestArchiveMoves gives an archive up whose partition has got another primary.
 func TestArchiveMoves(t *testing.T) {
 	t.Parallel()

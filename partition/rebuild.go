@@ -125,8 +125,10 @@ func (b *Rebuild) follows(e *logformat.Entry) error {
 	if e.Gone {
 		return fault.New(fault.Corrupted, "partition %d: the records of entry %d are missing, starting at offset %d of stream %d", b.p, e.LSN, e.Base, e.Stream)
 	}
-	if end, ok := b.ends[e.Stream]; ok && end != e.Base || !ok && e.Base > b.starts[e.Stream] {
-		return fault.New(fault.Corrupted, "partition %d: stream %d continues at offset %d, expected %d", b.p, e.Stream, e.Base, max(end, b.starts[e.Stream]))
+	// Without a stored start, a log begins at its first batch. Backups of 0.3.0 and earlier lack the start of a log that their node had copied.
+	start, stored := b.starts[e.Stream]
+	if end, ok := b.ends[e.Stream]; ok && end != e.Base || !ok && stored && e.Base > start {
+		return fault.New(fault.Corrupted, "partition %d: stream %d continues at offset %d, expected %d", b.p, e.Stream, e.Base, max(end, start))
 	}
 	b.ends[e.Stream] = e.End()
 	return e.CheckPayload(e.Payload)

@@ -241,6 +241,8 @@ func (r *Replica) noteEntry(e *entry) []logformat.Mutation {
 		return r.indexGarbage(e.LSN, e.LSN+1)
 	}
 	st := r.streams[e.Stream]
+	// A copy of a log may begin after removed batches. Only the first batch of a segment log can begin above 0 and still be truncated.
+	copied := st == nil && e.Base > 0 && !logformat.IsSegmentLog(e.Stream)
 	if st == nil {
 		st = &streamLog{start: e.Base, committed: e.Base, startBytes: e.StreamBytes, committedBytes: e.StreamBytes}
 		r.streams[e.Stream] = st
@@ -255,7 +257,12 @@ func (r *Replica) noteEntry(e *entry) []logformat.Mutation {
 		if st.firstLSN == 0 {
 			st.firstLSN = e.LSN
 		}
-		return nil
+		if !copied {
+			return nil
+		}
+		// An incremental backup may still have earlier batches, which only the stored start excludes.
+		fact := logformat.StreamState{Start: st.start, StartBytes: st.startBytes, Next: st.start, NextBytes: st.startBytes, LastTick: e.Tick, LastTime: e.TimeMicros}
+		return []logformat.Mutation{{Key: logformat.StreamKey(r.id, e.Stream), Value: fact.Append(nil)}}
 	}
 	// The primary's retention has removed it, so it was committed, and with it everything before it in the stream.
 	muts := r.indexGarbage(cmp.Or(st.firstLSN, e.LSN), e.LSN+1)
