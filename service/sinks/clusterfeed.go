@@ -46,11 +46,13 @@ func (f *viewFeed) current() *sql.Object {
 func (f *viewFeed) layout(ctx context.Context, p *plan.Plan, least ids.Tick) (*reading.Layout, error) {
 	ctx, cancel := retry.WithinDeadline(ctx, f.runner.StatementTimeout)
 	defer cancel()
-	l, err := f.runner.Gateway.Readable(ctx, reading.InputsOf(p), least, 0, f.runner.MaxStaleness)
-	if err == nil && l.Alone {
-		err = fault.New(fault.Unavailable, "the primaries of %q are unreachable", f.view.Name)
-	}
-	return l, err
+	return retry.Call(ctx, retry.Promptly, func(int) (*reading.Layout, bool, error) {
+		l, err := f.runner.Gateway.Readable(ctx, reading.InputsOf(p), least, 0, f.runner.MaxStaleness)
+		if err == nil && l.Alone {
+			return nil, true, fault.New(fault.Unavailable, "the primaries of %q are unreachable", f.view.Name)
+		}
+		return l, false, err
+	})
 }
 
 // Newest implements Feed.

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -33,10 +34,14 @@ func (r *Runner) readableTable(ctx context.Context, log uint64, least ids.Tick) 
 	if err != nil {
 		return nil, nil, err
 	}
-	layout, err := r.Gateway.Readable(ctx, reading.InputsOf(reading.ScanAll(table)), max(least, swapped, r.Applied.CreatedTick(table)), 0, clusterPatience)
-	if err == nil && layout.Alone {
-		err = fault.New(fault.Unavailable, "the primaries of table %q are not responding", table.Name)
-	}
+	// The gateway offers the local replicas after a stall of one second, which must not fail a statement.
+	layout, err := retry.Call(ctx, retry.Promptly, func(int) (*reading.Layout, bool, error) {
+		l, err := r.Gateway.Readable(ctx, reading.InputsOf(reading.ScanAll(table)), max(least, swapped, r.Applied.CreatedTick(table)), 0, clusterPatience)
+		if err == nil && l.Alone {
+			return nil, true, fault.New(fault.Unavailable, "the primaries of table %q are not responding", table.Name)
+		}
+		return l, false, err
+	})
 	return table, layout, err
 }
 
