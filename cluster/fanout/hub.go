@@ -143,7 +143,7 @@ func (h *Hub) Newest(ctx context.Context, o *sql.Object, minTick ids.Tick) (*rea
 // firstTick returns the first tick at which a view has its name, or after which TRUNCATE has removed no record of a stream.
 func (h *Hub) firstTick(ctx context.Context, o *sql.Object) (ids.Tick, error) {
 	if o.Kind == syntax.ObjectStream {
-		return ids.Tick(h.cfg.Catalog.Snapshot().Streams[ids.StreamID(o.ID)].GetTruncatedTick()), nil
+		return h.cfg.Catalog.Snapshot().TruncatedTick(ids.StreamID(o.ID)), nil
 	}
 	swapped, err := h.cfg.Catalog.SwapTick(ctx, o.ID)
 	return max(swapped, h.cfg.Catalog.CreatedTick(o)), err
