@@ -26,7 +26,7 @@ const testCluster = "c0ffee"
 // logFile stores a file of a log with an entry for each number in [first, last].
 func logFile(t testing.TB, s Store, first, last uint64) *internalv1.BackupFile {
 	t.Helper()
-	w, err := newFileWriter(newInventory(s, ReuseVerified, nil), fileName{cluster: testCluster, partition: 0, kind: kindLog, first: first})
+	w, err := newFileWriter(newInventory(s, ReuseVerified, nil), fileName{timeline: testCluster, partition: 0, kind: kindLog, first: first})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -97,7 +97,7 @@ func (c *continuous) round(ctx context.Context, began time.Time) error {
 	}
 	m := t.manifest
 	c.schedule.Reuse = ReuseTrusted
-	c.series.advance(m, t.cut, progress.Done.Load())
+	c.series.advance(m, t.cut, t.timeline, progress.Done.Load())
 	if m.CountedBackup == "" {
 		c.counted = began
 	}
@@ -106,7 +106,7 @@ func (c *continuous) round(ctx context.Context, began time.Time) error {
 	if c.thinner == nil || c.thinner.cluster != m.ClusterId {
 		c.thinner = newThinner(c.store, m.ClusterId, c.schedule.Keep)
 	}
-	if err := c.thinner.thin(ctx, m, files.written); err != nil && ctx.Err() == nil {
+	if err := c.thinner.thin(ctx, m, t.timeline, files.written); err != nil && ctx.Err() == nil {
 		c.lag.Warn(fmt.Errorf("older backups could not be thinned out: %w", err))
 	}
 	return nil

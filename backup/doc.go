@@ -5,13 +5,15 @@
 // # What lies where
 //
 //	backups/20261220T194501Z-c0ffee42.backup               a manifest: one backup
-//	files/CLUSTER/0007/log-FIRST-LAST-EPOCH.BOOT-SHA256    entries of partition 7's log
-//	files/CLUSTER/0007/facts-SHA256                        what its log store has beside them
-//	files/CLUSTER/0007/state-SHA256                        state of views that logs can't give any more
+//	files/TIMELINE/0007/log-FIRST-LAST-EPOCH.BOOT-SHA256   entries of partition 7's log
+//	files/TIMELINE/0007/facts-SHA256                       what its log store has beside them
+//	files/TIMELINE/0007/state-SHA256                       state of views that logs can't give any more
 //	segments/CLUSTER/0007/STREAM/...segment                 segments of tiered storage, or copies of them; see segments.go
 //	pins/CLUSTER/0007                                      the segments that a restored cluster has inherited
 //	damaged/files/...                                      an empty marker for each file that was found damaged
 //	deleting/CLUSTER/...                                   the files that a continuous backup is about to delete
+//
+// TIMELINE begins with the cluster's ID; see Timeline.
 //
 // A manifest (internalv1.BackupManifest) names all that its backup needs, and is written last, so a backup is there as a whole or not at all. Files are
 // shared by backups. One is never changed: its name has the SHA-256 of its content. Whatever no manifest names is left of a backup that didn't end, or

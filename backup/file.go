@@ -42,7 +42,7 @@ const (
 
 // fileName is what a file's name says.
 type fileName struct {
-	cluster     string
+	timeline    string
 	partition   uint32
 	kind        kind
 	first, last uint64 // of a log, as in BackupFile
@@ -53,7 +53,7 @@ type fileName struct {
 const filesFolder = "files"
 
 func (n *fileName) String() string {
-	dir := fmt.Sprintf("%s/%s/%04d/%s-", filesFolder, n.cluster, n.partition, n.kind)
+	dir := fmt.Sprintf("%s/%s/%04d/%s-", filesFolder, n.timeline, n.partition, n.kind)
 	if n.kind == kindLog {
 		dir += fmt.Sprintf("%020d-%020d-%d.%d-", n.first, n.last, n.epoch, n.boot)
 	}
@@ -66,7 +66,7 @@ func parseName(name string) (n fileName, ok bool) {
 	if len(parts) != 4 || parts[0] != filesFolder {
 		return n, false
 	}
-	n.cluster = parts[1]
+	n.timeline = parts[1]
 	p, err := strconv.ParseUint(parts[2], 10, 32)
 	fields := strings.Split(parts[3], "-")
 	sum, herr := hex.DecodeString(fields[len(fields)-1])
@@ -89,7 +89,7 @@ func parseName(name string) (n fileName, ok bool) {
 	case n.kind != kindFacts && n.kind != kindState || len(fields) != 2:
 		return n, false
 	}
-	return n, clusterForm.MatchString(n.cluster) && n.String() == name
+	return n, clusterForm.MatchString(n.timeline) && n.String() == name
 }
 
 // clusterForm is what a cluster's id may be in a path.

@@ -18,6 +18,7 @@ import (
 type series struct {
 	interval   time.Duration
 	previous   *internalv1.BackupManifest // nil: the next round reads all state and counts all rows
+	timeline   string                     // of previous
 	checkpoint []byte                     // describes the state in previous; nil: the next round reads all state
 	listing    bool                       // the next attempt lists the archive, to find the files of one that failed
 	samePlace  []bool                     // by partition: the epoch is the same as in previous
@@ -50,7 +51,7 @@ func (s *series) failed(err error) {
 }
 
 // begin fills in the manifest's fields for a continuous backup. It restarts the series if the cluster does not continue the previous backup.
-func (s *series) begin(m *internalv1.BackupManifest, cut *millracev1.BeginBackupResponse) error {
+func (s *series) begin(m *internalv1.BackupManifest, cut *millracev1.BeginBackupResponse, timeline string) error {
 	if s == nil {
 		return nil
 	}
@@ -62,7 +63,7 @@ func (s *series) begin(m *internalv1.BackupManifest, cut *millracev1.BeginBackup
 	if err := errors.Join(proto.Unmarshal(s.previous.Catalog, before), proto.Unmarshal(cut.Catalog, now)); err != nil {
 		return fault.Wrap(fault.Corrupted, err, "the cluster's catalog")
 	}
-	if !s.continuedBy(cut) {
+	if timeline != s.timeline || !s.continuedBy(cut) {
 		s.restart()
 		return fault.New(fault.Unavailable, "the cluster's logs do not continue those of the previous backup, so the next backup reuses none of its state")
 	}
@@ -76,7 +77,7 @@ func (s *series) begin(m *internalv1.BackupManifest, cut *millracev1.BeginBackup
 
 // continuedBy reports whether the logs of the previous backup are a prefix of the cluster's, as far as that can be seen without a listing.
 func (s *series) continuedBy(cut *millracev1.BeginBackupResponse) bool {
-	if s.previous.ClusterId != cut.ClusterId || len(s.previous.Partitions) != len(cut.Partitions) {
+	if len(s.previous.Partitions) != len(cut.Partitions) {
 		return false
 	}
 	for i, p := range s.previous.Partitions {
@@ -113,8 +114,8 @@ func lastTerm(p *internalv1.BackupPartition) *internalv1.LogTerm {
 }
 
 // advance records a complete round, which has read logBytes of the logs.
-func (s *series) advance(m *internalv1.BackupManifest, cut *millracev1.BeginBackupResponse, logBytes int64) {
-	s.previous, s.checkpoint, s.listing = m, cut.Checkpoint, false
+func (s *series) advance(m *internalv1.BackupManifest, cut *millracev1.BeginBackupResponse, timeline string, logBytes int64) {
+	s.previous, s.timeline, s.checkpoint, s.listing = m, timeline, cut.Checkpoint, false
 	if s.replay += logBytes; cut.State == millracev1.BackupState_BACKUP_STATE_ALL {
 		s.replay = 0
 	}

@@ -124,6 +124,7 @@ type taking struct {
 	attempted time.Time // when the latest attempt began; its tick is later
 	client    millracev1.BackupClient
 	cut       *millracev1.BeginBackupResponse
+	timeline  string
 }
 
 func (t *taking) run(ctx context.Context, client millracev1.BackupClient) (err error) {
@@ -183,7 +184,11 @@ func (t *taking) pull(ctx context.Context) (*internalv1.BackupManifest, error) {
 		ClusterId: c.ClusterId, Tick: c.Tick, BegunUs: t.began.UnixMicro(), WrittenBy: version.Number, StoreFormat: c.StoreFormat, Catalog: c.Catalog,
 		Partitions: make([]*internalv1.BackupPartition, len(c.Partitions)),
 	}
-	if err := t.series.begin(m, c); err != nil {
+	var err error
+	if t.timeline, err = Timeline(m); err != nil {
+		return nil, err
+	}
+	if err := t.series.begin(m, c, t.timeline); err != nil {
 		return nil, err
 	}
 	if c.Segments && !t.series.skipsListing() {
@@ -399,7 +404,7 @@ func mostlyRemoved(files []*internalv1.BackupFile, cut *millracev1.BackupCut) bo
 func (t *taking) chain(ctx context.Context, cut *millracev1.BackupCut) (files []*internalv1.BackupFile, next uint64, err error) {
 	var candidates []fileName
 	for _, i := range cut.Agreed {
-		if all := t.logs[cut.Partition]; int(i) < len(all) && all[i].cluster == t.cut.ClusterId {
+		if all := t.logs[cut.Partition]; int(i) < len(all) && all[i].timeline == t.timeline {
 			candidates = append(candidates, all[i])
 		}
 	}
@@ -428,7 +433,7 @@ func (t *taking) chain(ctx context.Context, cut *millracev1.BackupCut) (files []
 
 // read stores one part.
 func (t *taking) read(ctx context.Context, p uint32, part millracev1.BackupPart, k kind, from uint64) ([]*internalv1.BackupFile, error) {
-	w, err := newFileWriter(t.files, fileName{cluster: t.cut.ClusterId, partition: p, kind: k, first: from})
+	w, err := newFileWriter(t.files, fileName{timeline: t.timeline, partition: p, kind: k, first: from})
 	if err != nil {
 		return nil, err
 	}

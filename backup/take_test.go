@@ -30,6 +30,7 @@ type fakeCluster struct {
 	finished                int
 	reuse                   Reuse
 	facts                   []byte // a record of the part FACTS
+	catalog                 []byte
 }
 
 // answers is a stream of answers that were made before. It ends as its call does, or with an error.
@@ -62,7 +63,7 @@ func (f *fakeCluster) Begin(ctx context.Context, req *millracev1.BeginBackupRequ
 			}
 		}
 	}
-	resp := &millracev1.BeginBackupResponse{Id: "b", ClusterId: f.id, Tick: 1_700_000_000_000_000, Partitions: []*millracev1.BackupCut{cut}}
+	resp := &millracev1.BeginBackupResponse{Id: "b", ClusterId: f.id, Catalog: f.catalog, Tick: 1_700_000_000_000_000, Partitions: []*millracev1.BackupCut{cut}}
 	return &answers[millracev1.BeginBackupResponse]{list: []*millracev1.BeginBackupResponse{resp}, until: ctx}, nil
 }
 

@@ -82,7 +82,7 @@ func newThinner(s Store, cluster string, keep time.Duration) *thinner {
 }
 
 // thin runs after the backup m, which has written the given files. It does not need some of them, because they were merged at once.
-func (t *thinner) thin(ctx context.Context, m *internalv1.BackupManifest, written []string) error {
+func (t *thinner) thin(ctx context.Context, m *internalv1.BackupManifest, timeline string, written []string) error {
 	t.add(m)
 	for _, name := range written {
 		t.garbage[name] = true
@@ -104,7 +104,7 @@ func (t *thinner) thin(ctx context.Context, m *internalv1.BackupManifest, writte
 		}
 	}
 	if m.CountedBackup == "" {
-		if err := t.findLeftovers(ctx); err != nil {
+		if err := t.findLeftovers(ctx, timeline); err != nil {
 			return err
 		}
 	}
@@ -167,9 +167,9 @@ func (t *thinner) remove(ctx context.Context, id string) error {
 }
 
 // findLeftovers finds what interrupted commands have left, and deletes the copies of segments that no backup needs.
-func (t *thinner) findLeftovers(ctx context.Context) error {
+func (t *thinner) findLeftovers(ctx context.Context, timeline string) error {
 	before := time.Now().Add(-leftoverAge)
-	err := t.store.List(ctx, filesFolder+"/"+t.cluster, func(e objstore.Entry) error {
+	err := t.store.List(ctx, filesFolder+"/"+timeline, func(e objstore.Entry) error {
 		if _, ours := parseName(e.Name); (ours || objstore.IsTemporary(e.Name)) && e.Modified.Before(before) {
 			t.garbage[e.Name] = true
 		}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -58,15 +59,19 @@ func (r *run) apply(ctx context.Context) error {
 // prepareStandby discards what cannot lead to the backup, and records the backup's tick before anything of it is stored.
 func (r *run) prepareStandby() error {
 	f, m := r.folder, r.manifest
-	// Records that were removed after the backup's tick are gone from the standby too.
-	if f.standby.Cluster != "" && (f.standby.Cluster != m.ClusterId || f.standby.Tick > m.Tick) {
-		f.options.Logger.Warn("the standby has a later backup, or one of another cluster; it is restored from the beginning", "has", f.standby.Backup, "restoring", m.Id)
+	timeline, err := backup.Timeline(m)
+	if err != nil {
+		return err
+	}
+	// Records that were removed after the backup's tick, or in another timeline, are gone from the standby too.
+	if f.standby.Cluster != "" && (cmp.Or(f.standby.Timeline, f.standby.Cluster) != timeline || f.standby.Tick > m.Tick) {
+		f.options.Logger.Warn("the standby has a later backup, or one of another cluster or timeline; it is restored from the beginning", "has", f.standby.Backup, "restoring", m.Id)
 		if err := f.discard(true); err != nil {
 			return err
 		}
 	}
 	file := *f.standby
-	file.Cluster, file.Tick = m.ClusterId, m.Tick
+	file.Cluster, file.Timeline, file.Tick = m.ClusterId, timeline, m.Tick
 	if err := f.record(file); err != nil {
 		return err
 	}

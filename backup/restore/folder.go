@@ -31,9 +31,10 @@ type folder struct {
 
 // standbyFile is the content of storage.StandbyFile. The log store records its own progress.
 type standbyFile struct {
-	Cluster string `json:"cluster"` // whose backups the stores have; empty: the log store must be discarded
-	Tick    uint64 `json:"tick"`    // of the latest backup of which anything is stored
-	Backup  string `json:"backup"`  // the latest that was applied completely
+	Cluster  string `json:"cluster"`  // whose backups the stores have; empty: the log store must be discarded
+	Timeline string `json:"timeline"` // of those backups; empty before version 0.4.0
+	Tick     uint64 `json:"tick"`     // of the latest backup of which anything is stored
+	Backup   string `json:"backup"`   // the latest that was applied completely
 	// State and Refreshed identify the files that the state store has. If State is empty, that store must be discarded.
 	State     string   `json:"state"`
 	Refreshed string   `json:"refreshed"`
