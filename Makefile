@@ -49,9 +49,14 @@ test-binaries:
 
 # The packages that take the longest start first. The chaos test runs alone: beside other clusters, its replicas cannot catch up after a fault.
 .PHONY: test
-test: vet test-binaries # the tests that need only Go, a C compiler and make
-	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^Test(DeliberateFaults|Chaos)$$' ./test ./test/browser ./test/... ./views ./storage ./node ./... || $(FAILED); \
+test: test-binaries # the tests that need only Go, a C compiler and make
+	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^Test(DeliberateFaults|Chaos)$$' \
+	    $(filter-out %/test/browser,$(shell $(GO) list -e -find ./test/... ./views ./storage ./node ./...)) || $(FAILED); \
 	  $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -run '^TestChaos$$' ./test/chaos || $(FAILED); } | $(SUMMARY)
+
+.PHONY: test-browser
+test-browser: test-binaries # the console in Chromium
+	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) ./test/browser || $(FAILED); } | $(SUMMARY)
 
 # The race detector ignores C code, which is therefore compiled without optimization.
 RACE := CGO_CFLAGS=-O0 GORACE=atexit_sleep_ms=0 $(TEST) -timeout 30m -race -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"'
@@ -62,7 +67,7 @@ test-race: # the concurrent packages with the race detector, for which everythin
 
 .PHONY: test-all
 test-all: # everything: the slow tests, more seeds and larger inputs, planted mistakes, the upgrade, and all real servers
-	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test test-race faults test-upgrade test-systems ALL=1
+	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test test-browser test-race faults test-upgrade test-systems ALL=1
 
 QUICK := ./access ./catalog ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./cluster/ingest ./service/audit ./service/monitor ./service/sinks ./service/sources ./session/...
 

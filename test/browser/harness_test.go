@@ -35,7 +35,7 @@ func chromium(t *testing.T) string {
 			return path
 		}
 	}
-	t.Skip("needs Chromium on the PATH; install it and run make test, or run .ci/run")
+	t.Skip("needs Chromium on the PATH; install it and run make test-browser, or run .ci/run")
 	return ""
 }
 
