@@ -318,6 +318,26 @@ func TestEpochOfLead(t *testing.T) {
 	eventually(t, "a lead after the second gap", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 44 })
 }
 
+// TestEmptyLog loads a log from which a snapshot without entries has removed every record.
+func TestEmptyLog(t *testing.T) {
+	f := newFake(4)
+	a, b := f.journal(t, "a", 1), f.journal(t, "b", 1)
+	if _, _, err := a.Partition(t.Context(), "k"); err != nil {
+		t.Fatal(err)
+	}
+	first := await(t, a)
+	for _, value := range []string{"kept until the next write", ""} {
+		if err := write(first, "x1", value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually(t, "the log is empty", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return len(f.log) == 0 })
+	f.lead("b")
+	if err := write(await(t, b), "x2", "new"); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func write(l *Lead, k, v string) error {
 	ch := make(chan error, 1)
 	l.Append([]Entry{{[]byte(k), []byte(v)}}, func(err error) { ch <- err })

@@ -31,6 +31,7 @@ func (g *log) load() bool {
 		// Before the primary has heard the in-sync replicas it may take the log for shorter than what was acknowledged.
 		current := end.Established && uint64(end.Epoch) >= l.followed.Load()
 		if err == nil && current {
+			g.next = max(g.next, end.Start) // a snapshot without entries leaves no batch to learn the offset from
 			if g.next == end.End {
 				g.bytes, l.epoch = end.Bytes, end.Epoch
 				return true
