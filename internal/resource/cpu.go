@@ -1,0 +1,210 @@
+package resource
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Class is the urgency of a piece of work.
+type Class uint8
+
+// The classes, the most urgent first.
+const (
+	Live Class = iota
+	AdHoc
+	Backfill
+	classes
+)
+
+// classCost is the factor by which CPU time counts against a share. A class with twice the cost gets half the time while the two compete.
+var classCost = [classes]int64{Live: 1, AdHoc: 2, Backfill: 8}
+
+const (
+	// turnLength is how long a task runs before the queue decides again.
+	turnLength = 4 * time.Millisecond
+	// blockedAfter is how long a task may hold a processor without reporting progress. It is then assumed to wait for something else.
+	blockedAfter = 50 * time.Millisecond
+	// maxWait is how long a task waits before it may go ahead of those with lower shares, so that no weight starves it.
+	maxWait = 250 * time.Millisecond
+	// overdueInterval spaces such turns, or a role could take the whole node with enough waiting tasks.
+	overdueInterval = 20 * turnLength
+	// maxCredit bounds the advantage that a share collects while it is idle.
+	maxCredit = 100 * time.Millisecond
+)
+
+// A consumer is busy once it has used a quarter of a processor for about 20 ms, and until it has rested for a third of a second at most.
+const (
+	debtFactor = 4
+	busyDebt   = 80 * time.Millisecond
+	maxDebt    = 400 * time.Millisecond
+	lightDebt  = 4 * time.Millisecond
+)
+
+// lightMemory is how long after light work the node counts as shared.
+const lightMemory = 100 * time.Millisecond
+
+// sharedAt reports whether light work has recently run.
+func (g *Governor) sharedAt(now int64) bool { return now-g.lightAt.Load() < int64(lightMemory) }
+
+// share is the weighted CPU time of a group, or of one class of a tenant, as in start-time fair queuing. Its siblings have a common floor, which is
+// the position of the one that ran last. Concurrent updates may lose a charge, which only makes the division less exact.
+type share struct{ used atomic.Int64 }
+
+func (s *share) position(floor *atomic.Int64) int64 {
+	return max(s.used.Load(), floor.Load()-int64(maxCredit))
+}
+
+func (s *share) charge(floor *atomic.Int64, cost int64) {
+	at := s.position(floor)
+	s.used.Store(at + cost)
+	if at > floor.Load() {
+		floor.Store(at)
+	}
+}
+
+// Busy reports whether the consumer has recently used much CPU time. Only busy consumers wait for a processor, so light work always goes first.
+func (c *Consumer) Busy() bool { return c.busyAt(c.gov.now()) }
+
+func (c *Consumer) busyAt(now int64) bool { return c.debt.Load()-now > int64(busyDebt) }
+
+// charge counts CPU time that ended at now.
+func (c *Consumer) charge(class Class, spent, now int64) {
+	t := c.tenant.Load()
+	c.cpu.Add(spent)
+	t.cpu.Add(spent)
+	c.debt.Store(min(max(c.debt.Load(), now-spent)+debtFactor*spent, now+int64(maxDebt)))
+	if !c.busyAt(now) {
+		// A consumer that is only beginning to be busy is no evidence of light work.
+		if light := &c.gov.lightAt; c.debt.Load()-now < int64(lightDebt) && now-light.Load() > int64(lightMemory/8) {
+			light.Store(now)
+		}
+		return
+	}
+	c.list()
+	c.gov.busyAt.Store(now)
+	cost := spent * classCost[class]
+	t.shares[class].charge(&t.group.floor, cost)
+	t.group.share.charge(&c.gov.floor, cost*DefaultWeight/t.group.limits.Load().CPUWeight)
+}
+
+// Contended reports whether any consumer has been busy in the last two seconds.
+func (g *Governor) Contended() bool {
+	at := g.busyAt.Load()
+	return at != 0 && g.now()-at < int64(2*time.Second)
+}
+
+// Claim is a consumer's demand for CPU time in a class.
+type Claim struct {
+	Consumer *Consumer
+	Class    Class
+}
+
+// Compare orders claims by their right to run next: first by the weighted time of their groups, and within a group by that of their roles.
+func (a Claim) Compare(b Claim) int {
+	x, y := a.Consumer.tenant.Load(), b.Consumer.tenant.Load()
+	if floor := &a.Consumer.gov.floor; x.group != y.group {
+		return cmp.Compare(x.group.share.position(floor), y.group.share.position(floor))
+	}
+	return cmp.Compare(x.shares[a.Class].position(&x.group.floor), y.shares[b.Class].position(&x.group.floor))
+}
+
+// cpuQueue lets only Config.Processors tasks of busy consumers run at once. Go's scheduler would run all of them in turn, and each step of an append
+// would wait for a whole round. A turn expires unless its holder reports progress, so a task that blocks cannot hold up the others.
+type cpuQueue struct {
+	gov *Governor
+
+	mu      sync.Mutex
+	running []*Meter
+	waiting []*Meter // in order of arrival
+	overdue int64    // when a task last got a turn because of maxWait
+	timer   *time.Timer
+	armed   bool
+}
+
+// acquire ends m's turn, if it has one, and waits for its next turn or for the end of its context.
+func (q *cpuQueue) acquire(m *Meter, now int64) {
+	if m.granted == nil {
+		m.granted = make(chan struct{}, 1)
+	}
+	q.mu.Lock()
+	q.remove(m)
+	m.queued = now
+	q.waiting = append(q.waiting, m)
+	q.dispatch(now)
+	q.mu.Unlock()
+	select {
+	case <-m.granted:
+	case <-m.ctx.Done():
+		q.release(m, now)
+		select {
+		case <-m.granted:
+		default:
+		}
+	}
+}
+
+// release ends m's turn or its wait.
+func (q *cpuQueue) release(m *Meter, now int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.remove(m)
+	q.dispatch(now)
+}
+
+func (q *cpuQueue) remove(m *Meter) {
+	is := func(o *Meter) bool { return o == m }
+	q.running, q.waiting = slices.DeleteFunc(q.running, is), slices.DeleteFunc(q.waiting, is)
+	m.hasTurn.Store(false)
+}
+
+// dispatch gives the free processors to waiting tasks. The caller holds mu.
+func (q *cpuQueue) dispatch(now int64) {
+	if len(q.waiting) == 0 {
+		return
+	}
+	q.running = slices.DeleteFunc(q.running, func(m *Meter) bool {
+		blocked := now-m.seen.Load() > int64(blockedAfter)
+		m.hasTurn.Store(!blocked)
+		return blocked
+	})
+	for len(q.running) < q.gov.cfg.Processors && len(q.waiting) > 0 {
+		next := q.choose(now)
+		m := q.waiting[next]
+		q.running, q.waiting = append(q.running, m), slices.Delete(q.waiting, next, next+1)
+		m.seen.Store(now)
+		m.hasTurn.Store(true)
+		m.granted <- struct{}{}
+	}
+	if len(q.waiting) == 0 || q.armed {
+		return
+	}
+	if q.armed = true; q.timer == nil {
+		q.timer = time.AfterFunc(blockedAfter, q.expire)
+	} else {
+		q.timer.Reset(blockedAfter)
+	}
+}
+
+// choose returns the index of the waiting task that runs next. The caller holds mu.
+func (q *cpuQueue) choose(now int64) (next int) {
+	if now-q.waiting[0].queued >= int64(maxWait) && now-q.overdue >= int64(overdueInterval) {
+		q.overdue = now
+		return 0
+	}
+	for i, m := range q.waiting {
+		if m.claim.Compare(q.waiting[next].claim) < 0 {
+			next = i
+		}
+	}
+	return next
+}
+
+func (q *cpuQueue) expire() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.armed = false
+	q.dispatch(q.gov.now())
+}

@@ -1,0 +1,121 @@
+package resource
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/internal/yield"
+)
+
+const (
+	// checkInterval is the least time between two updates of a consumer's counters, which its tasks share.
+	checkInterval = 250 * time.Microsecond
+	// heapInterval is how often a long piece of work is checked against the heap, whatever it has reported.
+	heapInterval = 2 * time.Millisecond
+)
+
+// longWork is the CPU time after which a piece of work is blamed for memory that nobody has reported.
+const longWork = 250 * time.Millisecond
+
+// Meter measures the CPU time of one task, which is a goroutine's work for a consumer. It is not safe for concurrent use.
+type Meter struct {
+	ctx   context.Context
+	claim Claim
+	yield yield.Turn
+	steps uint8
+
+	last      int64 // up to when the time has been charged; 0 outside Begin and End
+	spent     int64 // in this piece of work, at least
+	turnEnds  int64
+	heapCheck int64 // when the next one is due
+	baseline  int64 // see checkHeap
+
+	// These are shared with the cpuQueue.
+	granted chan struct{}
+	queued  int64
+	seen    atomic.Int64 // when the task last reported progress
+	hasTurn atomic.Bool
+}
+
+// NewMeter returns a meter for a task that ends with ctx.
+func (c *Consumer) NewMeter(ctx context.Context) *Meter {
+	return &Meter{ctx: ctx, claim: Claim{Consumer: c}}
+}
+
+// Context returns the task's context.
+func (m *Meter) Context() context.Context { return m.ctx }
+
+// Claim returns the consumer, and the class of the current piece of work.
+func (m *Meter) Claim() Claim { return m.claim }
+
+// Begin starts a piece of work.
+func (m *Meter) Begin(class Class) {
+	m.claim.Class, m.baseline, m.spent = class, 0, 0
+	m.Resume()
+	m.heapCheck = m.last + int64(heapInterval)
+}
+
+// End ends a piece of work, or interrupts it before the task waits for something else. It reports whether a piece was running.
+func (m *Meter) End() (running bool) {
+	if m.last == 0 {
+		return false
+	}
+	c := m.claim.Consumer
+	now := c.gov.now()
+	if c.charge(m.claim.Class, now-m.last, now); m.hasTurn.Load() {
+		c.gov.cpu.release(m, now)
+	}
+	m.last = 0
+	m.yield.End()
+	return true
+}
+
+// Resume continues a piece of work that End has interrupted.
+func (m *Meter) Resume() { m.last = m.claim.Consumer.gov.now() }
+
+// Step is Check for work that comes in many steps of microseconds.
+func (m *Meter) Step() error {
+	if m.steps++; m.steps%8 != 0 {
+		return nil
+	}
+	return m.Check()
+}
+
+// Check charges the time since the last call, and lets other work run if it is due. It fails if the node's memory has run out because of this
+// consumer. It does not report the end of the context.
+func (m *Meter) Check() error {
+	if m.last == 0 {
+		m.yield.Check()
+		return nil
+	}
+	c := m.claim.Consumer
+	g := c.gov
+	now := g.now()
+	if now-m.last < int64(checkInterval) {
+		return nil
+	}
+	c.charge(m.claim.Class, now-m.last, now)
+	m.spent += min(now-m.last, int64(turnLength)) // a longer gap may have been a stall of the whole process
+	m.seen.Store(now)
+	if g.cfg.Processors > 0 && c.busyAt(now) && (!m.hasTurn.Load() || now > m.turnEnds) {
+		debt := c.debt.Load() - now
+		g.cpu.acquire(m, now)
+		granted := g.now()
+		m.turnEnds = granted + int64(turnLength)
+		c.debt.Store(max(c.debt.Load(), granted+debt)) // waiting is not resting
+	}
+	m.yield.Check()
+	m.last = g.now()
+	m.seen.Store(m.last)
+	if g.cfg.HeapBytes == 0 || now < m.heapCheck || !c.busyAt(now) {
+		return nil
+	}
+	if m.heapCheck = m.last + int64(heapInterval); m.baseline == 0 {
+		m.baseline = readHeap().live
+	}
+	if m.spent < int64(longWork) { // the heap may have grown for others
+		return g.checkHeap(c, 0, 0)
+	}
+	return g.checkHeap(c, 0, m.baseline)
+}
