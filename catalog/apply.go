@@ -108,8 +108,8 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		Secrets: st.Secrets, Connections: st.Connections, Sinks: st.Sinks, Access: st.Access, Changes: st.Changes,
 		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks, Functions: st.Functions,
 		Archive: st.Archive, Dashboards: st.Dashboards, OriginalPartitions: st.OriginalPartitions, Growths: st.Growths,
-		LostTicks: st.LostTicks,
-		Jobs:      st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId,
+		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups,
+		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId,
 	}
 }
 
@@ -129,6 +129,10 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		return a.startJob(op.StartJob)
 	case *internalv1.Command_UpdateJob:
 		return a.updateJob(op.UpdateJob)
+	case *internalv1.Command_ControlView:
+		return a.controlView(op.ControlView)
+	case *internalv1.Command_ChangeResourceGroup:
+		return a.changeResourceGroup(op.ChangeResourceGroup)
 	case *internalv1.Command_VacuumTable:
 		return a.vacuumTable(op.VacuumTable)
 	case *internalv1.Command_RegisterMember:

@@ -60,7 +60,8 @@ func (a *application) addReplacement(def *internalv1.ViewDef, old, group uint64)
 	def = proto.CloneOf(def)
 	def.Id, def.CreatedTick, def.Replaces, def.ReplacementGroup = a.st.NextObjectId, a.cmd.Tick, old, group
 	was := a.st.Views[a.view(old)]
-	def.Indexes = keptIndexes(was, def)
+	def.Indexes, def.ResourceGroup = keptIndexes(was, def), was.ResourceGroup
+	def.Pause, def.Run, def.Recomputations, def.Incomplete = nil, 0, 0, ""
 	def.KeylessPartition = was.KeylessPartition % uint32(ViewWidth(a.st, def))
 	a.st.NextObjectId++
 	a.st.Views = append(slices.Clip(a.st.Views), def)

@@ -228,6 +228,10 @@ func (a *application) alterRole(c *internalv1.AlterRole) error {
 	set(&r.MaxConnections, c.MaxConnections)
 	set(&r.AppendRate, c.AppendRate)
 	set(&r.QueryMemory, c.QueryMemory)
+	if err := a.checkResourceGroup(c.GetResourceGroup()); err != nil {
+		return err
+	}
+	set(&r.ResourceGroup, c.ResourceGroup)
 	if c.SetPassword {
 		r.Password, r.Password_512 = c.Password, c.Password_512
 	}

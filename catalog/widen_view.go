@@ -53,6 +53,8 @@ func (a *application) widenView(c *internalv1.WidenView) error {
 	case IsWiderCopy(pending) && ViewWidth(a.st, pending) == width: // a repeated statement
 		a.res.ObjectId = pending.Id
 		return nil
+	case old.Pause != nil:
+		return fault.SQL(fault.Conflict, "55000", "materialized view %q is paused; resume it before you change its partitions", old.Name)
 	case pending != nil:
 		return beingReplaced(objs[at], "change its partitions")
 	case width <= have || width%have != 0:

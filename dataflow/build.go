@@ -24,6 +24,8 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 		return nil, operator.Defect("a stage must have 1 to %d operators, but has %d", maxOps, len(ops))
 	}
 	f := &Fragment{errs: kernel.NewFaults(env.Mode), ops: make([]operator.Operator, len(ops)), links: make([]operator.Link, len(ops)), clocks: make([]opClock, len(ops))}
+	f.host = kernel.Host{Watch: env.Watch, Meter: env.Meter, PartBytes: env.PartBytes}
+	f.errs.SetHost(&f.host)
 	keep := env.State != nil || env.Mode == kernel.Live
 	if env.State == nil {
 		env.State = &opstate.MemState{}

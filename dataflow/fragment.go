@@ -34,6 +34,7 @@ type Fragment struct {
 	links []operator.Link
 	sink  *operator.Sink
 	errs  *kernel.Faults
+	host  kernel.Host
 	err   error
 	chunk record.Delta
 	due   []operator.WatermarkDriven
@@ -127,6 +128,7 @@ func (f *Fragment) EndTick(tick ids.Tick, marks operator.Marks) (*record.Delta, 
 			return nil, f.err
 		}
 	}
+	f.host.EndTick()
 	return f.sink.Take(), nil
 }
 

@@ -67,8 +67,8 @@ func (n *Node) composeReads() error {
 	if err != nil {
 		return err
 	}
-	n.queries = &reading.Memory{Each: n.cfg.QueryMemoryBytes, Total: n.cfg.QueriesBytes}
-	readers := &reading.Readers{Limit: int64(n.cfg.MaxReaders)}
+	n.queries = &reading.Memory{Each: n.cfg.QueryMemoryBytes, Governor: n.resources}
+	readers := reading.NewReaders(n.cfg.MaxReaders)
 	n.gateway, n.reads, n.follower = reading.New(reading.Deps{
 		Self: n.id, Applied: &n.applied, Views: n.runtime, Logs: n.host, Peers: n.peers, Memory: n.queries, Spill: spill, Readers: readers, Log: n.log,
 		Limits: reading.Limits{
@@ -79,7 +79,7 @@ func (n *Node) composeReads() error {
 		Serving: n.scope.Serving(), WhileServing: n.scope.WhileServing, Guarded: n.scope.Guarded,
 	})
 	n.loops = append(n.loops, func(ctx context.Context) error { return n.reads.RunSummarizer(ctx, &n.chores) })
-	n.records = &logreader.Reader{Self: n.id, Applied: &n.applied, Scope: n.scope, Peers: n.peers, Logs: n.host, Reads: n.reads, Readers: readers, Avro: n.avro}
+	n.records = &logreader.Reader{Self: n.id, Applied: &n.applied, Scope: n.scope, Peers: n.peers, Logs: n.host, Reads: n.reads, Readers: readers, Governor: n.resources, Avro: n.avro}
 	n.fanout = fanout.New(fanout.Config{
 		Catalog: &n.applied, Scope: n.scope, Gateway: n.gateway, Follower: n.follower, Logs: n.records, Memory: n.queries, Readers: readers, Written: n.written.Newest,
 		MaxSubscribers: n.cfg.MaxSubscribers, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
@@ -133,6 +133,7 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 		}
 	}
 	n.peers.Configure(st)
+	n.governor.Configure(st) // before any statement or view of this state begins
 	n.applied.Current.Store(c)
 	n.tracer.Join(st.ClusterId)
 	n.location.Configure(st) // before the host, which uses the archive
@@ -161,6 +162,6 @@ func (n *Node) ticked(t ids.Tick, index uint64) {
 	now := time.Now()
 	n.chores.Awake(now)
 	if n.cfg.OnTick != nil {
-		n.cfg.OnTick(now)
+		n.cfg.OnTick(now, n.resources.Contended())
 	}
 }

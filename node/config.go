@@ -69,7 +69,7 @@ type Config struct {
 	OpenArchive  func(url string) (objstore.Store, error)
 	ArchiveGrace time.Duration // how long a segment stays in the archive after its records have expired
 	// OnTick, if not nil, is called for each tick. Ticks are infrequent only while the cluster is idle.
-	OnTick func(time.Time)
+	OnTick func(now time.Time, contended bool)
 	// BeforeJobStep, if not nil, is called before this node runs a step of a job. It may block until its context ends.
 	BeforeJobStep func(context.Context, *internalv1.Job)
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"time"
@@ -18,16 +19,19 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka"
 	"github.com/millrace/millrace/server/registry"
 	registrystore "github.com/millrace/millrace/server/registry/store"
+	"github.com/millrace/millrace/service/governor"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/views"
 	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/quarantine"
 	"github.com/millrace/millrace/views/shipping"
 )
 
@@ -56,9 +60,15 @@ func (n *Node) composeEngine() (err error) {
 	if n.host, err = n.newHost(); err != nil {
 		return err
 	}
-	if n.runtime, err = n.newRuntime(); err != nil {
+	n.resources = n.newResources()
+	failed := make(chan struct{}, 1)
+	if n.runtime, err = n.newRuntime(failed); err != nil {
 		return err
 	}
+	n.governor = governor.New(governor.Deps{
+		Self: n.id, Applied: &n.applied, Coord: n.coord, Peers: n.peers, Views: n.runtime, Resources: n.resources, Failed: failed,
+		LogStore: n.stores.log, StateStore: n.stores.state, Chores: &n.chores, Log: n.log.With("part", "governor"),
+	})
 	n.views = newViewStates(func(st *internalv1.ClusterState) {
 		n.host.Current(ids.StreamID(st.NextObjectId)) // first, because views ask where the logs start
 		n.runtime.Configure(st)
@@ -66,7 +76,7 @@ func (n *Node) composeEngine() (err error) {
 		n.applied.Changed.Ring()
 	})
 	n.readiness = &monitor.Readiness{Applied: &n.applied, Coord: n.coord, Startup: n.views, LogStore: n.stores.log}
-	n.loops = append(n.loops, n.host.Run, n.runtime.Run, n.views.run, n.avro.Run, n.tracer.Export,
+	n.loops = append(n.loops, n.host.Run, n.runtime.Run, n.views.run, n.governor.Run, n.avro.Run, n.tracer.Export,
 		func(ctx context.Context) error { return n.stores.explain(n.coord.Run(ctx)) },
 		func(ctx context.Context) error { return n.stores.watch(ctx, n.applied.HasPeers) },
 		func(ctx context.Context) error { return n.stores.refreshStamp(ctx, n.id, n.coord.Applied) },
@@ -177,13 +187,24 @@ func (n *Node) copyLimit(maxBatch int) *rate.Limiter {
 	return rate.NewLimiter(rate.Limit(n.cfg.CopyRate), max(maxBatch, int(n.cfg.CopyRate/10)))
 }
 
-func (n *Node) newRuntime() (*views.Runtime, error) {
+func (n *Node) newResources() *resource.Governor {
+	cfg := resource.Config{ViewBytes: n.budget.Heap / 2, QueryBytes: n.cfg.QueriesBytes}
+	if n.cfg.Env.OwnsProcess {
+		cfg.Processors, cfg.HeapBytes = runtime.GOMAXPROCS(0), n.budget.Heap
+	}
+	return resource.NewGovernor(cfg)
+}
+
+// crashesDir is the directory of package quarantine in the data directory.
+const crashesDir = "crashes"
+
+// newRuntime returns the view runtime, which signals failed when a view fails.
+func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 	cfg := views.DefaultConfig()
 	cfg.NodeID, cfg.Workers = n.id, runtime.GOMAXPROCS(0)
 	b := n.budget
 	cfg.DirtyBytes, cfg.CacheBytes, cfg.ExchangeBytes, cfg.DecodedBytes = b.Dirty, b.State, b.Exchange, b.Decoded
 	cfg.ChunkBytes = int(min(max(b.Exchange/64, minChunk), int64(cfg.ChunkBytes))) // each feed may exceed its share by one chunk
-	cfg.TickBytes = b.Heap / 2
 	cfg.ScratchBytes, cfg.RecentBytes, cfg.UndoBytes = b.Scratch, b.Changes, int(min(b.Statement/2, int64(cfg.UndoBytes)))
 	cfg.Ship.BytesPerSecond, cfg.Ship.BacklogBytes = n.cfg.ShipRate, b.Backlog
 	cfg.Ship.WindowBytes = min(cfg.Ship.WindowBytes, b.Backlog)
@@ -191,7 +212,22 @@ func (n *Node) newRuntime() (*views.Runtime, error) {
 	if n.tracer.On() {
 		tracer = n.tracer
 	}
+	var suspects views.Quarantine
+	if n.cfg.Env.OwnsProcess {
+		records, err := quarantine.Open(filepath.Join(n.cfg.DataDir, crashesDir), n.log)
+		if err != nil {
+			return nil, err
+		}
+		suspects = records
+	}
+	onFailure := func() {
+		select {
+		case failed <- struct{}{}:
+		default:
+		}
+	}
 	return views.New(cfg, views.Deps{
+		Resources: n.resources, Quarantine: suspects, OnFailure: onFailure,
 		Tracer: tracer, Store: n.stores.state, Logs: logReader{n.host}, Peers: n.peers, Logger: n.log.With("part", "views"),
 		Committed: func(p ids.PartitionID) (uint64, error) {
 			at, err := n.host.Committed(p)
@@ -223,7 +259,7 @@ func (n *Node) load() coordinator.Load {
 	out := coordinator.Load{
 		Appends: l.Appends, AppendBytes: l.AppendBytes, PendingAppends: uint64(max(l.PendingAppends, 0)), PendingBytes: uint64(max(l.PendingBytes, 0)), CommitTime: l.CommitTime,
 		TicksBehind: uint32(n.runtime.Delay() / coordinator.DefaultConfig().Ticks.Fast),
-		Waiting:     n.applied.Changed.Waiting.Load() > 0, Subscribed: n.records.Readers.Now.Load() > 0, DiskShort: n.stores.log.Short(), Appended: n.appender.Rates.Report(), Unreached: n.host.Unreached(),
+		Waiting:     n.applied.Changed.Waiting.Load() > 0, Subscribed: n.records.Readers.Count() > 0, DiskShort: n.stores.log.Short(), Appended: n.appender.Rates.Report(), Unreached: n.host.Unreached(),
 	}
 	type replica struct {
 		p    ids.PartitionID

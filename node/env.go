@@ -16,6 +16,9 @@ type Env struct {
 	FS vfs.FS
 	// WallOffset is added to the wall clock from which the node derives ticks and the cluster's time.
 	WallOffset time.Duration
+	// OwnsProcess says that the node is the only user of its process, with Budget.Heap as the memory limit. It then measures the heap, divides the
+	// processors, and receives the report of a crash.
+	OwnsProcess bool
 }
 
 func (e Env) network() network.Network {

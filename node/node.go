@@ -29,6 +29,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/server/registry"
@@ -41,6 +42,7 @@ import (
 	"github.com/millrace/millrace/service/connectors"
 	"github.com/millrace/millrace/service/eventtimes"
 	"github.com/millrace/millrace/service/generator"
+	"github.com/millrace/millrace/service/governor"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
@@ -67,6 +69,9 @@ type Node struct {
 	chores  chores.Clock
 	metrics *monitor.Metrics
 	tracer  trace.Recorder
+
+	resources *resource.Governor
+	governor  *governor.Service
 
 	ports      ports
 	stores     stores

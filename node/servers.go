@@ -74,7 +74,7 @@ func (n *Node) composeServers() {
 	internalv1.RegisterLinksServer(s, n.servers.links)
 	internalv1.RegisterQueryServer(s, &grpcserver.Query{
 		Applied: &n.applied, Writers: n.sessions, Reads: n.reads, Follower: n.follower, Reader: n.records, Truncator: n.truncator,
-		Statistics: n.stats, Monitor: n.monitor, Connectors: n.connectors, Sinks: n.sinks, Backup: n.backups, Activity: n.activity.Tracker,
+		Statistics: n.stats, Monitor: n.monitor, Connectors: n.connectors, Sinks: n.sinks, Backup: n.backups, Activity: n.activity.Tracker, Governor: n.governor,
 	})
 	n.backups.Register(s)
 	n.archive.Register(s)

@@ -47,7 +47,7 @@ func (n *Node) composeServices() {
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Audit: n.gate, Peers: n.peers, Coord: n.coord, Kafka: n.servers.kafka,
 		Logs: n.host, Views: n.runtime, Gateway: n.gateway, LogStore: n.stores.log, StateStore: n.stores.state,
 	})
-	n.activity = &activity.Cluster{Tracker: activity.NewTracker(), Applied: &n.applied, Peers: n.peers}
+	n.activity = &activity.Cluster{Tracker: activity.NewTracker(n.resources), Applied: &n.applied, Peers: n.peers}
 	n.archive = &archive.Service{Deps: archive.Deps{
 		Self: n.id, Applied: &n.applied, Coord: n.coord, Peers: n.peers, Logs: n.host, Location: &n.location, Log: n.log.With("part", "archive"), Grace: n.cfg.ArchiveGrace,
 	}}
@@ -67,7 +67,7 @@ func (n *Node) composeMonitor() {
 		Metrics: n.metrics, Readiness: n.readiness, Coord: n.coord, Versions: n.coord, Peers: n.peers, Stats: n.stats, SQL: n.sessions,
 		Security: monitor.Security{Certs: p.certs, TLS: p.mode, Dialer: p.dialer, Gossip: p.gossip, Exposed: p.addresses().exposed()},
 		Logs:     n.host, Views: n.runtime, LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
-		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive,
+		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor,
 	})
 	n.metrics.Add(monitor.Memory{
 		Budget: n.budget.byName(), Admission: n.appender.Admission, Queries: n.queries, Readers: n.records.Readers,

@@ -1,6 +1,8 @@
 package record
 
-import "github.com/millrace/millrace/internal/buffer"
+import (
+	"github.com/millrace/millrace/internal/buffer"
+)
 
 // Bitmap is Arrow's validity bitmap: bit i%8 of byte i/8, least significant first; set means not NULL.
 // A nil Bitmap means that no value is NULL.
@@ -110,7 +112,7 @@ func (c *Column) AppendInterval(v Interval) { c.Intervals = append(c.Intervals, 
 
 // AppendBytes copies v to a varlen column.
 func (c *Column) AppendBytes(v []byte) {
-	c.Bytes = append(c.Bytes, v...)
+	c.Bytes = buffer.Append(c.Bytes, v)
 	c.Offsets = append(c.Offsets, int32(len(c.Bytes)))
 	c.grow()
 }
@@ -236,7 +238,7 @@ func (c *Column) AppendAll(src *Column) {
 		c.Intervals = append(c.Intervals, src.Intervals[:n]...)
 	case LayoutBytes:
 		shift := int32(len(c.Bytes)) - src.Offsets[0]
-		c.Bytes = append(c.Bytes, src.Bytes[src.Offsets[0]:src.Offsets[n]]...)
+		c.Bytes = buffer.Append(c.Bytes, src.Bytes[src.Offsets[0]:src.Offsets[n]])
 		for _, o := range src.Offsets[1 : n+1] {
 			c.Offsets = append(c.Offsets, o+shift)
 		}

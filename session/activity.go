@@ -18,7 +18,7 @@ func (s *Session) client() activity.Client {
 // isTracked reports whether SHOW STATEMENTS lists a statement. It omits the node's own statements, and itself.
 func (s *Session) isTracked(st syntax.Statement) bool {
 	show, ok := st.(*syntax.Show)
-	return s.protocol != "" && (!ok || show.What != "statements")
+	return s.protocol != "" && (!ok || show.What != "statements" && show.What != "usage")
 }
 
 // runTracked is RunNested for a statement that can be listed and canceled.
@@ -26,9 +26,12 @@ func (s *Session) runTracked(ctx context.Context, st syntax.Statement, out resul
 	if !s.isTracked(st) {
 		return s.RunNested(ctx, st, out)
 	}
-	ctx, running := s.srv.cfg.Activity.Begin(ctx, s.client(), st)
+	running, err := s.srv.cfg.Activity.Begin(ctx, s.client(), st, false)
+	if err != nil {
+		return "", err
+	}
 	defer running.End()
-	tag, err := s.RunNested(ctx, st, out)
+	tag, err := s.RunNested(running, st, out)
 	return tag, running.Explain(err)
 }
 
@@ -36,9 +39,28 @@ func (s *Session) runTracked(ctx context.Context, st syntax.Statement, out resul
 func (s *Session) trackCursor(st syntax.Statement, run Run) Run {
 	client := s.client()
 	return func(ctx context.Context, out result.Output) (string, error) {
-		ctx, running := s.srv.cfg.Activity.Begin(ctx, client, st)
+		running, err := s.srv.cfg.Activity.Begin(ctx, client, st, true)
+		if err != nil {
+			return "", err
+		}
 		defer running.End()
-		tag, err := run(ctx, out)
+		if cursor, ok := out.(interruptible); ok {
+			defer context.AfterFunc(running, func() { cursor.Interrupt(context.Cause(running)) })()
+		}
+		tag, err := run(running, out)
 		return tag, running.Explain(err)
+	}
+}
+
+// interruptible is the output of a cursor, which blocks the statement until the client fetches more rows.
+type interruptible interface {
+	// Interrupt ends that wait, and discards the rows that have not been fetched. Any goroutine may call it.
+	Interrupt(cause error)
+}
+
+// noteIdle records the end of a statement for pg_stat_activity.
+func (s *Session) noteIdle() {
+	if s.backend != nil {
+		s.backend.Idle(s.tx.Status(), s.values["application_name"])
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
@@ -39,6 +40,7 @@ type Startup struct {
 	TLS      *tls.ConnectionState // nil for plaintext
 	ID       uint32               // the number of the connection
 	Client   channels.Client      // receives notifications; may be nil
+	Control  activity.Connection  // nil unless the session is listed in pg_stat_activity
 }
 
 // Run sends the rows of an opened query or subscription, and returns its tag.
@@ -70,6 +72,9 @@ func Connect(srv *Server, startup Startup) (s *Session, warnings []string, err e
 	s.auth.Alias = s.defaults["session_authorization"]
 	s.locks.Owner = &internalv1.Session{Node: string(srv.cfg.Member.ID()), Incarnation: srv.cfg.Member.Incarnation(), Number: srv.connections.Add(1)}
 	s.temp.Enable(s.locks.Owner)
+	if startup.Control != nil {
+		s.backend = srv.cfg.Activity.Connect(startup.ID, startup.Database, s.client(), startup.Control)
+	}
 	return s, warnings, nil
 }
 
@@ -95,6 +100,7 @@ func HTTP(srv *Server, who access.Identity) (*Session, error) {
 
 // Close rolls back the transaction. It releases temporary objects and locks in the background.
 func (s *Session) Close() {
+	s.backend.Close()
 	s.tx.Abandon()
 	s.listener.Close()
 	c := &s.srv.cfg
@@ -184,9 +190,12 @@ func (s *Session) splitRuleSchema(err error) error {
 // Began starts timing a statement that the protocol runs itself, such as COPY or FETCH. The returned function ends it.
 func (s *Session) Began(st syntax.Statement) func(error) {
 	began := time.Now()
-	s.timed = true
+	if s.timed = true; st != nil {
+		s.backend.Began(st, began)
+	}
 	return func(err error) {
 		if s.timed = false; st != nil || err != nil {
+			s.noteIdle()
 			s.srv.cfg.Metrics.Statement(s.protocol, statementKind(st), began, err)
 		}
 	}
@@ -228,7 +237,10 @@ func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 func (s *Session) Standing() error { return s.catalog.Policy().Standing(s.auth.Login) }
 
 // Fail marks an open transaction as failed.
-func (s *Session) Fail() { s.tx.Fail() }
+func (s *Session) Fail() {
+	s.tx.Fail()
+	s.noteIdle()
+}
 
 // Setting returns the value of a setting, and whether it exists.
 func (s *Session) Setting(name string) (string, bool) {

@@ -32,6 +32,10 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		}
 	}
 	began := time.Now()
+	if !s.timed {
+		s.backend.Began(st, began)
+		defer s.noteIdle()
+	}
 	if s.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, errStatementTimeout)
@@ -262,6 +266,8 @@ func (s *Session) dispatchDDL(ctx context.Context, st syntax.Statement, out resu
 		return s.ddl.SetBarrier(ctx, st, out)
 	case *syntax.RebuildView:
 		return s.ddl.RebuildView(ctx, st, out)
+	case *syntax.ControlView:
+		return s.ddl.ControlView(ctx, st, out)
 	case *syntax.Drop:
 		return s.ddl.Drop(ctx, st, out)
 	case *syntax.Provided:
@@ -311,6 +317,8 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 		return s.roles.DropOwned(ctx, st, out)
 	case *syntax.CreateToken:
 		return s.roles.CreateToken(ctx, st, out)
+	case *syntax.ChangeResourceGroup:
+		return s.ddl.ChangeResourceGroup(ctx, st, out)
 	case *syntax.CancelStatement:
 		return s.admin.CancelStatement(ctx, st)
 	case *syntax.CancelJob:

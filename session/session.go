@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/session/admin"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/connectorddl"
@@ -50,6 +51,7 @@ type Session struct {
 	admin      *admin.Executor
 	locks      *locks.Set
 	listener   *notify.Client
+	backend    *activity.Backend // nil unless it is a connection of the PostgreSQL protocol
 }
 
 // Own returns a session with the privileges of the node.

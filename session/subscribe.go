@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
@@ -61,9 +62,12 @@ func Subscribe(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscrip
 
 // Run sends the snapshot and the changes until ctx ends or an error occurs. It may be called once.
 func (sub *Subscription) Run(ctx context.Context, to fanout.Subscriber) error {
-	ctx, running := sub.srv.cfg.Activity.Begin(ctx, sub.client, sub.statement)
+	running, err := sub.srv.cfg.Activity.Begin(ctx, sub.client, sub.statement, false)
+	if err != nil {
+		return err
+	}
 	defer running.End()
-	err := running.Explain(sub.run(ctx, to))
+	err = running.Explain(sub.run(running, to))
 	sub.srv.cfg.Auditor.Refused(sub.auth.Current(), "SUBSCRIBE", "", err)
 	return err
 }
@@ -220,7 +224,12 @@ func (s *Session) openSubscription(ctx context.Context, st *syntax.Subscribe) (R
 		if err := out.Schema(changeFields(sub.Columns)); err != nil {
 			return "", err
 		}
-		planned := slices.Clone(sub.uses)
+		planned, warning := slices.Clone(sub.uses), txn.IncompleteWarning{}
+		for _, use := range planned {
+			if err := warning.CheckRelation(s.catalog.Snapshot(), use.Object.ID, out); err != nil {
+				return "", err
+			}
+		}
 		return "SUBSCRIBE", s.explainWiderType(ctx, planned, sub.run(ctx, &rowSubscriber{out, sub.Columns, st.Progress}))
 	}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -28,14 +29,20 @@ var _ interface {
 	pgcatalog.Locks
 	pgcatalog.Notifier
 	pgcatalog.Sleeper
+	pgcatalog.Backends
 } = (*systemSource)(nil)
 
-// catalogReader rejects set_config, because the console runs statements from links.
+// catalogReader rejects set_config and the functions that end connections, because the console runs statements from links.
 type catalogReader struct{ *systemSource }
 
 // SetSetting implements pgcatalog.Source.
 func (catalogReader) SetSetting(name, _ string, _ bool) error {
 	return fault.New(fault.Unsupported, "set_config() is not available in the console; write SET %s = ...", name)
+}
+
+// SignalBackend implements pgcatalog.Backends.
+func (catalogReader) SignalBackend(uint32, bool) (bool, error) {
+	return false, fault.New(fault.Unsupported, "pg_cancel_backend() and pg_terminate_backend() are not available in the console; use the page Statements")
 }
 
 // Sleep implements pgcatalog.Sleeper. It ends early when the node stops.
@@ -201,3 +208,13 @@ func (p *systemSource) Listening() []string { return p.s.listener.Listening() }
 
 // QueueUsage implements pgcatalog.Notifier.
 func (p *systemSource) QueueUsage() float64 { return p.s.srv.notify.QueueUsage() }
+
+// Backends implements pgcatalog.Backends.
+func (p *systemSource) Backends() []*internalv1.Backend {
+	return p.s.admin.Backends(p.s.reader.CallContext(), 0)
+}
+
+// SignalBackend implements pgcatalog.Backends.
+func (p *systemSource) SignalBackend(pid uint32, terminate bool) (bool, error) {
+	return p.s.admin.SignalBackend(p.s.reader.CallContext(), pid, terminate)
+}

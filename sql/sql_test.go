@@ -403,7 +403,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		fmt.Fprintf(out, "discard %s\n", s.What)
 	case *syntax.CreateDashboard, *syntax.AlterDashboard:
 		fmt.Fprintf(out, "%T\n", s)
-	case *syntax.VacuumFull, *syntax.CancelStatement, *syntax.CancelJob, *syntax.TestReceiver, *syntax.ResetOffsets, *syntax.AlterReplacement, *syntax.AlterPartitions,
+	case *syntax.ChangeResourceGroup, *syntax.ControlView, *syntax.VacuumFull, *syntax.CancelStatement, *syntax.CancelJob, *syntax.TestReceiver, *syntax.ResetOffsets, *syntax.AlterReplacement, *syntax.AlterPartitions,
 		*syntax.Listen, *syntax.Unlisten, *syntax.Notify, *syntax.LockTable, *syntax.CreateSchema, *syntax.DropSchema, *syntax.RenameSchema, *syntax.CreateRole, *syntax.AlterRole, *syntax.DropRole, *syntax.GrantRoles, *syntax.Grant, *syntax.ChangeOwner, *syntax.Comment, *syntax.CreateEnum, *syntax.AlterEnum, *syntax.CreateDomain, *syntax.ReassignOwned, *syntax.DropOwned, *syntax.CreateToken:
 		said := ""
 		if base := reflect.ValueOf(s).Elem().FieldByName("Base"); base.IsValid() {

@@ -23,6 +23,7 @@ type spaceWatch struct {
 	free          atomic.Uint64
 	scarce, low   atomic.Bool // below the first mark, and below the second
 	refused       atomic.Int64
+	remedy        atomic.Pointer[string] // see SetSpaceRemedy
 }
 
 const (
@@ -114,10 +115,17 @@ func (w *spaceWatch) roomFor(bytes int64) bool {
 }
 
 func (w *spaceWatch) full(mark uint64) error {
+	remedy := "shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day')"
+	if r := w.remedy.Load(); r != nil && *r != "" {
+		remedy = *r
+	}
 	return fault.New(fault.Exhausted, "the disk is nearly full: %d MiB are left at %s, and %d MiB are reserved (--disk-reserve); free disk space "+
-		"there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); writes resume automatically", w.free.Load()>>20, w.dir, mark>>20).
+		"there, or %s; writes resume automatically", w.free.Load()>>20, w.dir, mark>>20, remedy).
 		WithReason(ReasonDiskFull).WithRetryAfter(spaceRetryIn)
 }
+
+// SetSpaceRemedy sets the remedy that the error for a full disk suggests. If it is empty, the error suggests a shorter retention.
+func (s *Store) SetSpaceRemedy(remedy string) { s.space.remedy.Store(&remedy) }
 
 // FreeSpace returns how many bytes whoever runs this may still write to the disk of a folder, if the system tells.
 func FreeSpace(dir string) (bytes uint64, known bool) {

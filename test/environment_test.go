@@ -33,6 +33,7 @@ var mayBypassEnv = map[string]string{
 	"service/sources/spool.go":       "temporary files, which no restart reads",
 
 	"node/admin.go":                  "files that are shared with the operator, and need file modes",
+	"views/quarantine/quarantine.go": "receives the process's crash report; only with Env.OwnsProcess",
 	"node/private.go":                "file modes",
 	"node/majority.go":               "an offline command",
 	"session/connectorddl/binder.go": "reads the operator's secrets",

@@ -70,6 +70,7 @@ var siblings = map[string]map[string][]string{
 		"closedticks": {"progress"},
 		"exchange":    {"closedticks", "graph", "progress", "shuffle", "source"},
 		"graph":       {"closedticks", "progress", "store"},
+		"quarantine":  {"memory"},
 		"shipping":    {"closedticks", "graph", "progress"},
 		"shuffle":     {"progress"},
 		"source":      {"closedticks", "graph", "memory", "progress", "scheduler", "shuffle", "store"},

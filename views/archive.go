@@ -31,7 +31,7 @@ func (rt *Runtime) LowWaters(p ids.PartitionID) (lows map[ids.StreamID]ids.Offse
 	lows = map[ids.StreamID]ids.Offset{}
 	for id, v := range inv.views {
 		for _, plan := range v.Sources {
-			if plan.Log == nil {
+			if plan.Log == nil || v.pause.def.GetReleased() {
 				continue
 			}
 			low := ids.Offset(0)

@@ -13,11 +13,12 @@ func (t *target) processHistory(w *work) (err error) {
 	t.mu.Lock()
 	defer release(w.Items)
 	defer t.mu.Unlock()
-	defer func() { t.spoiled(err) }()
+	created := t.view.Created
+	t.beginWork(created)
+	defer func() { t.endWork(err) }()
 	if t.closed {
 		return nil
 	}
-	created := t.view.Created
 	if len(w.Items) > 0 {
 		if err := t.push(w.Items); err != nil {
 			return err
@@ -34,6 +35,7 @@ func (t *target) processHistory(w *work) (err error) {
 		t.cut, w.Cut = *w.Cut, nil
 	}
 	if w.Finish {
+		t.account.Free() // the pieces have ended
 		marks := operator.NoMarks
 		for _, s := range w.Steps {
 			if s.Tick <= created {
@@ -100,7 +102,9 @@ func (t *target) endPieces() error {
 	if t.partial == 0 || t.applied >= t.view.Created || t.closed {
 		return nil
 	}
+	// The caller is not a worker, and must not wait for a turn, so this work is not metered.
+	t.tick = t.view.Created
 	err := t.endHistory(operator.PhasePiece, operator.NoMarks)
-	t.spoiled(err)
+	t.endWork(err)
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/graph"
 )
@@ -22,13 +23,14 @@ func (rt *Runtime) standings(inv *inventory) map[ids.StreamID]*internalv1.ViewSt
 		return st
 	}
 	for _, v := range inv.views {
-		if why := v.failed.Load(); why != nil && len(inv.primaries) > 0 {
+		if v.halted() && len(inv.primaries) > 0 {
 			st := of(v.View)
-			st.State, st.LastError, st.Tick, st.Partitions = StateFailed, *why, 0, uint32(len(below(inv.primaries, v.Partitions)))
+			st.Tick, st.Partitions = 0, uint32(len(below(inv.primaries, v.Partitions)))
+			v.describeHalt(st)
 		}
 	}
 	for _, t := range inv.targets {
-		if !t.plan.Last || t.view.failed.Load() != nil {
+		if !t.plan.Last || t.view.halted() {
 			continue
 		}
 		done := t.done()
@@ -51,7 +53,7 @@ func (rt *Runtime) standings(inv *inventory) map[ids.StreamID]*internalv1.ViewSt
 func (rt *Runtime) Troubled(tick ids.Tick) []*internalv1.ViewStats {
 	var out []*internalv1.ViewStats
 	for _, st := range rt.standings(rt.all.Load()) {
-		if st.State == StateHeld || st.State == StateFailed || ids.Tick(st.Tick) < tick {
+		if st.State == StateHeld || st.State == StateFailed || st.State == StatePaused || ids.Tick(st.Tick) < tick {
 			out = append(out, st)
 		}
 	}
@@ -72,6 +74,29 @@ type Brief struct {
 	// Since the view runs in this process, all partitions that it had here.
 	Errors, Late uint64
 	Busy         time.Duration // that workers had it
+}
+
+// Usage is what a view uses on this node.
+type Usage struct {
+	View ids.StreamID
+	resource.Usage
+	DiskBytes int64 // of the partitions whose primary is here
+}
+
+// Usages returns the usage of all views, without waiting for their work. The memory includes the state that is cached or not yet stored.
+func (rt *Runtime) Usages() []Usage {
+	inv := rt.all.Load()
+	disk := map[*view]int64{}
+	for _, t := range inv.targets {
+		disk[t.view] += t.diskBytes.Load()
+	}
+	out := make([]Usage, 0, len(inv.views))
+	for _, v := range inv.views {
+		u := Usage{View: v.ID, Usage: v.usage.Usage(), DiskBytes: disk[v]}
+		u.Memory += v.stateMemory.Load()
+		out = append(out, u)
+	}
+	return out
 }
 
 // Briefs returns the figures of all views that have partitions here, by id.

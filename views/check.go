@@ -20,6 +20,7 @@ func (rt *Runtime) Check(was, st *internalv1.ClusterState) error {
 			continue
 		}
 		v, err := rt.compileView(def, streams, views, st)
+		v.usage.Close() // it never runs
 		if err != nil {
 			v.markFailed(err)
 		}

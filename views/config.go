@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/shipping"
@@ -34,8 +35,7 @@ type Config struct {
 	// ScratchBytes bounds what the sources keep to work in from one tick to the next, all together; those that have rested
 	// longest make it anew. A quarter of it is for the texts of ticks that are being worked on, which no target keeps for itself.
 	ScratchBytes int64
-	// TickBytes is how much memory the rows may take that stages are working on, until their ticks end. A view fails that makes too many
-	// at a time.
+	// TickBytes limits the memory of the ticks in progress if there is no Deps.Resources.
 	TickBytes int64
 	// ExchangeBytes bounds the rows that are under way to this node's targets or wait there, for all views together.
 	ExchangeBytes int64
@@ -192,6 +192,12 @@ type Deps struct {
 	// Readable, if not nil, hears how old a tick with new rows of a view was when it could be read in all partitions here. It is called for
 	// the oldest of the ticks that come at once, and must not block.
 	Readable func(view ids.StreamID, age time.Duration)
+	// Resources limits the views' CPU time and the memory of their ticks. If it is nil, only Config.TickBytes applies.
+	Resources *resource.Governor
+	// OnFailure, if not nil, is called when Runtime.Failures has a new entry. It must not block.
+	OnFailure func()
+	// Quarantine may be nil.
+	Quarantine Quarantine
 	// Chores says when to flush and the like; nil: a timer does.
 	Chores *chores.Clock
 }

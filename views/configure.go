@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -44,6 +45,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	streams := graph.StreamsByID(st)
 	before := rt.dropViews(st, streams)
 	rt.addViews(st, streams, before)
+	rt.releaseSuspects()
 	rt.noteWidenings(st)
 	if first {
 		rt.dropOrphans()
@@ -153,8 +155,8 @@ func movedPrimaries(before, now *internalv1.ClusterState) []ids.PartitionID {
 	return out
 }
 
-// dropViews ends the views that were dropped or restarted, and deletes their state. It also ends the views above them, and those whose inputs have
-// been widened. These keep their state and are returned, and addViews compiles them again.
+// dropViews ends the views that were dropped or restarted, and deletes their state. It also ends the views above them, and those that have
+// been paused or resumed, or whose inputs have been widened. These keep their state and are returned, and addViews compiles them again.
 func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef) (kept map[ids.StreamID]*view) {
 	keep := map[ids.StreamID]*internalv1.ViewDef{}
 	for _, v := range st.Views {
@@ -165,7 +167,7 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 	for _, v := range ordered {
 		def := keep[v.ID]
 		same := def != nil && v.CompiledFrom(def)
-		if same && !v.InputsWidened(st, def, streams) && !slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
+		if same && v.Def.Run == def.Run && !v.InputsWidened(st, def, streams) && !slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
 			continue
 		}
 		gone[v.ID] = true
@@ -183,6 +185,12 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 
 // takeDown ends what runs of a view.
 func (rt *Runtime) takeDown(v *view, store bool) {
+	defer v.usage.Close()
+	if store {
+		defer time.AfterFunc(hurryPatience, v.usage.Close).Stop() // for all targets together
+	} else {
+		v.usage.Close()
+	}
 	for k, s := range rt.sources {
 		if k.view == v.ID {
 			s.Stop("the view was dropped")
@@ -227,14 +235,29 @@ func (rt *Runtime) deleteRange(lo, hi []byte) {
 
 // addViews compiles the views that do not run yet. before has the earlier compilations of those that continue from their state.
 func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef, before map[ids.StreamID]*view) {
+	owners := map[string]uint64{}
+	for _, o := range st.Access.GetObjects() {
+		if o.Class == access.Relation {
+			owners[o.Name] = o.Owner
+		}
+	}
+	assign := func(v *view, def *internalv1.ViewDef) {
+		v.usage.Assign(def.Name, owners[def.Name], def.ResourceGroup)
+		v.pauses.Store(catalog.MayPause(st, def))
+	}
 	for _, def := range graph.InputsFirst(st) {
 		if v := rt.views[ids.StreamID(def.Id)]; v != nil {
+			assign(v, def)
 			if v.setIndexes(def) {
 				rt.indexer.notify()
 			}
 			continue
 		}
 		v, err := rt.compileView(def, streams, rt.views, st)
+		assign(v, def)
+		if err == nil && rt.quarantine != nil && catalog.Upgraded(st) && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
+			err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
+		}
 		if err != nil {
 			v.markFailed(err)
 			rt.log.Error("could not start a view", "view", def.Name, "error", err)
@@ -244,6 +267,7 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamI
 			v.errors.Store(old.errors.Load())
 			v.late.Store(old.late.Load())
 			v.tasks.AddBusy(old.tasks.Busy())
+			v.usage.Inherit(old.usage.Usage())
 		}
 		for _, id := range v.Uses {
 			if err == nil && v.OutdatedBy(rt.views[id].View) {
@@ -429,6 +453,7 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 						continue
 					}
 				}
+				t.diskBytes.Store(t.data.StoredBytes())
 				t.recomputed = rt.recovery.recomputing[k]
 				t.lastResort = t.recomputed // what others have doesn't do: so the stages before it are to be computed again too
 				if held != nil {
@@ -476,7 +501,7 @@ func (rt *Runtime) removeTarget(t *target) {
 		}
 	}
 	t.lockToEnd()
-	if t.view.failed.Load() == nil {
+	if !t.view.halted() {
 		if err := errors.Join(t.endPieces(), t.flush()); err != nil {
 			rt.log.Warn("could not store the state of a view partition that is moving to another node; it will be recomputed if it moves back",
 				"view", t.view.Name, "partition", t.p, "error", err)

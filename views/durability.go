@@ -131,17 +131,25 @@ func (rt *Runtime) LowWater(stream ids.StreamID, p ids.PartitionID) (low ids.Off
 		return 0, 0 // not configured yet
 	}
 	low = math.MaxUint64
-	for id, v := range inv.views {
-		for _, plan := range v.Sources {
-			if plan.Log == nil || plan.Log.StoredIn() != stream {
-				continue
-			}
-			s := inv.sources[sourceKey{id, plan.Index, p}]
-			if s == nil {
-				return 0, inv.next
-			}
-			low = min(low, s.LowWater())
-		}
+	for _, v := range inv.views {
+		needed, _ := inv.lowWater(v, stream, p)
+		low = min(low, needed)
 	}
 	return low, inv.next
+}
+
+// lowWater is LowWater for one view, and also reports whether the view holds the log at all.
+func (inv *inventory) lowWater(v *view, stream ids.StreamID, p ids.PartitionID) (low ids.Offset, holds bool) {
+	low = math.MaxUint64
+	for _, plan := range v.Sources {
+		if plan.Log == nil || plan.Log.StoredIn() != stream || v.pause.def.GetReleased() {
+			continue
+		}
+		s := inv.sources[sourceKey{v.ID, plan.Index, p}]
+		if s == nil {
+			return 0, true
+		}
+		low, holds = min(low, s.LowWater()), true
+	}
+	return low, holds
 }

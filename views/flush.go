@@ -76,6 +76,8 @@ func (t *target) settle(c *progress.Cut) error {
 func (t *target) countTables() int {
 	memory := t.data.Memory()
 	t.rt.usage.total.Add(int64(memory - t.counted))
+	t.view.stateMemory.Add(int64(memory - t.counted))
+	t.diskBytes.Store(t.data.StoredBytes())
 	t.counted = memory
 	return memory
 }

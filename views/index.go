@@ -66,7 +66,7 @@ func (rt *Runtime) indexLoop() {
 		for again := true; again && rt.ctx.Err() == nil; {
 			again = false
 			for _, t := range rt.all.Load().targets {
-				if !t.plan.Last || t.view.indexes.Load() == nil || t.view.failed.Load() != nil {
+				if !t.plan.Last || t.view.indexes.Load() == nil || t.view.halted() {
 					continue
 				}
 				more, err := t.buildIndexes()

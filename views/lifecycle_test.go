@@ -591,8 +591,10 @@ func TestPieceNotStored(t *testing.T) {
 		return tg.partial != 0 && tg.cut.Positions[0].Offset == c.logs.ends[0]
 	})
 	tg.mu.Lock()
-	if tg.account.Grow(tg.view.Name, n.rt.cfg.TickBytes+1) == nil {
+	if err := tg.account.Grow(n.rt.cfg.TickBytes + 1); err == nil {
 		t.Error("there is room for any number of rows")
+	} else {
+		tg.view.usage.Stop(err)
 	}
 	tg.mu.Unlock()
 	c.stop(n)

@@ -18,7 +18,7 @@ const readRows = 1024
 // errOutside is the error of find for a partition beyond the view's width. Such a partition has no rows.
 var errOutside = fault.New(fault.Invalid, "the view does not occupy the partition")
 
-// running returns a view, unless it is unknown or has failed on this node.
+// running returns a view, unless it is unknown, is paused, or has failed on this node.
 func (inv *inventory) running(id ids.StreamID) (*view, error) {
 	if inv.views == nil {
 		return nil, fault.New(fault.Unavailable, "this node is starting or stopping; retry")
@@ -70,18 +70,6 @@ func (rt *Runtime) findAll(id ids.StreamID, parts []ids.PartitionID) (*view, []*
 		out = append(out, t)
 	}
 	return v, out, nil
-}
-
-// failure is the error of a view that has failed on this node, or nil.
-func (v *view) failure() error {
-	if reason := v.failed.Load(); reason != nil {
-		err := fault.New(fault.Conflict, "view %q has failed: %s", v.Name, *reason).WithReason(ReasonViewFailed)
-		if cause := v.exceeded.Load(); cause != nil {
-			err.SQLState = cause.SQLState
-		}
-		return err
-	}
-	return nil
 }
 
 // BeginRead waits until the view has done at least minTick, and its history, in each of the partitions that it occupies, and returns for

@@ -72,6 +72,11 @@ func (rt *Runtime) restartViews() {
 		return
 	}
 	for _, v := range views {
+		if v.resumed && rt.restartLoses(v.View) {
+			rt.failView(v, fault.New(fault.Conflict, "view %q needs changes of an input view that were discarded while it was paused; "+
+				"ALTER MATERIALIZED VIEW name REBUILD computes it again from the records that are retained", v.Name))
+			continue
+		}
 		rt.log.Warn("recomputing a view from the beginning", "view", v.Name)
 		rt.tasks.Go(func() {
 			backoff := rt.backoff()

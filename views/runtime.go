@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/closedticks"
@@ -31,7 +32,8 @@ import (
 // Reasons of errors, stable.
 const (
 	ReasonTickNotRetained = store.ReasonNotRetained
-	ReasonViewFailed      = "VIEW_FAILED"
+	ReasonViewFailed      = "VIEW_FAILED" // also for a view that a limit has paused
+	ReasonViewPaused      = "VIEW_PAUSED"
 )
 
 // Runtime is the view runtime of one node. All methods are safe for concurrent use; Configure and OnClosed must be called in the
@@ -45,6 +47,12 @@ type Runtime struct {
 	tracer   Tracer
 	readable func(view ids.StreamID, age time.Duration)
 	chores   *chores.Clock
+
+	onFailure  func()
+	quarantine Quarantine
+
+	work  context.Context // of the views' ticks; it ends when a stopping node no longer waits for them
+	abort context.CancelFunc
 
 	ctx    context.Context // ends when the runtime stops
 	cancel context.CancelFunc
@@ -130,12 +138,16 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	if d.Store == nil || d.Logs == nil || d.Peers == nil || d.Logger == nil {
 		return nil, fault.New(fault.Invalid, "views: Store, Logs, Peers and Logger must be given")
 	}
+	if d.Resources == nil {
+		d.Resources = resource.NewGovernor(resource.Config{ViewBytes: cfg.TickBytes})
+	}
 	rt := &Runtime{
+		onFailure: d.OnFailure, quarantine: d.Quarantine,
 		cfg: cfg, store: d.Store, logs: d.Logs, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, chores: d.Chores,
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{}, stored: map[ids.PartitionID]bool{},
 
 		closed:     closedticks.NewTracker(),
-		memory:     memory.NewBudget(cfg.TickBytes, cfg.ScratchBytes),
+		memory:     memory.NewBudget(d.Resources, cfg.ScratchBytes),
 		events:     loopEvents{closed: newWakeup(), output: newWakeup()},
 		pacer:      flushPacer{interval: cfg.FlushInterval},
 		durability: durability{sync: newWakeup(), release: newWakeup()},
@@ -146,6 +158,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	rt.sched = scheduler.New(func() { rt.exchange.BecameIdle() })
 	rt.KeepChanges(nil)
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
+	rt.work, rt.abort = context.WithCancel(context.Background())
 	rt.exchange = exchange.New(rt.ctx, exchange.Deps{
 		Self: cfg.NodeID, Node: exchangeNode{rt}, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go, Backoff: rt.backoff(), Logger: rt.log,
 		Idle: rt.sched.Idle, OnClosed: rt.events.closed.notify, OnPassed: rt.events.output.notify,
@@ -181,7 +194,7 @@ func (rt *Runtime) Run(ctx context.Context) error {
 		<-ctx.Done() // not only once loop has ended: it may wait for Configure, and that for a tick
 		select {
 		case <-time.After(hurryPatience):
-			rt.memory.Abort()
+			rt.abort()
 		case <-idle:
 		}
 	})
@@ -191,11 +204,15 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	close(idle)
 	keeper.Wait()
 	rt.shut()
+	defer rt.abort()
 	return rt.save()
 }
 
 // Close ends a runtime that doesn't run. Safe to call twice, and after Run.
-func (rt *Runtime) Close() { rt.shut() }
+func (rt *Runtime) Close() {
+	rt.shut()
+	rt.abort()
+}
 
 // shut ends everything but the workers.
 func (rt *Runtime) shut() {
@@ -221,7 +238,7 @@ func (rt *Runtime) save() error {
 	var first error
 	for _, t := range rt.all.Load().targets {
 		t.mu.Lock()
-		if t.view.failed.Load() == nil {
+		if !t.view.halted() {
 			if err := t.endPieces(); err != nil {
 				rt.log.Warn("could not store a view's latest state; it will resume from an earlier checkpoint when the node starts", "view", t.view.Name, "partition", t.p, "error", err)
 			} else if err := t.flush(); err != nil && !errors.Is(err, fault.Of(fault.Exhausted)) && first == nil {
@@ -312,6 +329,9 @@ func (rt *Runtime) failView(v *view, err error) {
 	if v.markFailed(err) {
 		rt.log.Error("a view has failed on this node", "view", v.Name, "error", err)
 		rt.events.requestRepair()
+		if rt.onFailure != nil {
+			rt.onFailure()
+		}
 	}
 }
 
@@ -326,12 +346,12 @@ func (rt *Runtime) share(total int64) int {
 }
 
 // Taken returns the tick up to which all views that read a stream, be it by way of others, are done in the partitions here,
-// and whether there is any such view. One that has failed doesn't count.
+// and whether there is any such view. One that has failed or is paused doesn't count.
 func (rt *Runtime) Taken(stream ids.StreamID) (ids.Tick, bool) {
 	inv := rt.all.Load()
 	low, read := maxTick, false
 	for _, v := range inv.views {
-		if v.failed.Load() == nil && slices.ContainsFunc(v.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
+		if !v.halted() && slices.ContainsFunc(v.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
 			read = true
 		}
 	}
@@ -339,7 +359,7 @@ func (rt *Runtime) Taken(stream ids.StreamID) (ids.Tick, bool) {
 		return 0, false
 	}
 	for _, t := range inv.targets {
-		if t.view.failed.Load() != nil || !slices.ContainsFunc(t.view.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
+		if t.view.halted() || !slices.ContainsFunc(t.view.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
 			continue
 		}
 		low = min(low, t.done())

@@ -43,7 +43,6 @@ func workBytes(d *record.Delta, rows int) int64 {
 func (t *target) handled(out *record.Delta) {
 	t.largest = max(t.largest, t.pushed+workBytes(out, out.N))
 	t.pushed = 0
-	t.account.Free()
 }
 
 // keepScratch keeps a target's scratch memory after some work, or frees it. Called with mu held.

@@ -22,6 +22,7 @@ const (
 	StateLive        = "live"
 	StateHeld        = "held" // a partition waits for a replica that may have its state
 	StateFailed      = "failed"
+	StatePaused      = "paused"
 )
 
 // Stats tells how this node's partitions of every view are doing, by view id. The tick is the least of theirs.
@@ -71,7 +72,7 @@ func addHeld(st *internalv1.ViewStats, lacks []*heldTarget) {
 			st.Partitions++
 		}
 		st.DurableTick = 0
-		if state, why := l.state(); st.State != StateFailed {
+		if state, why := l.state(); st.State != StateFailed && st.State != StatePaused {
 			st.State, st.LastError = state, why
 		}
 	}
@@ -130,9 +131,7 @@ func (v *view) stats(targets []*target, sources []*source.Source, detailed bool)
 	if st.State == StateBackfilling {
 		st.Progress = source.BackfillProgress(sources)
 	}
-	if reason := v.failed.Load(); reason != nil {
-		st.State, st.LastError = StateFailed, *reason
-	}
+	v.describeHalt(st)
 	return st
 }
 

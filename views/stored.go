@@ -107,7 +107,7 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 // begin sets a target's state to that of one that has nothing yet.
 func (t *target) begin(sources int) {
 	t.data = store.New(t.storeOptions())
-	t.account = t.rt.memory.NewAccount()
+	t.account = t.view.usage.NewAccount()
 	t.setLimit()
 	t.cut = progress.Cut{Positions: make([]progress.Position, sources)}
 	t.base, t.rowsIn = !t.plan.Last, make([]int64, len(t.plan.Inputs))
@@ -183,7 +183,7 @@ func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 func (t *target) storeOptions() store.Options {
 	cfg := &t.rt.cfg
 	return store.Options{
-		Store: t.rt.store, Node: string(cfg.NodeID), Partition: t.p, Codec: t.plan.Codec, Last: t.plan.Last, Prefix: t.prefix, Watch: t.watch,
+		Store: t.rt.store, Node: string(cfg.NodeID), Partition: t.p, Codec: t.plan.Codec, Last: t.plan.Last, Prefix: t.prefix, Watch: t.watch, WatchState: t.watchState,
 		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !t.rt.upgraded.Load(),
 	}
 }

@@ -72,19 +72,21 @@ type target struct {
 	scratch   int64          // bytes that the operators keep to work in
 	pushed    int64          // see workBytes, of the rows of the tick so far
 	account   memory.Account // what the operators hold of it
+	tick      ids.Tick       // that the operators are working on; 0: none
 	largest   int64          // the same of the rows in and out of a tick, since the fragment was made
 	worked    time.Time      // last
 
 	// for who can't wait for mu
-	bulk     atomic.Bool                      // still in the history
-	wantsCut atomic.Bool                      // it will be flushed soon
-	outs     atomic.Pointer[[]*source.Source] // that read its output here
-	lastOut  atomic.Uint64                    // the last tick in which it had any output; stored after the output, and before the tick counts as done
-	redo     atomic.Bool                      // it must be computed again from its inputs
-	hurry    atomic.Bool                      // a tick that is being worked on is given up
-	shown    lastFigures
-	saved    atomic.Pointer[shipping.Positions] // as stored last
-	late     atomic.Int64                       // bytes of output deltas that are kept for sinks alone
+	bulk      atomic.Bool                      // still in the history
+	wantsCut  atomic.Bool                      // it will be flushed soon
+	outs      atomic.Pointer[[]*source.Source] // that read its output here
+	lastOut   atomic.Uint64                    // the last tick in which it had any output; stored after the output, and before the tick counts as done
+	redo      atomic.Bool                      // it must be computed again from its inputs
+	hurry     atomic.Bool                      // a tick that is being worked on is given up
+	shown     lastFigures
+	saved     atomic.Pointer[shipping.Positions] // as stored last
+	diskBytes atomic.Int64                       // of its state, rows and output deltas
+	late      atomic.Int64                       // bytes of output deltas that are kept for sinks alone
 }
 
 // Background implements task.
@@ -92,7 +94,7 @@ func (t *target) Background() bool { return t.bulk.Load() }
 
 // Run implements task: everything that is complete now.
 func (t *target) Run() bool {
-	if t.view.failed.Load() != nil {
+	if t.view.halted() {
 		return false
 	}
 	g := t.group
@@ -239,7 +241,7 @@ func (t *target) prepare() error {
 	number := (t.p + width - t.view.Keyless) % width
 	var err error
 	t.frag, err = dataflow.New(t.plan.Ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.AppendOnly, Room: t.rt.memory.Buffers(), Watch: t.watchOps,
-		Withhold: t.rt.upgraded.Load()})
+		Withhold: t.rt.upgraded.Load(), Meter: t.account.Meter, PartBytes: t.view.usage.PartBytes(), SetAside: t.view.Def.Incomplete != ""})
 	return err
 }
 
@@ -257,7 +259,33 @@ func (t *target) watch(more int64) error {
 		return fault.New(fault.Canceled, "partition %d of view %q has stopped on this node", t.p, t.view.Name)
 	}
 	t.account.AwaitTurn(&t.hurry)
-	return t.account.Grow(t.view.Name, more)
+	return t.account.Grow(more)
+}
+
+// watchState is watch for the state in memory. Reads and flushes access it too, but outside any tick.
+func (t *target) watchState(more int64) error {
+	if t.tick == 0 {
+		return nil
+	}
+	return t.watch(more)
+}
+
+// beginWork starts the operators' work on a tick. mu is held from here until endWork.
+func (t *target) beginWork(tick ids.Tick) {
+	t.tick = tick
+	t.account.Begin(tick <= t.view.Created)
+}
+
+// endWork ends the work with its result.
+func (t *target) endWork(err error) {
+	t.account.End()
+	if err != nil && !errors.Is(err, fault.Of(fault.Canceled)) {
+		t.view.failedTick.CompareAndSwap(0, uint64(t.tick))
+	}
+	if t.tick = 0; t.partial == 0 {
+		t.account.Free()
+	}
+	t.spoiled(err)
 }
 
 // push gives the operators the items' rows and their senders their credit back.
@@ -319,11 +347,12 @@ func (t *target) count(c dataflow.Counts) {
 
 // endTick applies one whole tick, if the target is still open.
 func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (open bool, err error) {
-	// They run from the last to the first: spoiled needs mu, and senders get their credit back without it.
+	// They run from the last to the first: endWork needs mu, and senders get their credit back without it.
 	t.mu.Lock()
 	defer release(items)
 	defer t.mu.Unlock()
-	defer func() { t.spoiled(err) }()
+	t.beginWork(tick)
+	defer func() { t.endWork(err) }()
 	if t.closed {
 		return false, nil
 	}
@@ -397,7 +426,8 @@ func (t *target) pushEarly(tick ids.Tick, items []item) (err error) {
 	t.mu.Lock()
 	defer release(items)
 	defer t.mu.Unlock()
-	defer func() { t.spoiled(err) }()
+	t.beginWork(tick)
+	defer func() { t.endWork(err) }()
 	if t.closed {
 		return nil
 	}
@@ -426,7 +456,10 @@ func (t *target) house(now time.Time, refresh bool) error {
 		return nil
 	}
 	defer t.mu.Unlock()
-	if t.closed || t.view.failed.Load() != nil {
+	if f := t.view.failed.Load(); f != nil && !t.closed {
+		t.spoiled(f.err) // frees its memory
+	}
+	if t.closed || t.view.halted() {
 		return nil
 	}
 	t.rested(now)
@@ -499,6 +532,7 @@ func (t *target) letGo() {
 	t.account.Free()
 	t.rt.usage.dirty.Add(int64(-t.accounted))
 	t.rt.usage.total.Add(int64(-t.counted))
+	t.view.stateMemory.Add(int64(-t.counted))
 	t.accounted, t.counted = 0, 0
 	t.rt.memory.AddScratch(-t.scratch)
 	t.scratch = 0

@@ -45,7 +45,7 @@ func (rt *Runtime) LiveLowWater(stream ids.StreamID, p ids.PartitionID) ids.Offs
 				continue
 			}
 			switch s := inv.sources[sourceKey{id, plan.Index, p}]; {
-			case v.failed.Load() != nil:
+			case v.halted():
 			case s == nil:
 				return 0 // this node has just become the primary
 			case s.KeepsUp(now):

@@ -1,13 +1,13 @@
 package views
 
 import (
-	"errors"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/source"
@@ -24,8 +24,13 @@ type view struct {
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet
 	switching atomic.Bool // a view that it reads is being widened
 
-	failed     atomic.Pointer[string]      // why it stopped on this node
-	exceeded   atomic.Pointer[fault.Error] // the limit of an operator, if that is why
+	usage   *memory.View
+	pause   pause
+	resumed bool        // it has been paused before, or reads such a view
+	pauses  atomic.Bool // the cluster will pause it if it exceeds a limit
+
+	failed     atomic.Pointer[failure] // why it stopped on this node
+	failedTick atomic.Uint64           // the tick that it could not compute, if that is known
 	indexes    atomic.Pointer[[]store.Index]
 	restarting atomic.Bool // somebody was asked to let it begin anew
 
@@ -34,33 +39,37 @@ type view struct {
 	watchers watchers
 
 	errors, late atomic.Int64 // counted here since the view runs in this process
+	stateMemory  atomic.Int64 // bytes; its part of Runtime.usage.total
 }
 
 // compileView compiles a definition over the views that it may read. It returns a view even with an error, which can then report the failure.
 func (rt *Runtime) compileView(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.StreamDef, views map[ids.StreamID]*view, st *internalv1.ClusterState) (*view, error) {
 	g, err := graph.Compile(def, streams, func(id ids.StreamID) (*graph.View, *string) {
-		if up := views[id]; up != nil {
-			return up.View, up.failed.Load()
+		up := views[id]
+		if up == nil {
+			return nil, nil
 		}
-		return nil, nil
+		if f := up.failed.Load(); f != nil {
+			return up.View, &f.text
+		}
+		return up.View, nil
 	}, st)
 	v := &view{View: g, rt: rt}
-	v.inputs = rt.inputs.NewSet(g, v, &v.tasks)
+	v.setPause(views)
+	spec := resource.Spec{Kind: resource.View, ID: def.Id, Protected: def.Table != 0, OnStop: func(err error) { rt.failView(v, err) }}
+	var onLarge func(bool)
+	if rt.quarantine != nil && def.Table == 0 {
+		onLarge = func(large bool) { rt.quarantine.SetLarge(v.ID, large) }
+	}
+	v.usage = rt.memory.NewView(rt.work, spec, onLarge)
+	v.tasks.Consumer = v.usage.Consumer
+	v.inputs = rt.inputs.NewSet(g, v, source.Mode{Tasks: &v.tasks, Usage: v.usage, Paused: v.pause.def != nil, Released: v.pause.def.GetReleased()})
 	v.setIndexes(def)
 	return v, err
 }
 
 // compareViews orders views so that each follows those that it reads.
 func compareViews(a, b *view) int { return graph.Compare(a.View, b.View) }
-
-// markFailed stops the view on this node; the first reason stays.
-func (v *view) markFailed(err error) bool {
-	reason := err.Error()
-	if e := (*fault.Error)(nil); errors.As(err, &e) && e.Kind == fault.TooLarge && e.SQLState != "" {
-		v.exceeded.CompareAndSwap(nil, e)
-	}
-	return v.failed.CompareAndSwap(nil, &reason)
-}
 
 // runs tells whether the view should run here: it hasn't failed, and isn't about to begin anew.
 func (v *view) runs() bool { return v.failed.Load() == nil && !v.restarting.Load() }
@@ -71,7 +80,10 @@ const maxTick = progress.MaxTick
 func (v *view) Failed() bool { return v.failed.Load() != nil }
 
 // Fail implements source.Owner.
-func (v *view) Fail(err error) { v.rt.failView(v, err) }
+func (v *view) Fail(tick ids.Tick, err error) {
+	v.failedTick.CompareAndSwap(0, uint64(tick))
+	v.rt.failView(v, err)
+}
 
 // Restart implements source.Owner.
 func (v *view) Restart() { v.rt.wantRestart(v) }

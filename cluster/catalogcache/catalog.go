@@ -42,6 +42,8 @@ type Snapshot struct {
 	Keys      map[string]string           // tables by the name of the primary key that they were made with
 	Referrers map[ids.StreamID][]Referrer // foreign keys, by the log of the table that they refer to
 
+	Incomplete map[uint64]*internalv1.ViewDef // by the ID of a view whose result may lack keys: the view that sets them aside
+
 	checkedReads map[*internalv1.ViewDef][]*internalv1.CheckedRead // see setCheckedReads
 
 	Policy *access.Policy
@@ -84,7 +86,7 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 		c.Schemas[s.Name] = s
 	}
 	c.Relations = sync.OnceValue(func() []pgcatalog.Relation { return c.Describe(nil) })
-	c.Referrers = referrersOf(st.Streams)
+	c.Referrers, c.Incomplete = referrersOf(st.Streams), c.indexIncomplete()
 	changelogs := map[uint64]string{}
 	for _, s := range st.Streams {
 		changelogs[s.ChangelogOf] = s.Stream.Name

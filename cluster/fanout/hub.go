@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -40,7 +41,7 @@ type Config struct {
 // Hub holds the feeds of a node.
 type Hub struct {
 	cfg         Config
-	subscribers atomic.Int64
+	subscribers resource.Slots
 	queued      atomic.Int64 // bytes
 
 	mu    sync.Mutex
@@ -54,7 +55,13 @@ type feedKey struct {
 }
 
 // New returns a hub without subscriptions.
-func New(cfg Config) *Hub { return &Hub{cfg: cfg, feeds: map[feedKey]*feed{}} }
+func New(cfg Config) *Hub {
+	full := func(holder string) error {
+		return fault.New(fault.Exhausted, "this node is already serving %d subscriptions (--max-subscribers)%s; close some, or use another node", cfg.MaxSubscribers, holder).
+			WithReason(reading.ReasonReaders).WithRetryAfter(resource.RetryAfter)
+	}
+	return &Hub{cfg: cfg, feeds: map[feedKey]*feed{}, subscribers: resource.Slots{Limit: cfg.MaxSubscribers, Full: full}}
+}
 
 // acquire returns the feed of a source, which it starts if there is none. The caller must release it.
 func (h *Hub) acquire(ctx context.Context, source *sql.Object) (*feed, error) {
@@ -86,7 +93,7 @@ func (h *Hub) use(key feedKey, source *sql.Object, start ids.Tick) (*feed, error
 	if start == 0 {
 		return nil, nil
 	}
-	leave, err := h.cfg.Readers.Enter()
+	leave, err := h.cfg.Readers.Enter(context.Background()) // the feed belongs to no single subscriber
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +161,7 @@ func (h *Hub) awaitReader(ctx context.Context) (leave func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, h.cfg.StatementTimeout)
 	defer cancel()
 	return retry.Call(ctx, retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}.Delay, func(int) (func(), bool, error) {
-		leave, err := h.cfg.Readers.Enter()
+		leave, err := h.cfg.Readers.Enter(context.Background()) // a brief reader displaces nobody
 		return leave, err != nil, err
 	})
 }

@@ -53,11 +53,11 @@ type subscription struct {
 // Subscribe sends the rows and then the changes of a query, until ctx ends or an error occurs. It calls allowed before it sends rows, after each
 // change of the catalog and every few seconds, and ends if that returns an error.
 func (h *Hub) Subscribe(ctx context.Context, q *Query, start Start, allowed func() error, to Subscriber) error {
-	defer h.subscribers.Add(-1)
-	if h.subscribers.Add(1) > int64(h.cfg.MaxSubscribers) {
-		return fault.New(fault.Exhausted, "this node is already serving %d subscriptions (--max-subscribers); close some, or use another node", h.cfg.MaxSubscribers).
-			WithReason(reading.ReasonReaders).WithRetryAfter(time.Second)
+	leave, err := h.subscribers.Acquire(ctx)
+	if err != nil {
+		return err
 	}
+	defer leave()
 	f, err := h.acquire(ctx, q.source)
 	if err != nil {
 		return err

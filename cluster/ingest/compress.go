@@ -10,6 +10,9 @@ import (
 	"github.com/millrace/millrace/record/formats"
 )
 
+// processors is read at the start, because the node has fewer at rest and spare ones under load.
+var processors = runtime.GOMAXPROCS(0)
+
 const (
 	// minCompressBytes is the smallest batch that is worth compressing.
 	minCompressBytes = 4 << 10
@@ -39,7 +42,7 @@ func (s *compressor) may(now time.Time, replicas int) bool {
 	if replicas > 1 {
 		share = replicatedShare
 	}
-	share *= float64(runtime.GOMAXPROCS(0))
+	share *= float64(processors)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left = min(s.left+time.Duration(share*float64(now.Sub(s.at))), time.Duration(share*float64(compressBurst)))

@@ -1,18 +1,21 @@
 package logreader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/tiering"
@@ -42,18 +45,26 @@ type AvroSchemas interface {
 
 // Reader reads logs. It does not check privileges.
 type Reader struct {
-	Self    ids.NodeID
-	Applied *catalogcache.Applied
-	Scope   *lifetime.Scope
-	Peers   *peers.Pool
-	Logs    *partition.Host
-	Reads   reading.Partitions
-	Readers *reading.Readers // bounds the concurrent reads
-	Avro    AvroSchemas
+	Self     ids.NodeID
+	Applied  *catalogcache.Applied
+	Scope    *lifetime.Scope
+	Peers    *peers.Pool
+	Logs     *partition.Host
+	Reads    reading.Partitions
+	Readers  *reading.Readers // bounds the concurrent reads
+	Governor *resource.Governor
+	Avro     AvroSchemas
 }
 
 // Read passes the records that req selects to send, merging the partitions in no particular order.
 func (rd *Reader) Read(ctx context.Context, def *millracev1.Stream, req *millracev1.ReadRequest, send func(*millracev1.ReadResponse) error) error {
+	c := rd.Governor.Start(ctx, resource.Spec{Kind: resource.Statement, Role: access.From(ctx).Role})
+	defer c.Close()
+	err := rd.read(c, def, req, send)
+	return cmp.Or(c.Stopped(), err) // it may have lost its place to a reader of another role
+}
+
+func (rd *Reader) read(ctx context.Context, def *millracev1.Stream, req *millracev1.ReadRequest, send func(*millracev1.ReadResponse) error) error {
 	// The client may know of added partitions before this node does.
 	_, err := rd.Applied.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
 		unknown := func(p uint32) bool { return int(p) >= c.PartitionsOf(def) }
@@ -66,7 +77,7 @@ func (rd *Reader) Read(ctx context.Context, def *millracev1.Stream, req *millrac
 	if err != nil {
 		return err
 	}
-	leave, err := rd.Readers.Enter()
+	leave, err := rd.Readers.Enter(ctx)
 	if err != nil {
 		return err
 	}

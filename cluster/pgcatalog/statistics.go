@@ -27,16 +27,7 @@ func fillDatabaseStatistics(x *execution, add func(row)) {
 	add(row{"datid": int64(databaseOID), "datname": x.database, "numbackends": int64(1)})
 }
 
-// fillActivity tells of this connection alone.
-func fillActivity(x *execution, add func(row)) {
-	name, _ := x.src.Setting("application_name")
-	add(row{
-		"datid": int64(databaseOID), "datname": x.database, "pid": int64(x.backend), "usesysid": x.rights.roleOID(x.rights.who.Role), "usename": x.user,
-		"application_name": name, "state": "active", "backend_type": "client backend",
-	})
-}
-
-// fillEncryption tells of this connection alone, too, in the words of PostgreSQL's TLS library.
+// fillEncryption tells of this connection alone, in the words of PostgreSQL's TLS library.
 func fillEncryption(x *execution, add func(row)) {
 	state := x.src.Encryption()
 	if state == nil {

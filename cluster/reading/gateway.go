@@ -18,8 +18,8 @@ import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -365,9 +365,12 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit f
 	if some != nil {
 		p = rest
 	}
-	g := &gathering{stage: &p.Stages[last], tick: l.Tick, emit: emit, memory: gw.n.queries.Begin(ctx)}
-	defer g.memory.End()
+	memory := gw.n.queries.Begin(ctx)
+	defer memory.End()
+	g := &gathering{stage: &p.Stages[last], tick: l.Tick}
 	g.stream = last == 1 && Linear(g.stage)
+	g.task = memory.newTask(ctx, g.stream)
+	g.emit = g.task.outside(emit)
 	sorted := &statementSpill{space: gw.n.spill}
 	defer func() {
 		if err := sorted.end(); err != nil {
@@ -375,22 +378,11 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit f
 		}
 	}()
 	var err error
-	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, AppendOnly: g.stream, Spill: sorted, SpillAfter: gw.n.cfg.QueryMemoryBytes / 4, Pass: emit}
+	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, AppendOnly: g.stream, Spill: sorted, SpillAfter: gw.n.cfg.QueryMemoryBytes / 4, Pass: g.emit}
 	if l.System != nil {
 		env.System = l.System.Function
 	}
-	var turn yield.Turn
-	// Rows that go straight on to the client aren't held, and so not counted.
-	env.Watch = func(more int64) error {
-		turn.Step()
-		if more > 0 && !g.stream {
-			if err := g.memory.Add(more); err != nil {
-				return err
-			}
-		}
-		return ctx.Err()
-	}
-	g.frag, err = dataflow.New(g.stage.Ops, env)
+	g.frag, err = dataflow.New(g.stage.Ops, g.task.env(env))
 	if err != nil {
 		return err
 	}
@@ -408,7 +400,9 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit f
 	if err != nil {
 		return err
 	}
-	err = flushTo(g.frag, l.Tick, emit)
+	g.task.Begin(resource.AdHoc)
+	defer g.task.End()
+	err = flushTo(g.frag, l.Tick, g.emit)
 	if l.Measure != nil {
 		l.Measure.add(last, g.frag.OpRows(nil))
 	}
@@ -422,11 +416,13 @@ type gathering struct {
 	tick   ids.Tick
 	stream bool // rows can be passed on as they come
 	emit   func(*record.Delta) error
-	memory *Holding
+	task   *task
 }
 
 // take takes rows of stage from.
 func (g *gathering) take(from int, d *record.Delta) error {
+	g.task.Begin(resource.AdHoc)
+	defer g.task.End()
 	for i := range g.stage.Ops {
 		if in := g.stage.Ops[i].Input; in != nil && in.Stage == from {
 			if err := g.frag.Push(i, d); err != nil {
@@ -435,6 +431,7 @@ func (g *gathering) take(from int, d *record.Delta) error {
 		}
 	}
 	if g.stream {
+		defer g.task.release()
 		return flushTo(g.frag, g.tick, g.emit)
 	}
 	return nil
@@ -535,10 +532,13 @@ func (gw Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.Pa
 	if err != nil {
 		return err
 	}
-	began := false
+	began, role, statement := false, uint64(0), uint64(0)
+	if c := resource.From(ctx); c != nil {
+		role, statement = c.Role(), c.ID()
+	}
 	err = gw.askToScan(ctx, node, &internalv1.ScanRequest{
 		Plan: encoded, Partitions: partitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
-		AsNow: uint64(l.asNow), Followers: l.followers,
+		AsNow: uint64(l.asNow), Followers: l.followers, Role: role, Statement: statement,
 	}, l, s.schema, func(d *record.Delta) error {
 		began = true
 		return s.take(d)

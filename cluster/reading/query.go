@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -145,11 +145,13 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 			return err
 		}
 	}
-	err = pr.scan(stream.Context(), p, int(req.Stage), parts, l, func(d *record.Delta) error {
+	statement := pr.n.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: req.Statement, Role: req.Role})
+	defer statement.Close()
+	err = statement.Explain(pr.scan(statement, p, int(req.Stage), parts, l, func(d *record.Delta) error {
 		return sendDelta(d, func(piece []byte, more bool) error {
 			return stream.Send(&internalv1.ScanResponse{Delta: piece, More: more})
 		})
-	})
+	}))
 	if err == nil && req.Analyze {
 		err = stream.Send(&internalv1.ScanResponse{OpRows: l.Measure.Stages[int(req.Stage)], Counts: l.Measure.scans[int(req.Stage)]})
 	}
@@ -253,12 +255,14 @@ type PartitionScan struct {
 	stream bool            // linear: pass results on as they come
 	left   *SupersededRows // stored rows that are left out; nil: none
 	emit   func(*record.Delta) error
-	turn   yield.Turn
+	task   *task
 }
 
 // Push feeds the fragment with rows, whose columns are those of the scan. It doesn't keep them.
 func (s *PartitionScan) Push(d *record.Delta) error {
-	s.turn.Check()
+	if err := s.task.Check(); err != nil {
+		return err
+	}
 	if err := s.frag.Push(s.leaf, d); err != nil {
 		return err
 	}
@@ -273,6 +277,7 @@ func (s *PartitionScan) flush() error {
 	if err != nil {
 		return err
 	}
+	defer s.task.release()
 	return s.emit(out)
 }
 
@@ -315,19 +320,18 @@ func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf 
 // scanInto runs a stage over the rows that read pushes into its scan, as partition p's.
 func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory *Holding, emit func(*record.Delta) error,
 	read func(*PartitionScan) error) error {
-	s := &PartitionScan{leaf: leaf, Tick: l.Tick, stream: Linear(first), emit: emit}
-	here := &part{of: memory}
-	defer here.end()
+	s := &PartitionScan{leaf: leaf, Tick: l.Tick, stream: Linear(first)}
+	s.task = memory.newTask(ctx, s.stream)
+	s.emit = s.task.outside(emit)
+	s.task.Begin(resource.AdHoc)
+	defer s.task.End()
+	defer s.task.release()
+	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream}
+	if s.stream {
+		env.Pass = s.emit
+	}
 	var err error
-	s.frag, err = dataflow.New(first.Ops, operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream, Watch: func(more int64) error {
-		s.turn.Step()
-		if more > 0 && !s.stream { // else the rows are passed on as they come
-			if err := here.add(more); err != nil {
-				return err
-			}
-		}
-		return ctx.Err()
-	}})
+	s.frag, err = dataflow.New(first.Ops, s.task.env(env))
 	if err != nil {
 		return err
 	}

@@ -1,34 +1,38 @@
 package reading
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
-	"time"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/resource"
 )
 
 // Reasons of the errors that tell a client that this node reads enough already. They are stable; each comes with a delay.
 const (
-	ReasonQueryMemory = "QUERY_MEMORY"     // statements, all together
-	ReasonReaders     = "TOO_MANY_READERS" // reads of logs and subscriptions
+	ReasonQueryMemory = resource.ReasonQueryMemory // statements, all together
+	ReasonReaders     = "TOO_MANY_READERS"         // reads of logs and subscriptions
 )
 
-// readersFor is when a client that was refused should come back: what others read goes on for long.
-const readersFor = time.Second
-
-// Memory bounds the rows that statements hold on this node: those of each, and all together.
+// Memory bounds the rows that statements hold on this node: those of each, and through the governor all together.
 type Memory struct {
-	Each, Total int64 // limits, bytes
-	Held        atomic.Int64
-	Refused     atomic.Int64
+	Each     int64 // bytes
+	Governor *resource.Governor
+	Refused  atomic.Int64
 }
+
+// Held returns the bytes that all statements hold.
+func (q *Memory) Held() int64 { return q.Governor.Held(resource.Statement) }
 
 // Holding is what one statement holds here. Its methods may run at once.
 type Holding struct {
-	of   *Memory
-	most int64 // of its role; 0: each statement's
-	held atomic.Int64
+	of       *Memory
+	consumer *resource.Consumer
+	own      bool  // the consumer was started for it
+	most     int64 // of its role; 0: each statement's
+	held     atomic.Int64
 }
 
 type roleMemoryKey struct{}
@@ -38,61 +42,63 @@ func WithMemory(ctx context.Context, most int64) context.Context {
 	return context.WithValue(ctx, roleMemoryKey{}, most)
 }
 
-// Begin counts what a statement holds, whose role may have a limit of its own; see WithMemory.
+// Begin counts what a statement holds, whose role may have a limit of its own; see WithMemory. The memory belongs to the consumer of ctx, if it has one.
 func (q *Memory) Begin(ctx context.Context) *Holding {
 	most, _ := ctx.Value(roleMemoryKey{}).(int64)
-	return &Holding{of: q, most: most}
+	h := &Holding{of: q, most: most, consumer: resource.From(ctx)}
+	if h.own = h.consumer == nil; h.own {
+		h.consumer = q.Governor.Start(context.Background(), resource.Spec{Kind: resource.Statement, Role: access.From(ctx).Role})
+	}
+	return h
 }
 
 // Limit returns the most that the statement may hold, in bytes.
 func (h *Holding) Limit() int64 {
+	limit := min(h.of.Each, h.consumer.MemoryLimit())
 	if h.most > 0 {
-		return min(h.most, h.of.Each)
+		return min(h.most, limit)
 	}
-	return h.of.Each
+	return limit
 }
 
-// Add counts n bytes more.
+// Add counts n bytes more, unless it fails.
 //
 // Errors: Exhausted 53200, with reason QUERY_MEMORY and a delay when it is the others' fault.
 func (h *Holding) Add(n int64) error {
-	held := h.held.Add(n)
-	if h.most > 0 && held > h.most {
+	err := h.add(n)
+	if err != nil {
 		h.of.Refused.Add(1)
-		h.of.Held.Add(n)
+	}
+	return err
+}
+
+func (h *Holding) add(n int64) error {
+	// Bytes above the statement's own limit are not counted, so that they displace nobody.
+	switch held := h.held.Add(n); {
+	case h.most > 0 && held > h.most:
+		h.held.Add(-n)
 		return fault.SQL(fault.Exhausted, "53200", "the statement needs more than the %d KiB of memory that its role may use (ALTER ROLE ... SET query_memory); filter or aggregate more", h.most>>10)
-	}
-	if held > h.of.Each {
-		h.of.Refused.Add(1)
-		h.of.Held.Add(n)
+	case held > h.of.Each:
+		h.held.Add(-n)
 		return fault.SQL(fault.Exhausted, "53200", "the statement needs more than %d MiB of memory (--query-memory); filter or aggregate more", h.of.Each>>20)
+	default:
+		err := cmp.Or(h.consumer.Grow(n, held), h.consumer.Stopped())
+		if err != nil {
+			h.release(n)
+		}
+		return err
 	}
-	if h.of.Held.Add(n) > h.of.Total {
-		h.of.Refused.Add(1)
-		return fault.SQL(fault.Exhausted, "53200", "the statements on this node need more than %d MiB of memory in total (--query-memory-total); retry when other statements have finished", h.of.Total>>20).WithReason(ReasonQueryMemory).WithRetryAfter(readersFor)
-	}
-	return nil
 }
 
-// part is what one of several parts of a statement holds, which ends before the statement does. Its methods may not run at
-// once.
-type part struct {
-	of   *Holding
-	held int64
-}
-
-// add is as that of holding.
-func (p *part) add(n int64) error {
-	p.held += n
-	return p.of.Add(n)
-}
-
-// end gives back what the part holds.
-func (p *part) end() {
-	p.of.held.Add(-p.held)
-	p.of.of.Held.Add(-p.held)
-	p.held = 0
+// release gives back bytes that Add has accepted.
+func (h *Holding) release(n int64) {
+	h.held.Add(-n)
+	h.consumer.Shrink(n)
 }
 
 // End gives all back. It may be called twice.
-func (h *Holding) End() { h.of.Held.Add(-h.held.Swap(0)) }
+func (h *Holding) End() {
+	if h.consumer.Shrink(h.held.Swap(0)); h.own {
+		h.consumer.Close()
+	}
+}

@@ -55,7 +55,7 @@ type Follower struct{ n *reading }
 // Subscribe sends the rows of a view as of a tick at or above minTick, then every tick's change, until ctx ends.
 // With after set it sends the changes of later ticks only, with asOf the rows as of exactly that tick. When partitions move it goes on where it was.
 func (fo Follower) Subscribe(ctx context.Context, view *sql.Object, after, asOf, minTick ids.Tick, to subscriber) error {
-	leave, err := fo.n.readers.Enter()
+	leave, err := fo.n.readers.Enter(ctx)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,6 +17,7 @@ import (
 // ViewTotals is a view's statistics, summed over its partitions.
 type ViewTotals struct {
 	State, LastError              string
+	Paused                        bool // see internalv1.ViewStats
 	Progress                      float64
 	Covered                       uint32
 	Tick                          uint64
@@ -36,10 +38,10 @@ func (v *ViewTotals) add(s *internalv1.ViewStats) {
 		v.Tick, v.DurableTick = min(v.Tick, s.Tick), min(v.DurableTick, s.DurableTick)
 	}
 	// The view has the worst state that any node reports, with that node's error.
-	rank := map[string]int{"": 0, "live": 1, "backfilling": 2, "held": 3, "failed": 4}
+	rank := map[string]int{"": 0, "live": 1, "backfilling": 2, "held": 3, "paused": 4, "failed": 5}
 	worse := rank[s.State] > rank[v.State]
 	if worse {
-		v.State = s.State
+		v.State, v.Paused = s.State, s.Paused
 	}
 	if s.ExpiredTime != nil && (v.ExpiredTime == nil || *s.ExpiredTime > *v.ExpiredTime) {
 		v.ExpiredTime = s.ExpiredTime
@@ -73,8 +75,10 @@ func (v *ViewTotals) add(s *internalv1.ViewStats) {
 	}
 }
 
-// Stalled reports whether the view is held or has failed. LastError then gives the cause.
-func (v *ViewTotals) Stalled() bool { return v.State == "held" || v.State == "failed" }
+// Stalled reports whether the view is held or paused, or has failed. LastError then gives the cause.
+func (v *ViewTotals) Stalled() bool {
+	return v.State == "held" || v.State == "paused" || v.State == "failed"
+}
 
 func addStage(sum, g *internalv1.StageStats) {
 	if !g.Absent && (sum.Absent || g.Tick < sum.Tick) {
@@ -103,7 +107,7 @@ func AddViews(totals map[uint64]*ViewTotals, st *internalv1.StatsResponse) {
 	for _, v := range st.Views {
 		// A node can lack partitions of a narrow view, and still read its inputs or fail to.
 		reads := slices.ContainsFunc(v.Stages, func(g *internalv1.StageStats) bool { return g.RowsIn > 0 })
-		if v.Partitions == 0 && (len(st.Partitions) == 0 || !reads && v.State != "failed") {
+		if v.Partitions == 0 && (len(st.Partitions) == 0 || !reads && v.State != "failed" && v.State != "paused") {
 			continue
 		}
 		if totals[v.View] == nil {
@@ -146,6 +150,12 @@ func (co *Collector) ViewStatus(c *catalogcache.Snapshot, d *internalv1.ViewDef,
 		v.State = "backfilling" // some of its partitions are moving
 		out.Missing = missing
 		out.WaitsFor = fmt.Sprintf("%d of %d partitions, which are currently unavailable", missing, width)
+	}
+	switch incomplete := c.Incomplete[d.Id]; {
+	case v.Paused:
+		v.State = "paused"
+	case v.State == "live" && incomplete != nil:
+		v.State, v.LastError = "incomplete", cmp.Or(v.LastError, fmt.Sprintf("view %q has set keys aside", incomplete.Name))
 	}
 	if v.Covered > 0 {
 		v.Progress /= float64(width)

@@ -25,6 +25,8 @@ const truncatePause = 250 * time.Millisecond
 // Views makes the state of this node's views durable, after which the views no longer need the logs that they have read.
 type Views interface {
 	ReleaseLogs()
+	// SlowestReader returns the view that needs the oldest records of a log, or 0.
+	SlowestReader(log ids.StreamID, p ids.PartitionID) ids.StreamID
 }
 
 // Truncator truncates streams.
@@ -179,7 +181,13 @@ func (t *Truncator) Local(ctx context.Context, req *internalv1.TruncateRequest) 
 	g.SetLimit(16)
 	for k, i := range req.Partitions {
 		p, log, _ := c.Place(def, int(i))
-		g.Go(func() error { return trimWhenFree(ctx, host, p, log, ids.Offset(ends[k])) })
+		g.Go(func() error {
+			err := trimWhenFree(ctx, host, p, log, ids.Offset(ends[k]))
+			if view := c.NameOf(uint64(t.Views.SlowestReader(log, p))); view != "" && fault.HasReason(err, replica.ReasonInUse) {
+				return fault.Wrap(fault.KindOf(err), err, "the slowest view over it is %q", view).WithReason(replica.ReasonInUse)
+			}
+			return err
+		})
 	}
 	return &internalv1.TruncateResponse{}, g.Wait()
 }

@@ -49,14 +49,17 @@ func (p *processors) wake() {
 	p.still = 0
 }
 
-// paceProcessors returns what hears of ticks; nil where there is nothing to choose.
-func paceProcessors() func(time.Time) {
+// paceProcessors returns the function for node.Config.OnTick.
+//
+// While views or statements keep all processors busy, the node has some spare ones. Package resource keeps that work off them, so appends and light
+// reads find a free processor, and the operating system, unlike Go, lets a thread that wakes go ahead of one that computes.
+func paceProcessors() func(now time.Time, contended bool) {
 	all, given := runtime.GOMAXPROCS(0), os.Getenv("GOMAXPROCS") != ""
-	if all == 1 {
-		return nil
-	}
-	p := &processors{used: processorTime, set: func(one bool) {
+	one, spare := false, false
+	apply := func() {
 		switch {
+		case spare:
+			runtime.GOMAXPROCS(all + max(2, all/4))
 		case one:
 			runtime.GOMAXPROCS(1)
 		case given:
@@ -64,9 +67,16 @@ func paceProcessors() func(time.Time) {
 		default:
 			runtime.SetDefaultGOMAXPROCS() // as many as the container may use by now
 		}
-	}}
-	if p.used() == 0 {
-		return nil // it can't be told here
 	}
-	return p.tick
+	p := &processors{used: processorTime, set: func(resting bool) { one = resting; apply() }}
+	rests := all > 1 && p.used() > 0 // the time is not known on every system
+	return func(now time.Time, contended bool) {
+		if contended != spare {
+			spare = contended
+			apply()
+		}
+		if rests {
+			p.tick(now)
+		}
+	}
 }

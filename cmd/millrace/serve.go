@@ -81,6 +81,7 @@ Flags override the file.`,
 		limitArenas()
 		heap := cfg.Budget().Heap
 		debug.SetMemoryLimit(heap)
+		cfg.Env.OwnsProcess = true
 		paceCollector()
 		cfg.OnTick = paceProcessors()
 		// The collector runs when the heap has doubled, and delays records by some milliseconds each time. What a small node has doubles

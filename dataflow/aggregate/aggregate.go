@@ -53,7 +53,8 @@ type Operator struct {
 	keyOrder []int         // of the columns in the state's keys
 	buf      *record.Delta // the rows that come out: own, or in phases single and final the sink's, if nobody else reads them
 	own      *record.Delta
-	passed   int           // rows of buf that were passed on
+	passed   int // rows of buf that were passed on
+	size     batch.ChunkSize
 	keyCols  *record.Delta // keys of the tick's groups, from slot first on
 	first    int
 	key      []byte
@@ -239,11 +240,12 @@ func (a *Operator) beginRows() {
 		a.buf = a.out.DirectSink().Output()
 		a.passed = a.buf.N
 	}
+	a.size.Begin(a.buf)
 }
 
 // flushBuf passes rows on once they are a full chunk, or may be large.
 func (a *Operator) flushBuf() error {
-	if a.buf.N-a.passed < batch.ChunkRows-1 && (a.withheld.sets == nil || a.buf.Bytes() < releaseBytes) {
+	if a.buf.N-a.passed < batch.ChunkRows-1 && !a.size.Full(a.buf) && (a.withheld.sets == nil || a.buf.Bytes() < releaseBytes) {
 		return nil
 	}
 	return a.passOn()
@@ -253,10 +255,12 @@ func (a *Operator) passOn() error {
 	if a.buf != a.own {
 		a.out.Count(uint64(a.buf.N - a.passed))
 		a.passed = a.buf.N
+		a.size.Begin(a.buf)
 		return a.out.DirectSink().Wrote()
 	}
 	err := a.out.Emit(a.buf)
 	a.buf.Reset()
+	a.size.Begin(a.buf)
 	return err
 }
 

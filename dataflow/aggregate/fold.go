@@ -36,7 +36,7 @@ func NewFold(a *plan.Agg, errs *kernel.Faults) (*Fold, error) {
 	for _, t := range a.MoreTypes {
 		schema = append(schema, record.Field{Type: t})
 	}
-	f := &Fold{def: def, errs: errs, own: kernel.NewFaults(kernel.AdHoc), row: *record.NewDelta(schema, 1), next: record.NewColumn(def.Init.Type, 1)}
+	f := &Fold{def: def, errs: errs, own: errs.Nested(), row: *record.NewDelta(schema, 1), next: record.NewColumn(def.Init.Type, 1)}
 	f.row.N, f.row.Weights = 1, nil
 	var err error
 	if f.step, err = expr.Compile(&def.Step, schema, expr.Statement{}, f.own); err != nil {
@@ -85,6 +85,9 @@ func (f *Fold) Save() []byte {
 // failed reports whether further rows cannot change the result.
 func (f *Fold) failed() bool { return f.failure != nil || f.errs.Failed() != nil }
 
+// stepWork is the least work of one step; see kernel.Faults.Work.
+const stepWork = 1 << 10
+
 // Add folds in the row whose arguments are value i of the given columns.
 func (f *Fold) Add(from []record.Column, args []int, i int) {
 	if f.failed() {
@@ -97,10 +100,16 @@ func (f *Fold) Add(from []record.Column, args []int, i int) {
 		f.row.Cols[1+k].Reset()
 		f.row.Cols[1+k].AppendFrom(&from[c], i)
 	}
+	f.errs.Work(stepWork)
 	// The step may return the state's own column, so the next state is built in another one.
 	f.next.Reset()
 	if f.started {
-		f.next.AppendFrom(f.step.Eval(&f.row).Col, 0)
+		// The step's result is counted. The copy and the previous state are as large.
+		if next := f.step.Eval(&f.row).Col; f.own.Building(len(next.Bytes) + len(f.row.Cols[0].Bytes)) {
+			f.next.AppendFrom(next, 0)
+		} else {
+			f.next.AppendNull()
+		}
 		f.failure = f.takeFailure()
 	} else {
 		f.next.AppendFrom(&f.row.Cols[1], 0)

@@ -59,7 +59,8 @@ func (x *indexedExtremes) memory() int64 {
 }
 
 func (m *multiset) memory() int64 {
-	return m.changes.Memory() + bytesOf(m.passed) + bytesOf(m.weights) + bytesOf(m.seen) + bytesOf(m.arrived) + bytesOf(m.lists) + bytesOf(m.size) + bytesOf(m.totals)
+	scratch := bytesOf(m.key) + bytesOf(m.pair.Cols[1].Bytes) // significant if the values are large
+	return scratch + m.changes.Memory() + bytesOf(m.passed) + bytesOf(m.weights) + bytesOf(m.seen) + bytesOf(m.arrived) + bytesOf(m.lists) + bytesOf(m.size) + bytesOf(m.totals)
 }
 
 func (v *valueAgg) memory() int64 {

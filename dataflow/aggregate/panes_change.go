@@ -141,6 +141,9 @@ func (g *paneGroups) emitAlike(end, last int64, was, is int) error {
 			}
 			// The other windows' rows differ in their times alone.
 			more := min((last-end)/g.w.Slide()+1, int64((batch.ChunkRows-a.buf.N+a.passed)/rows))
+			if size := batch.VarlenBytes(a.buf, before, nil) + batch.VarlenBytes(a.buf, a.buf.N-1, nil); size > 0 {
+				more = min(more, int64(batch.ChunkBytes/size))
+			}
 			if end <= last && more > 0 {
 				g.repeat(before, rows, int(more), end)
 				end += more * g.w.Slide()

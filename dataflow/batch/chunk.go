@@ -20,5 +20,34 @@ func VarlenBytes(d *record.Delta, i int, need []bool) (n int) {
 	return n
 }
 
+// ChunkSize detects that the rows which an operator appends one at a time have reached ChunkBytes.
+type ChunkSize struct {
+	columns []int // those of variable length
+	before  int   // their bytes when the chunk began
+}
+
+// NewChunkSize returns a ChunkSize for an empty delta.
+func NewChunkSize(s record.Schema) (z ChunkSize) {
+	for c := range s {
+		if s[c].Type.Varlen() {
+			z.columns = append(z.columns, c)
+		}
+	}
+	return z
+}
+
+// Begin starts the next chunk at the end of d.
+func (z *ChunkSize) Begin(d *record.Delta) { z.before = z.bytes(d) }
+
+// Full reports whether the rows since Begin should be passed on.
+func (z *ChunkSize) Full(d *record.Delta) bool { return z.bytes(d)-z.before >= ChunkBytes }
+
+func (z *ChunkSize) bytes(d *record.Delta) (n int) {
+	for _, c := range z.columns {
+		n += len(d.Cols[c].Bytes)
+	}
+	return n
+}
+
 // ArenaBytes is the target size of the buffer in which an operator holds encoded groups.
 const ArenaBytes = 1 << 18

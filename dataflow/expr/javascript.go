@@ -42,7 +42,7 @@ func scriptConversion(t record.Type) javascript.Conversion {
 func (s *scriptCall) run(c *kernel.Call) {
 	next := 0
 	for next < c.N && c.Faults().Failed() == nil && !c.Faults().Overflowed() {
-		err := javascript.Call(&s.fn, scriptArguments(c, next), func(_ int, result []byte, err error) {
+		err := javascript.Call(c.Faults().Meter(), &s.fn, scriptArguments(c, next), func(_ int, result []byte, err error) {
 			var v record.Value
 			if err == nil {
 				v, err = record.ParseText(record.JSONB, string(result))

@@ -79,10 +79,13 @@ func (j *Operator) emitPairs(p *pairList) error {
 	return nil
 }
 
-// together returns how many of the first pairs take no more than MaxPartBytes, one at least.
+// maxPairBytes bounds the copies of rows that are made at a time, which no account includes.
+const maxPairBytes = 2 * batch.ChunkBytes
+
+// together returns how many of the first pairs take no more than maxPairBytes, one at least.
 func (j *Operator) together(p *pairList, left, right []int32) int {
 	for n := len(left); n > 1; n = (n + 1) / 2 {
-		if j.bytesOf(0, p.from[0], left[:n])+j.bytesOf(1, p.from[1], right[:n]) <= kernel.MaxPartBytes {
+		if j.bytesOf(0, p.from[0], left[:n])+j.bytesOf(1, p.from[1], right[:n]) <= maxPairBytes {
 			return n
 		}
 	}

@@ -11,6 +11,7 @@ type Emitter struct {
 	own  *record.Delta
 	from int // rows before it were passed on
 	out  *Link
+	size batch.ChunkSize
 }
 
 // Rows returns the delta to whose columns the operator appends a row before it calls EndRow. Begin and Finish may replace
@@ -24,7 +25,7 @@ func (e *Emitter) Link() *Link { return e.out }
 func NewEmitter(out *Link) *Emitter {
 	own := record.NewDelta(out.Schema, 0)
 	own.Weights = []int64{}
-	return &Emitter{rows: own, own: own, out: out}
+	return &Emitter{rows: own, own: own, out: out, size: batch.NewChunkSize(out.Schema)}
 }
 
 // Begin makes the emitter write directly to the sink if possible. It is optional, and must precede the tick's first row.
@@ -32,13 +33,14 @@ func (e *Emitter) Begin() {
 	if e.out.sink != nil {
 		e.rows = e.out.sink.Output()
 		e.from = e.rows.N
+		e.size.Begin(e.rows)
 	}
 }
 
 // EndRow completes the row that was appended to Rows, and emits the chunk if it is full.
 func (e *Emitter) EndRow(weight int64) error {
 	e.rows.Weights = append(e.rows.Weights, weight)
-	if e.rows.N++; e.rows.N-e.from < batch.ChunkRows {
+	if e.rows.N++; e.rows.N-e.from < batch.ChunkRows && !e.size.Full(e.rows) {
 		return nil
 	}
 	return e.Flush()
@@ -49,10 +51,12 @@ func (e *Emitter) Flush() error {
 	if e.rows != e.own {
 		e.out.rows += uint64(e.rows.N - e.from)
 		e.from = e.rows.N
+		e.size.Begin(e.rows)
 		return e.out.sink.Wrote()
 	}
 	err := e.out.Emit(e.rows)
 	e.rows.Reset()
+	e.size.Begin(e.rows)
 	return err
 }
 
@@ -60,6 +64,7 @@ func (e *Emitter) Flush() error {
 func (e *Emitter) Finish() error {
 	err := e.Flush()
 	e.rows = e.own
+	e.size.Begin(e.rows)
 	for c := range e.own.Cols {
 		e.own.Cols[c].Trim()
 	}

@@ -8,8 +8,12 @@ import (
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/record"
 )
+
+// ReasonKeyLimit is the reason of an error that Env.SetAside would avoid.
+const ReasonKeyLimit = "KEY_LIMIT"
 
 // Env is what a fragment needs besides its plan.
 type Env struct {
@@ -28,6 +32,12 @@ type Env struct {
 	// Watch is called frequently, if set, with the approximate number of additional bytes that are held until the tick ends. Its
 	// error ends the fragment, so it can enforce both memory and time limits.
 	Watch func(more int64) error
+	// Meter, if set, returns the meter of the calling task. JavaScript calls wait for a worker in its name, and end with it.
+	Meter func() *resource.Meter
+	// PartBytes, if not 0, lowers the size of the function results at which a filter or projection takes fewer rows at a time.
+	PartBytes int
+	// SetAside lets keyed operators continue without a key that exceeds a limit. Otherwise they fail with ReasonKeyLimit.
+	SetAside bool
 	// Room is an optional pool for the variable-length values of a tick.
 	Room *buffer.Pool
 	// System resolves the functions of plan.ExprSystem. It may be nil.
@@ -36,7 +46,8 @@ type Env struct {
 	Spill Spill
 	// SpillAfter is the number of bytes that a sort keeps in memory before it spills.
 	SpillAfter int64
-	// Pass optionally receives sorted output in chunks during EndTick, which then returns no rows. It must not retain them.
+	// Pass optionally receives sorted output in chunks during EndTick, which then returns no rows. With AppendOnly, it also receives the output so
+	// far whenever that is large. It must not retain the rows.
 	Pass func(*record.Delta) error
 }
 

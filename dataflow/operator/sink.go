@@ -30,6 +30,7 @@ type Sink struct {
 	link   *Link
 	held   int64 // bytes that Env.Watch was told of
 	room   *buffer.Pool
+	early  Port // receives the output so far when it is large; may be nil
 }
 
 // passer passes the stage's output on as it comes.
@@ -56,7 +57,9 @@ func NewSink(l *Link, env *Env, errs *kernel.Faults) *Sink {
 		return s
 	}
 	l.Connect(s)
-	if s.merge == nil {
+	if env.Pass != nil && env.AppendOnly {
+		s.early = passer{errs, env.Pass}
+	} else if s.merge == nil {
 		l.sink = s
 	}
 	return s
@@ -182,7 +185,13 @@ func (s *Sink) Push(in *record.Delta) error {
 	if err != nil {
 		return err
 	}
-	return s.account()
+	if err := s.account(); err != nil || s.early == nil || s.out.Bytes() < batch.ChunkBytes {
+		return err
+	}
+	err = s.early.Push(s.out)
+	batch.ResetRows(s.room, s.out)
+	s.out.Weights = nil
+	return err
 }
 
 // account tells Env.Watch how much more the tick's rows take.

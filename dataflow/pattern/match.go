@@ -31,10 +31,12 @@ import (
 //   - (op, matchCleanups, time, keys) is such a timer that waits for the horizon instead of the watermark.
 //   - (op, matchKeys, keys) is the time of the key's timer, with PerKey the timer's space and closed, then its matchSearch, and the tail of its matchRows.
 //   - (op, matchSegments, ...) belongs to matchRows.
+//   - (op, matchAside, keys) marks a key that has been set aside.
 type matcher struct {
 	plan   *plan.Match
 	index  byte
 	keep   bool
+	asides bool // see Env.SetAside
 	state  opstate.State
 	errs   *kernel.Faults
 	time   int // input column, or -1
@@ -75,6 +77,7 @@ const (
 	matchKeys
 	matchSegments
 	matchCleanups
+	matchAside
 )
 
 const (
@@ -95,7 +98,7 @@ func New(b *operator.Builder, compile CompileFunc) (operator.Operator, error) {
 	}
 	schema := b.In.Schema
 	m := &matcher{
-		plan: p, index: b.Index, keep: b.Persistent, state: b.Env.State, errs: b.Faults, phase: b.Phase, time: -1, passed: operator.NoWatermark, order: slices.Clone(p.Order),
+		plan: p, index: b.Index, keep: b.Persistent, asides: b.Env.SetAside, state: b.Env.State, errs: b.Faults, phase: b.Phase, time: -1, passed: operator.NoWatermark, order: slices.Clone(p.Order),
 		pending: batch.NewBuffer(b.Env.Room, schema, batch.AllNeeded(schema)), waiting: timeindex.NewBlocks(b, matchWaiting, schema), timers: timeindex.NewQueue(b, matchTimers),
 		cleanups: timeindex.NewQueue(b, matchCleanups),
 		rows:     matchRows{state: b.Env.State, cols: slices.Concat(p.Keys, p.AggregateColumns), old: record.NewDelta(schema, 0)},
@@ -365,6 +368,9 @@ func (m *matcher) processKey(rows []int32) error {
 		m.errs.Overtaken(eventtime.OvertakenError{Time: in.Cols[m.time].Ints[rows[0]], Reason: overtakenInMatch}, 1)
 	}
 	m.rows.batch, m.rows.fresh = in, rows
+	if aside, err := m.isAside(); aside || err != nil {
+		return cmp.Or(err, m.leaveOut(rows))
+	}
 	work := 0
 	for k, i := range rows {
 		at, deadline := int64(0), int64(noDeadline)
@@ -375,6 +381,9 @@ func (m *matcher) processKey(rows []int32) error {
 			deadline = operator.Later(at, m.plan.Within)
 		}
 		if err := m.search.advance(m.rows.base+int64(k), at, deadline); err != nil {
+			if m.asides && fault.HasReason(err, operator.ReasonKeyLimit) {
+				return m.setAside(rows[k:])
+			}
 			return err
 		}
 		m.advanceTo(at)

@@ -114,7 +114,7 @@ func (o *matchOutput) addMembers(a *matchAttempt) error {
 		}
 		added(0, 0)
 	}
-	held := max(o.members.Bytes(), batch.ChunkBytes)
+	held, size := max(o.members.Bytes(), batch.ChunkBytes), 0
 	for run, end := a.best, a.end; run != nil; run, end = run.before, run.from {
 		for n := run.from; n < end; n++ {
 			rows, i, err := o.refs.rows.at(n)
@@ -124,7 +124,8 @@ func (o *matchOutput) addMembers(a *matchAttempt) error {
 			for k, c := range columns {
 				o.members.Cols[k].AppendFrom(&rows.Cols[c], i)
 			}
-			if added(1<<run.variable, n); o.members.N%batch.ChunkRows > 0 {
+			added(1<<run.variable, n)
+			if size += batch.VarlenBytes(o.members, o.members.N-1, nil); o.members.N%batch.ChunkRows > 0 && size < batch.ChunkBytes {
 				continue
 			}
 			// A single match can exceed the size at which add flushes.
@@ -132,7 +133,7 @@ func (o *matchOutput) addMembers(a *matchAttempt) error {
 			if err := o.out.Reserve(more); err != nil {
 				return err
 			}
-			held += more
+			held, size = held+more, 0
 		}
 	}
 	return nil

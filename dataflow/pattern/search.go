@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
@@ -117,13 +118,15 @@ func (s *matchSearch) checkLimits(n int64) error {
 		s.releaseRuns(runs)
 	}
 	if tooMany || n-s.attempts[0].start >= plan.MaxMatchRows {
-		return fault.SQL(fault.TooLarge, "54000", "the partial matches of MATCH_RECOGNIZE for one key have more than %d rows; add or shorten WITHIN, or make the conditions in DEFINE stricter", plan.MaxMatchRows)
+		return fault.SQL(fault.TooLarge, "54000", "the partial matches of MATCH_RECOGNIZE for one key have more than %d rows; add or shorten WITHIN, or make the conditions in DEFINE stricter", plan.MaxMatchRows).
+			WithReason(operator.ReasonKeyLimit)
 	}
 	return nil
 }
 
 func errPartialMatches() error {
-	return fault.SQL(fault.TooLarge, "54000", "MATCH_RECOGNIZE has more than %d partial matches for one key; add or shorten WITHIN, or make the conditions in DEFINE stricter", plan.MaxPartialMatches)
+	return fault.SQL(fault.TooLarge, "54000", "MATCH_RECOGNIZE has more than %d partial matches for one key; add or shorten WITHIN, or make the conditions in DEFINE stricter", plan.MaxPartialMatches).
+		WithReason(operator.ReasonKeyLimit)
 }
 
 // step appends the threads that row n makes of an attempt's threads.

@@ -43,6 +43,7 @@ type window struct {
 	changes  []rowtree.Change
 	buf      []byte
 	emitted  *record.Delta
+	size     batch.ChunkSize // of emitted
 }
 
 // New builds the operator for a plan.Window whose results are corrected as rows change.
@@ -104,6 +105,7 @@ func makeWindow(b *operator.Builder, keys []int, order []plan.SortKey) *window {
 		keyOrder: slices.Clone(keys), order: order, out: b.Out, keep: b.Persistent, tree: rowtree.New(b.Env.State, b.Index),
 		merge: batch.NewConsolidator(b.In.Schema, true), rows: record.NewDelta(b.In.Schema, 0), emitted: record.NewDelta(b.Out.Schema, 0),
 	}
+	w.size = batch.NewChunkSize(b.Out.Schema)
 	w.part.init(b.In.Schema)
 	w.results = [2][]record.Column{resultColumns(b), resultColumns(b)}
 	return w
@@ -257,7 +259,7 @@ func (w *window) emit() error {
 			if k < m {
 				w.append(i, w.results[1], b, 1)
 			}
-			if w.emitted.N >= batch.ChunkRows-1 {
+			if w.emitted.N >= batch.ChunkRows-1 || w.size.Full(w.emitted) {
 				if err := w.flush(); err != nil {
 					return err
 				}

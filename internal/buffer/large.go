@@ -14,6 +14,16 @@ func Grow[T any](s []T, more int) []T {
 	return moved(s, max(len(s)+more, cap(s)+min(cap(s), cap(s)/4+256)))
 }
 
+// Append is append for bytes that may be very many.
+func Append(dst, more []byte) []byte {
+	if len(more) <= pieceBytes && (len(dst) <= pieceBytes || len(more) <= cap(dst)-len(dst)) {
+		return append(dst, more...)
+	}
+	dst = Grow(dst, len(more))[:len(dst)+len(more)]
+	copyAll(dst[len(dst)-len(more):], more)
+	return dst
+}
+
 // maxDoubled is the capacity in bytes from which Double grows a slice as Grow does.
 const maxDoubled = 4 << 20
 

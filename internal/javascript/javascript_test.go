@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 // call returns the result or the exception of one call as text.
 func call(body, args string, conversions ...javascript.Conversion) (out string, err error) {
 	f := &javascript.Function{Name: "f", Source: "function (x) {" + body + "\n}", Args: conversions}
-	err = javascript.Call(f, [][]byte{[]byte(args)}, func(_ int, result []byte, exception error) {
+	err = javascript.Call(nil, f, [][]byte{[]byte(args)}, func(_ int, result []byte, exception error) {
 		if out = string(result); exception != nil {
 			out = exception.Error()
 		}
@@ -91,7 +91,7 @@ func BenchmarkCall(b *testing.B) {
 		calls[i] = []byte("[1]")
 	}
 	for b.Loop() {
-		if err := javascript.Call(f, calls, func(int, []byte, error) {}); err != nil {
+		if err := javascript.Call(nil, f, calls, func(int, []byte, error) {}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -1,157 +1,167 @@
 package javascript
 
 import (
-	"bufio"
-	"encoding/json"
-	"errors"
-	"os"
-	"os/exec"
+	"context"
+	"hash/maphash"
 	"runtime"
+	"slices"
 	"sync"
-	"time"
 
-	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/resource"
 )
 
-// maxWorkers bounds the worker processes of a node. Callers wait for a free one.
-const maxWorkers = 4
+// maxWidth bounds the workers of one view, or of one role's statements.
+const maxWidth = 4
 
-// requestTimeout ends a worker that neither answers nor enforces its own limits, for example because it has been stopped.
-const requestTimeout = time.Minute
+// usualMemory is the memory limit with which a function is tried first, in bytes. Only one worker at a time has MaxMemory, which bounds the sum.
+const usualMemory = 16 << 20
 
-// slots has one element for each worker that may run; nil stands for a worker that has not been started.
-// It is shared by the whole process, as the CPUs and the memory that it protects are.
-var slots = sync.OnceValue(func() chan *process {
-	slots := make(chan *process, min(runtime.GOMAXPROCS(0), maxWorkers))
-	for range cap(slots) {
-		slots <- nil
+// maxLargeFunctions bounds the functions that the pool remembers to need MaxMemory.
+const maxLargeFunctions = 256
+
+// workers is shared by the whole process, as the CPUs and the memory that it protects are.
+var workers = newPool(min(runtime.GOMAXPROCS(0), maxWidth))
+
+// pool assigns workers to requests. It has two workers more than one caller may use: one for all other callers, and one that only views which keep
+// up may use. No query or slow view can therefore delay such a view.
+type pool struct {
+	width int
+	seed  maphash.Seed
+
+	mu        sync.Mutex
+	running   []*lease
+	waiting   []*lease   // in order of arrival
+	idle      []*process // the most recently used last, so that the others exit
+	idleLarge *process   // the worker that has been allowed MaxMemory
+	large     map[uint64]bool
+}
+
+func newPool(width int) *pool {
+	return &pool{width: width, seed: maphash.MakeSeed(), large: map[uint64]bool{}}
+}
+
+// lease is the right to use a worker for one request.
+type lease struct {
+	ctx     context.Context
+	claim   resource.Claim // without a consumer for callers that have no task
+	caller  caller
+	group   string
+	limit   int64 // of the group's workers; 0: none
+	urgent  bool  // it is for a view that keeps up
+	large   bool  // it has MaxMemory
+	worker  *process
+	granted chan struct{}
+}
+
+// caller is a view, or all statements of a role.
+type caller struct {
+	view *resource.Consumer
+	role uint64
+}
+
+// acquire waits for a worker, which the caller must release.
+func (p *pool) acquire(task *resource.Meter, f *Function) (*lease, error) {
+	l := &lease{ctx: context.Background(), granted: make(chan struct{})}
+	if task != nil {
+		l.ctx, l.claim = task.Context(), task.Claim()
+		c := l.claim.Consumer
+		name, limits := c.Group()
+		l.group, l.limit, l.caller.role = name, limits.JavaScriptWorkers, c.Role()
+		if c.Kind() == resource.View {
+			l.caller.view, l.urgent = c, l.claim.Class == resource.Live && !c.Busy()
+		}
+		if task.End() {
+			defer task.Resume()
+		}
 	}
-	return slots
-})
+	p.mu.Lock()
+	l.large = len(p.large) > 0 && p.large[maphash.String(p.seed, f.Source)]
+	p.waiting = append(p.waiting, l)
+	p.dispatch()
+	p.mu.Unlock()
+	select {
+	case <-l.granted:
+	case <-l.ctx.Done():
+	}
+	if l.ctx.Err() != nil {
+		p.release(l)
+		return nil, interrupted(l.ctx, f)
+	}
+	return l, nil
+}
 
-// Check compiles a function and returns its syntax error, if any.
-func Check(f *Function) error { return Call(f, nil, nil) }
+// release ends a lease or its wait.
+func (p *pool) release(l *lease) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	is := func(o *lease) bool { return o == l }
+	p.running, p.waiting = slices.DeleteFunc(p.running, is), slices.DeleteFunc(p.waiting, is)
+	switch {
+	case l.worker == nil:
+	case l.large:
+		p.idleLarge = l.worker
+	default:
+		p.idle = append(p.idle, l.worker)
+	}
+	p.dispatch()
+}
 
-// Call calls f once for each of at most MaxCalls argument lists, which are JSON arrays. It passes each result, or the exception of the call, to
-// reply in order. The result is the JSON object {"result": value} and is valid until reply returns.
-//
-// An error from Call itself means that a limit was exceeded or that the worker failed. Unlike an exception it might not occur again, so it
-// must never be turned into a value.
-func Call(f *Function, calls [][]byte, reply func(call int, result []byte, exception error)) (err error) {
-	p := <-slots()
-	defer func() { slots() <- p }()
+// noteMuchMemory records that a function has exceeded usualMemory.
+func (p *pool) noteMuchMemory(f *Function) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.large) >= maxLargeFunctions {
+		clear(p.large)
+	}
+	p.large[maphash.String(p.seed, f.Source)] = true
+}
+
+// dispatch grants all leases that the limits allow. The caller holds mu.
+func (p *pool) dispatch() {
 	for {
-		reused := p != nil
-		if !reused {
-			if p, err = start(); err != nil {
-				return fault.Wrap(fault.Internal, err, "could not start a process for JavaScript function %q", f.Name)
+		next := -1
+		for i, l := range p.waiting {
+			if p.admits(l) && (next < 0 || l.precedes(p.waiting[next])) {
+				next = i
 			}
 		}
-		started, err := p.exchange(f, calls, reply)
-		if !errors.Is(err, errBroken) {
-			return err
+		if next < 0 {
+			return
 		}
-		status := p.stop()
-		p = nil
-		// An idle worker exits by itself, so a reused one may have been gone before it saw the request.
-		if started || !reused || status == ExitCPU || status == ExitMemory {
-			return failure(f, status)
+		l := p.waiting[next]
+		p.running, p.waiting = append(p.running, l), slices.Delete(p.waiting, next, next+1)
+		if n := len(p.idle); l.large {
+			l.worker, p.idleLarge = p.idleLarge, nil
+		} else if n > 0 {
+			l.worker, p.idle = p.idle[n-1], p.idle[:n-1]
 		}
+		close(l.granted)
 	}
 }
 
-func failure(f *Function, status int) error {
-	switch status {
-	case ExitCPU:
-		return fault.SQL(fault.TooLarge, "54000", "JavaScript function %q exceeded the limit of %v of CPU time; check it for endless loops", f.Name, MaxCPU)
-	case ExitMemory:
-		return fault.SQL(fault.TooLarge, "54000", "JavaScript function %q exceeded the limit of %d MiB of memory", f.Name, MaxMemory>>20)
+func (l *lease) precedes(o *lease) bool {
+	if l.urgent != o.urgent {
+		return l.urgent
 	}
-	return fault.SQL(fault.Internal, "39000", "the process that ran JavaScript function %q ended unexpectedly (exit status %d)", f.Name, status)
+	return l.claim.Consumer != nil && o.claim.Consumer != nil && l.claim.Compare(o.claim) < 0
 }
 
-// process is a running worker.
-type process struct {
-	cmd      *exec.Cmd
-	pipes    [2]*os.File // our ends of its stdin and stdout
-	requests *bufio.Writer
-	replies  *bufio.Reader
-	exited   chan struct{}
-}
-
-func start() (*process, error) {
-	program := "/proc/self/exe" // still this build after an upgrade has replaced the file
-	if runtime.GOOS != "linux" {
-		var err error
-		if program, err = os.Executable(); err != nil {
-			return nil, err
+func (p *pool) admits(l *lease) bool {
+	var ofCaller, ordinary int
+	var ofGroup int64
+	for _, o := range p.running {
+		if o.large && l.large {
+			return false
+		}
+		if o.caller == l.caller {
+			ofCaller++
+		}
+		if o.group == l.group {
+			ofGroup++
+		}
+		if !o.urgent {
+			ordinary++
 		}
 	}
-	stdin, requests, err := os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	defer stdin.Close()
-	replies, stdout, err := os.Pipe()
-	if err != nil {
-		requests.Close()
-		return nil, err
-	}
-	defer stdout.Close()
-	p := &process{pipes: [2]*os.File{requests, replies}, requests: bufio.NewWriter(requests), replies: bufio.NewReader(replies), exited: make(chan struct{})}
-	// The worker inherits no environment, which may contain credentials. Its second thread runs the watchdog.
-	p.cmd = &exec.Cmd{Path: program, Args: []string{os.Args[0], WorkerFlag}, Env: []string{"GOMAXPROCS=2"}, Stdin: stdin, Stdout: stdout}
-	if err := p.cmd.Start(); err != nil {
-		requests.Close()
-		replies.Close()
-		return nil, err
-	}
-	go func() { // ends with the worker, so that one that exits when idle does not remain as a zombie
-		p.cmd.Wait()
-		close(p.exited)
-	}()
-	return p, nil
-}
-
-// stop ends the worker and returns its exit status.
-func (p *process) stop() int {
-	p.cmd.Process.Kill() // a worker that is already exiting keeps its status
-	<-p.exited
-	p.pipes[0].Close()
-	p.pipes[1].Close()
-	return p.cmd.ProcessState.ExitCode()
-}
-
-var errBroken = errors.New("the worker does not answer")
-
-// exchange sends one request and reads its replies. started reports whether the worker answered at all.
-func (p *process) exchange(f *Function, calls [][]byte, reply func(int, []byte, error)) (started bool, err error) {
-	for _, pipe := range p.pipes {
-		pipe.SetDeadline(time.Now().Add(requestTimeout)) // not supported on Windows, where the worker's own limits remain
-	}
-	// The worker reads a whole request before it answers, so writing cannot deadlock. Flush reports the errors of the writes.
-	json.NewEncoder(p.requests).Encode(Request{Function: *f, Calls: len(calls)})
-	for _, args := range calls {
-		p.requests.Write(args)
-		p.requests.WriteByte('\n')
-	}
-	if p.requests.Flush() != nil {
-		return false, errBroken
-	}
-	for i := -1; i < len(calls); i++ {
-		line, err := p.replies.ReadBytes('\n') // the worker limits its length
-		if err != nil || len(line) < 2 {
-			return i >= 0, errBroken
-		}
-		switch ok, rest := line[0] == ReplyResult, line[1:len(line)-1]; {
-		case i < 0 && !ok:
-			return true, fault.SQL(fault.Invalid, "42P13", "invalid JavaScript in function %q: %s", f.Name, rest)
-		case i < 0:
-		case ok:
-			reply(i, rest, nil)
-		default:
-			reply(i, nil, fault.SQL(fault.Invalid, "38000", "JavaScript function %q failed: %s", f.Name, rest))
-		}
-	}
-	return true, nil
+	return len(p.running) < p.width+2 && ofCaller < p.width && (l.urgent || ordinary <= p.width) && (l.limit == 0 || ofGroup < l.limit)
 }

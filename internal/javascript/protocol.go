@@ -40,7 +40,8 @@ type Function struct {
 // The worker answers with one line for the compilation and, if that succeeded, one line for each call.
 type Request struct {
 	Function
-	Calls int `json:"calls"`
+	Calls  int    `json:"calls"`
+	Memory uint64 `json:"memory"` // the limit in bytes, at most MaxMemory
 }
 
 // The first byte of a line from the worker. The rest of a line that reports an error is its message.

@@ -319,6 +319,7 @@ type RoleDef struct {
 	AppendRate     int64             `protobuf:"varint,12,opt,name=append_rate,json=appendRate,proto3" json:"append_rate,omitempty"`                                                    // bytes a second to the whole cluster; 0: no limit
 	QueryMemory    int64             `protobuf:"varint,13,opt,name=query_memory,json=queryMemory,proto3" json:"query_memory,omitempty"`                                                 // bytes that one statement may hold; 0: as the node is set
 	Settings       map[string]string `protobuf:"bytes,14,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of its sessions, as they begin
+	ResourceGroup  string            `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"`                                           // empty: the default group
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -449,6 +450,13 @@ func (x *RoleDef) GetSettings() map[string]string {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *RoleDef) GetResourceGroup() string {
+	if x != nil {
+		return x.ResourceGroup
+	}
+	return ""
 }
 
 // Membership has a role hold what another one was granted.
@@ -1154,6 +1162,7 @@ type AlterRole struct {
 	ResetAll       bool                   `protobuf:"varint,13,opt,name=reset_all,json=resetAll,proto3" json:"reset_all,omitempty"` // forget all settings, before the next two
 	Set            map[string]string      `protobuf:"bytes,14,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Reset_         []string               `protobuf:"bytes,15,rep,name=reset,proto3" json:"reset,omitempty"`
+	ResourceGroup  *string                `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3,oneof" json:"resource_group,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1291,6 +1300,13 @@ func (x *AlterRole) GetReset_() []string {
 		return x.Reset_
 	}
 	return nil
+}
+
+func (x *AlterRole) GetResourceGroup() string {
+	if x != nil && x.ResourceGroup != nil {
+		return *x.ResourceGroup
+	}
+	return ""
 }
 
 type DropRole struct {
@@ -1857,7 +1873,7 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\x06Change\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x124\n" +
-	"\x06origin\x18\x03 \x01(\v2\x1c.millrace.internal.v1.OriginR\x06origin\"\xd1\x04\n" +
+	"\x06origin\x18\x03 \x01(\v2\x1c.millrace.internal.v1.OriginR\x06origin\"\xf9\x04\n" +
 	"\aRoleDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -1875,7 +1891,8 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\vappend_rate\x18\f \x01(\x03R\n" +
 	"appendRate\x12!\n" +
 	"\fquery_memory\x18\r \x01(\x03R\vqueryMemory\x12G\n" +
-	"\bsettings\x18\x0e \x03(\v2+.millrace.internal.v1.RoleDef.SettingsEntryR\bsettings\x1a;\n" +
+	"\bsettings\x18\x0e \x03(\v2+.millrace.internal.v1.RoleDef.SettingsEntryR\bsettings\x12&\n" +
+	"\x0eresource_group\x18\xc8\x01 \x01(\tR\rresourceGroup\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
@@ -1934,7 +1951,7 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\x03def\x18\x01 \x01(\v2\x1d.millrace.internal.v1.RoleDefR\x03def\x12\x1b\n" +
 	"\tmember_of\x18\x02 \x03(\tR\bmemberOf\x12\x18\n" +
 	"\amembers\x18\x03 \x03(\tR\amembers\x12\x16\n" +
-	"\x06admins\x18\x04 \x03(\tR\x06admins\"\xcb\x05\n" +
+	"\x06admins\x18\x04 \x03(\tR\x06admins\"\x8b\x06\n" +
 	"\tAlterRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\x06rename\x18\x02 \x01(\tH\x00R\x06rename\x88\x01\x01\x12!\n" +
@@ -1953,7 +1970,8 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\fquery_memory\x18\f \x01(\x03H\aR\vqueryMemory\x88\x01\x01\x12\x1b\n" +
 	"\treset_all\x18\r \x01(\bR\bresetAll\x12:\n" +
 	"\x03set\x18\x0e \x03(\v2(.millrace.internal.v1.AlterRole.SetEntryR\x03set\x12\x14\n" +
-	"\x05reset\x18\x0f \x03(\tR\x05reset\x1a6\n" +
+	"\x05reset\x18\x0f \x03(\tR\x05reset\x12+\n" +
+	"\x0eresource_group\x18\xc8\x01 \x01(\tH\bR\rresourceGroup\x88\x01\x01\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
@@ -1965,7 +1983,8 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\x0f_valid_until_usB\x12\n" +
 	"\x10_max_connectionsB\x0e\n" +
 	"\f_append_rateB\x0f\n" +
-	"\r_query_memory\";\n" +
+	"\r_query_memoryB\x11\n" +
+	"\x0f_resource_group\";\n" +
 	"\bDropRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_exists\x18\x02 \x01(\bR\bifExists\"m\n" +

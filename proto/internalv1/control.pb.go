@@ -208,6 +208,58 @@ func (WidenTable_Step) EnumDescriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8, 0}
 }
 
+type ChangeResourceGroup_Action int32
+
+const (
+	ChangeResourceGroup_ACTION_UNSPECIFIED ChangeResourceGroup_Action = 0
+	ChangeResourceGroup_ACTION_CREATE      ChangeResourceGroup_Action = 1
+	ChangeResourceGroup_ACTION_ALTER       ChangeResourceGroup_Action = 2
+	ChangeResourceGroup_ACTION_DROP        ChangeResourceGroup_Action = 3
+)
+
+// Enum value maps for ChangeResourceGroup_Action.
+var (
+	ChangeResourceGroup_Action_name = map[int32]string{
+		0: "ACTION_UNSPECIFIED",
+		1: "ACTION_CREATE",
+		2: "ACTION_ALTER",
+		3: "ACTION_DROP",
+	}
+	ChangeResourceGroup_Action_value = map[string]int32{
+		"ACTION_UNSPECIFIED": 0,
+		"ACTION_CREATE":      1,
+		"ACTION_ALTER":       2,
+		"ACTION_DROP":        3,
+	}
+)
+
+func (x ChangeResourceGroup_Action) Enum() *ChangeResourceGroup_Action {
+	p := new(ChangeResourceGroup_Action)
+	*p = x
+	return p
+}
+
+func (x ChangeResourceGroup_Action) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ChangeResourceGroup_Action) Descriptor() protoreflect.EnumDescriptor {
+	return file_millrace_internal_v1_control_proto_enumTypes[3].Descriptor()
+}
+
+func (ChangeResourceGroup_Action) Type() protoreflect.EnumType {
+	return &file_millrace_internal_v1_control_proto_enumTypes[3]
+}
+
+func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
+func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98, 0}
+}
+
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
 type Command struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -286,6 +338,8 @@ type Command struct {
 	//	*Command_RecordEventTimes
 	//	*Command_StartJob
 	//	*Command_UpdateJob
+	//	*Command_ControlView
+	//	*Command_ChangeResourceGroup
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -975,6 +1029,24 @@ func (x *Command) GetUpdateJob() *UpdateJob {
 	return nil
 }
 
+func (x *Command) GetControlView() *ControlView {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ControlView); ok {
+			return x.ControlView
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangeResourceGroup() *ChangeResourceGroup {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ChangeResourceGroup); ok {
+			return x.ChangeResourceGroup
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1251,6 +1323,14 @@ type Command_UpdateJob struct {
 	UpdateJob *UpdateJob `protobuf:"bytes,181,opt,name=update_job,json=updateJob,proto3,oneof"`
 }
 
+type Command_ControlView struct {
+	ControlView *ControlView `protobuf:"bytes,200,opt,name=control_view,json=controlView,proto3,oneof"`
+}
+
+type Command_ChangeResourceGroup struct {
+	ChangeResourceGroup *ChangeResourceGroup `protobuf:"bytes,201,opt,name=change_resource_group,json=changeResourceGroup,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1386,6 +1466,10 @@ func (*Command_RecordEventTimes) isCommand_Op() {}
 func (*Command_StartJob) isCommand_Op() {}
 
 func (*Command_UpdateJob) isCommand_Op() {}
+
+func (*Command_ControlView) isCommand_Op() {}
+
+func (*Command_ChangeResourceGroup) isCommand_Op() {}
 
 // StartJob records a job. It is rejected if the catalog would reject one of the plan's changes, and it returns their notices.
 type StartJob struct {
@@ -7748,6 +7832,255 @@ func (x *GossipMeta) GetBuild() string {
 	return ""
 }
 
+// ControlView changes whether and how a view runs.
+type ControlView struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// A node that acts on its own sets both. The command has no effect if the view has changed since.
+	Run         *uint64 `protobuf:"varint,2,opt,name=run,proto3,oneof" json:"run,omitempty"`
+	CreatedTick uint64  `protobuf:"varint,3,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"`
+	Name        string  `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"` // for the audit log
+	// Types that are valid to be assigned to Action:
+	//
+	//	*ControlView_Pause
+	//	*ControlView_Resume
+	//	*ControlView_Recompute
+	//	*ControlView_Release
+	//	*ControlView_SetAside
+	//	*ControlView_ResourceGroup
+	Action        isControlView_Action `protobuf_oneof:"action"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ControlView) Reset() {
+	*x = ControlView{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ControlView) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ControlView) ProtoMessage() {}
+
+func (x *ControlView) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ControlView.ProtoReflect.Descriptor instead.
+func (*ControlView) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *ControlView) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ControlView) GetRun() uint64 {
+	if x != nil && x.Run != nil {
+		return *x.Run
+	}
+	return 0
+}
+
+func (x *ControlView) GetCreatedTick() uint64 {
+	if x != nil {
+		return x.CreatedTick
+	}
+	return 0
+}
+
+func (x *ControlView) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ControlView) GetAction() isControlView_Action {
+	if x != nil {
+		return x.Action
+	}
+	return nil
+}
+
+func (x *ControlView) GetPause() *ViewPause {
+	if x != nil {
+		if x, ok := x.Action.(*ControlView_Pause); ok {
+			return x.Pause
+		}
+	}
+	return nil
+}
+
+func (x *ControlView) GetResume() bool {
+	if x != nil {
+		if x, ok := x.Action.(*ControlView_Resume); ok {
+			return x.Resume
+		}
+	}
+	return false
+}
+
+func (x *ControlView) GetRecompute() bool {
+	if x != nil {
+		if x, ok := x.Action.(*ControlView_Recompute); ok {
+			return x.Recompute
+		}
+	}
+	return false
+}
+
+func (x *ControlView) GetRelease() bool {
+	if x != nil {
+		if x, ok := x.Action.(*ControlView_Release); ok {
+			return x.Release
+		}
+	}
+	return false
+}
+
+func (x *ControlView) GetSetAside() string {
+	if x != nil {
+		if x, ok := x.Action.(*ControlView_SetAside); ok {
+			return x.SetAside
+		}
+	}
+	return ""
+}
+
+func (x *ControlView) GetResourceGroup() string {
+	if x != nil {
+		if x, ok := x.Action.(*ControlView_ResourceGroup); ok {
+			return x.ResourceGroup
+		}
+	}
+	return ""
+}
+
+type isControlView_Action interface {
+	isControlView_Action()
+}
+
+type ControlView_Pause struct {
+	Pause *ViewPause `protobuf:"bytes,4,opt,name=pause,proto3,oneof"`
+}
+
+type ControlView_Resume struct {
+	Resume bool `protobuf:"varint,5,opt,name=resume,proto3,oneof"`
+}
+
+type ControlView_Recompute struct {
+	Recompute bool `protobuf:"varint,6,opt,name=recompute,proto3,oneof"` // resume at a new created_tick
+}
+
+type ControlView_Release struct {
+	Release bool `protobuf:"varint,7,opt,name=release,proto3,oneof"` // see ViewPause.released
+}
+
+type ControlView_SetAside struct {
+	SetAside string `protobuf:"bytes,8,opt,name=set_aside,json=setAside,proto3,oneof"` // see ViewDef.incomplete
+}
+
+type ControlView_ResourceGroup struct {
+	ResourceGroup string `protobuf:"bytes,9,opt,name=resource_group,json=resourceGroup,proto3,oneof"`
+}
+
+func (*ControlView_Pause) isControlView_Action() {}
+
+func (*ControlView_Resume) isControlView_Action() {}
+
+func (*ControlView_Recompute) isControlView_Action() {}
+
+func (*ControlView_Release) isControlView_Action() {}
+
+func (*ControlView_SetAside) isControlView_Action() {}
+
+func (*ControlView_ResourceGroup) isControlView_Action() {}
+
+// ChangeResourceGroup creates, alters or drops a resource group.
+type ChangeResourceGroup struct {
+	state         protoimpl.MessageState     `protogen:"open.v1"`
+	Action        ChangeResourceGroup_Action `protobuf:"varint,1,opt,name=action,proto3,enum=millrace.internal.v1.ChangeResourceGroup_Action" json:"action,omitempty"`
+	Name          string                     `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Optional      bool                       `protobuf:"varint,3,opt,name=optional,proto3" json:"optional,omitempty"`                                                                       // IF NOT EXISTS or IF EXISTS
+	Limits        map[string]int64           `protobuf:"bytes,4,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // 0 resets an option
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeResourceGroup) Reset() {
+	*x = ChangeResourceGroup{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeResourceGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeResourceGroup) ProtoMessage() {}
+
+func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
+func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
+	if x != nil {
+		return x.Action
+	}
+	return ChangeResourceGroup_ACTION_UNSPECIFIED
+}
+
+func (x *ChangeResourceGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeResourceGroup) GetOptional() bool {
+	if x != nil {
+		return x.Optional
+	}
+	return false
+}
+
+func (x *ChangeResourceGroup) GetLimits() map[string]int64 {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 type Retyping_View struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	View          *ViewText              `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -7759,7 +8092,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7771,7 +8104,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7812,7 +8145,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x9a)\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xc5*\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -7904,7 +8237,9 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x12record_event_times\x18\x98\x01 \x01(\v2&.millrace.internal.v1.RecordEventTimesH\x00R\x10recordEventTimes\x12>\n" +
 	"\tstart_job\x18\xb4\x01 \x01(\v2\x1e.millrace.internal.v1.StartJobH\x00R\bstartJob\x12A\n" +
 	"\n" +
-	"update_job\x18\xb5\x01 \x01(\v2\x1f.millrace.internal.v1.UpdateJobH\x00R\tupdateJobB\x04\n" +
+	"update_job\x18\xb5\x01 \x01(\v2\x1f.millrace.internal.v1.UpdateJobH\x00R\tupdateJob\x12G\n" +
+	"\fcontrol_view\x18\xc8\x01 \x01(\v2!.millrace.internal.v1.ControlViewH\x00R\vcontrolView\x12`\n" +
+	"\x15change_resource_group\x18\xc9\x01 \x01(\v2).millrace.internal.v1.ChangeResourceGroupH\x00R\x13changeResourceGroupB\x04\n" +
 	"\x02op\"\x82\x01\n" +
 	"\bStartJob\x12+\n" +
 	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
@@ -8450,7 +8785,34 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"generation\x18\a \x01(\x04R\n" +
 	"generation\x12\x16\n" +
 	"\x06sealed\x18\b \x01(\bR\x06sealed\x12\x14\n" +
-	"\x05build\x18\t \x01(\tR\x05build*\xb0\x02\n" +
+	"\x05build\x18\t \x01(\tR\x05build\"\xd4\x02\n" +
+	"\vControlView\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
+	"\x03run\x18\x02 \x01(\x04H\x01R\x03run\x88\x01\x01\x12!\n" +
+	"\fcreated_tick\x18\x03 \x01(\x04R\vcreatedTick\x12\x12\n" +
+	"\x04name\x18\n" +
+	" \x01(\tR\x04name\x127\n" +
+	"\x05pause\x18\x04 \x01(\v2\x1f.millrace.internal.v1.ViewPauseH\x00R\x05pause\x12\x18\n" +
+	"\x06resume\x18\x05 \x01(\bH\x00R\x06resume\x12\x1e\n" +
+	"\trecompute\x18\x06 \x01(\bH\x00R\trecompute\x12\x1a\n" +
+	"\arelease\x18\a \x01(\bH\x00R\arelease\x12\x1d\n" +
+	"\tset_aside\x18\b \x01(\tH\x00R\bsetAside\x12'\n" +
+	"\x0eresource_group\x18\t \x01(\tH\x00R\rresourceGroupB\b\n" +
+	"\x06actionB\x06\n" +
+	"\x04_run\"\xf1\x02\n" +
+	"\x13ChangeResourceGroup\x12H\n" +
+	"\x06action\x18\x01 \x01(\x0e20.millrace.internal.v1.ChangeResourceGroup.ActionR\x06action\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
+	"\boptional\x18\x03 \x01(\bR\boptional\x12M\n" +
+	"\x06limits\x18\x04 \x03(\v25.millrace.internal.v1.ChangeResourceGroup.LimitsEntryR\x06limits\x1a9\n" +
+	"\vLimitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"V\n" +
+	"\x06Action\x12\x16\n" +
+	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rACTION_CREATE\x10\x01\x12\x10\n" +
+	"\fACTION_ALTER\x10\x02\x12\x0f\n" +
+	"\vACTION_DROP\x10\x03*\xb0\x02\n" +
 	"\n" +
 	"ObjectKind\x12\x1b\n" +
 	"\x17OBJECT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -8488,332 +8850,342 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_control_proto_rawDescData
 }
 
-var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
 	(WidenTable_Step)(0),             // 2: millrace.internal.v1.WidenTable.Step
-	(*Command)(nil),                  // 3: millrace.internal.v1.Command
-	(*StartJob)(nil),                 // 4: millrace.internal.v1.StartJob
-	(*JobPlan)(nil),                  // 5: millrace.internal.v1.JobPlan
-	(*JobStep)(nil),                  // 6: millrace.internal.v1.JobStep
-	(*Backfill)(nil),                 // 7: millrace.internal.v1.Backfill
-	(*RowCheck)(nil),                 // 8: millrace.internal.v1.RowCheck
-	(*Trim)(nil),                     // 9: millrace.internal.v1.Trim
-	(*UpdateJob)(nil),                // 10: millrace.internal.v1.UpdateJob
-	(*WidenTable)(nil),               // 11: millrace.internal.v1.WidenTable
-	(*GrowCluster)(nil),              // 12: millrace.internal.v1.GrowCluster
-	(*RaiseVersion)(nil),             // 13: millrace.internal.v1.RaiseVersion
-	(*VacuumTable)(nil),              // 14: millrace.internal.v1.VacuumTable
-	(*Bootstrap)(nil),                // 15: millrace.internal.v1.Bootstrap
-	(*RegisterMember)(nil),           // 16: millrace.internal.v1.RegisterMember
-	(*SetMemberState)(nil),           // 17: millrace.internal.v1.SetMemberState
-	(*RemoveMember)(nil),             // 18: millrace.internal.v1.RemoveMember
-	(*CreateStream)(nil),             // 19: millrace.internal.v1.CreateStream
-	(*CreateView)(nil),               // 20: millrace.internal.v1.CreateView
-	(*RebuiltView)(nil),              // 21: millrace.internal.v1.RebuiltView
-	(*RecordSwap)(nil),               // 22: millrace.internal.v1.RecordSwap
-	(*CancelReplacement)(nil),        // 23: millrace.internal.v1.CancelReplacement
-	(*SwapView)(nil),                 // 24: millrace.internal.v1.SwapView
-	(*WidenView)(nil),                // 25: millrace.internal.v1.WidenView
-	(*CancelWidening)(nil),           // 26: millrace.internal.v1.CancelWidening
-	(*RecordEventTimes)(nil),         // 27: millrace.internal.v1.RecordEventTimes
-	(*DropReplaced)(nil),             // 28: millrace.internal.v1.DropReplaced
-	(*CreateIndex)(nil),              // 29: millrace.internal.v1.CreateIndex
-	(*DropIndex)(nil),                // 30: millrace.internal.v1.DropIndex
-	(*CreatePlainView)(nil),          // 31: millrace.internal.v1.CreatePlainView
-	(*RenameObject)(nil),             // 32: millrace.internal.v1.RenameObject
-	(*CreateSchema)(nil),             // 33: millrace.internal.v1.CreateSchema
-	(*DropSchema)(nil),               // 34: millrace.internal.v1.DropSchema
-	(*CreateSequence)(nil),           // 35: millrace.internal.v1.CreateSequence
-	(*AlterSequence)(nil),            // 36: millrace.internal.v1.AlterSequence
-	(*DropSequences)(nil),            // 37: millrace.internal.v1.DropSequences
-	(*CreateType)(nil),               // 38: millrace.internal.v1.CreateType
-	(*AlterType)(nil),                // 39: millrace.internal.v1.AlterType
-	(*DropTypes)(nil),                // 40: millrace.internal.v1.DropTypes
-	(*ChangeConstraints)(nil),        // 41: millrace.internal.v1.ChangeConstraints
-	(*CreateFunction)(nil),           // 42: millrace.internal.v1.CreateFunction
-	(*ChangeLocks)(nil),              // 43: millrace.internal.v1.ChangeLocks
-	(*SetNumbers)(nil),               // 44: millrace.internal.v1.SetNumbers
-	(*CommentOn)(nil),                // 45: millrace.internal.v1.CommentOn
-	(*AlterColumns)(nil),             // 46: millrace.internal.v1.AlterColumns
-	(*Retyping)(nil),                 // 47: millrace.internal.v1.Retyping
-	(*ViewText)(nil),                 // 48: millrace.internal.v1.ViewText
-	(*ColumnChange)(nil),             // 49: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 50: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 51: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 52: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 53: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 54: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 55: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 56: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 57: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 58: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 59: millrace.internal.v1.AlterTopic
-	(*PinAvroSchemas)(nil),           // 60: millrace.internal.v1.PinAvroSchemas
-	(*SetArchive)(nil),               // 61: millrace.internal.v1.SetArchive
-	(*TruncateStream)(nil),           // 62: millrace.internal.v1.TruncateStream
-	(*KeepChanges)(nil),              // 63: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 64: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 65: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 66: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 67: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 68: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 69: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 70: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 71: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 72: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 73: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 74: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 75: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 76: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 77: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 78: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 79: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 80: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 81: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 82: millrace.internal.v1.NodeReport
-	(*ReplicaProgress)(nil),          // 83: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 84: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 85: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 86: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 87: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 88: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 89: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 90: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 91: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 92: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 93: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 94: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 95: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 96: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 97: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 98: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 99: millrace.internal.v1.GossipMeta
-	nil,                              // 100: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 101: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 102: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 103: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 104: millrace.internal.v1.Retyping.View
-	nil,                              // 105: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 106: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 107: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 108: millrace.internal.v1.TickNotice.AppendSharesEntry
-	(*Origin)(nil),                   // 109: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 110: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 111: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 112: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 113: millrace.internal.v1.DropDashboard
-	(*Job)(nil),                      // 114: millrace.internal.v1.Job
-	(*JobError)(nil),                 // 115: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 116: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 117: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 118: millrace.internal.v1.Member
-	(*Access)(nil),                   // 119: millrace.internal.v1.Access
-	(MemberState)(0),                 // 120: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 121: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 122: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 123: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 124: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 125: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 126: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 127: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 128: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 129: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 130: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 131: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 132: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 133: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 134: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 135: millrace.v1.Check
-	(*v1.Column)(nil),                // 136: millrace.v1.Column
-	(v1.Identity)(0),                 // 137: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 138: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 139: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 140: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 141: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 142: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 143: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 144: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 145: millrace.internal.v1.SinkDef
-	(*ExpiredRows)(nil),              // 146: millrace.internal.v1.ExpiredRows
+	(ChangeResourceGroup_Action)(0),  // 3: millrace.internal.v1.ChangeResourceGroup.Action
+	(*Command)(nil),                  // 4: millrace.internal.v1.Command
+	(*StartJob)(nil),                 // 5: millrace.internal.v1.StartJob
+	(*JobPlan)(nil),                  // 6: millrace.internal.v1.JobPlan
+	(*JobStep)(nil),                  // 7: millrace.internal.v1.JobStep
+	(*Backfill)(nil),                 // 8: millrace.internal.v1.Backfill
+	(*RowCheck)(nil),                 // 9: millrace.internal.v1.RowCheck
+	(*Trim)(nil),                     // 10: millrace.internal.v1.Trim
+	(*UpdateJob)(nil),                // 11: millrace.internal.v1.UpdateJob
+	(*WidenTable)(nil),               // 12: millrace.internal.v1.WidenTable
+	(*GrowCluster)(nil),              // 13: millrace.internal.v1.GrowCluster
+	(*RaiseVersion)(nil),             // 14: millrace.internal.v1.RaiseVersion
+	(*VacuumTable)(nil),              // 15: millrace.internal.v1.VacuumTable
+	(*Bootstrap)(nil),                // 16: millrace.internal.v1.Bootstrap
+	(*RegisterMember)(nil),           // 17: millrace.internal.v1.RegisterMember
+	(*SetMemberState)(nil),           // 18: millrace.internal.v1.SetMemberState
+	(*RemoveMember)(nil),             // 19: millrace.internal.v1.RemoveMember
+	(*CreateStream)(nil),             // 20: millrace.internal.v1.CreateStream
+	(*CreateView)(nil),               // 21: millrace.internal.v1.CreateView
+	(*RebuiltView)(nil),              // 22: millrace.internal.v1.RebuiltView
+	(*RecordSwap)(nil),               // 23: millrace.internal.v1.RecordSwap
+	(*CancelReplacement)(nil),        // 24: millrace.internal.v1.CancelReplacement
+	(*SwapView)(nil),                 // 25: millrace.internal.v1.SwapView
+	(*WidenView)(nil),                // 26: millrace.internal.v1.WidenView
+	(*CancelWidening)(nil),           // 27: millrace.internal.v1.CancelWidening
+	(*RecordEventTimes)(nil),         // 28: millrace.internal.v1.RecordEventTimes
+	(*DropReplaced)(nil),             // 29: millrace.internal.v1.DropReplaced
+	(*CreateIndex)(nil),              // 30: millrace.internal.v1.CreateIndex
+	(*DropIndex)(nil),                // 31: millrace.internal.v1.DropIndex
+	(*CreatePlainView)(nil),          // 32: millrace.internal.v1.CreatePlainView
+	(*RenameObject)(nil),             // 33: millrace.internal.v1.RenameObject
+	(*CreateSchema)(nil),             // 34: millrace.internal.v1.CreateSchema
+	(*DropSchema)(nil),               // 35: millrace.internal.v1.DropSchema
+	(*CreateSequence)(nil),           // 36: millrace.internal.v1.CreateSequence
+	(*AlterSequence)(nil),            // 37: millrace.internal.v1.AlterSequence
+	(*DropSequences)(nil),            // 38: millrace.internal.v1.DropSequences
+	(*CreateType)(nil),               // 39: millrace.internal.v1.CreateType
+	(*AlterType)(nil),                // 40: millrace.internal.v1.AlterType
+	(*DropTypes)(nil),                // 41: millrace.internal.v1.DropTypes
+	(*ChangeConstraints)(nil),        // 42: millrace.internal.v1.ChangeConstraints
+	(*CreateFunction)(nil),           // 43: millrace.internal.v1.CreateFunction
+	(*ChangeLocks)(nil),              // 44: millrace.internal.v1.ChangeLocks
+	(*SetNumbers)(nil),               // 45: millrace.internal.v1.SetNumbers
+	(*CommentOn)(nil),                // 46: millrace.internal.v1.CommentOn
+	(*AlterColumns)(nil),             // 47: millrace.internal.v1.AlterColumns
+	(*Retyping)(nil),                 // 48: millrace.internal.v1.Retyping
+	(*ViewText)(nil),                 // 49: millrace.internal.v1.ViewText
+	(*ColumnChange)(nil),             // 50: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 51: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 52: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 53: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 54: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 55: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 56: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 57: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 58: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 59: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 60: millrace.internal.v1.AlterTopic
+	(*PinAvroSchemas)(nil),           // 61: millrace.internal.v1.PinAvroSchemas
+	(*SetArchive)(nil),               // 62: millrace.internal.v1.SetArchive
+	(*TruncateStream)(nil),           // 63: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 64: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 65: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 66: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 67: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 68: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 69: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 70: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 71: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 72: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 73: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 74: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 75: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 76: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 77: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 78: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 79: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 80: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 81: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 82: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 83: millrace.internal.v1.NodeReport
+	(*ReplicaProgress)(nil),          // 84: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 85: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 86: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 87: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 88: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 89: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 90: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 91: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 92: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 93: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 94: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 95: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 96: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 97: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 98: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 99: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 100: millrace.internal.v1.GossipMeta
+	(*ControlView)(nil),              // 101: millrace.internal.v1.ControlView
+	(*ChangeResourceGroup)(nil),      // 102: millrace.internal.v1.ChangeResourceGroup
+	nil,                              // 103: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 104: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 105: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 106: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 107: millrace.internal.v1.Retyping.View
+	nil,                              // 108: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 109: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 110: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 111: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 112: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	(*Origin)(nil),                   // 113: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 114: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 115: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 116: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 117: millrace.internal.v1.DropDashboard
+	(*Job)(nil),                      // 118: millrace.internal.v1.Job
+	(*JobError)(nil),                 // 119: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 120: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 121: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 122: millrace.internal.v1.Member
+	(*Access)(nil),                   // 123: millrace.internal.v1.Access
+	(MemberState)(0),                 // 124: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 125: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 126: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 127: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 128: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 129: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 130: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 131: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 132: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 133: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 134: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 135: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 136: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 137: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 138: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 139: millrace.v1.Check
+	(*v1.Column)(nil),                // 140: millrace.v1.Column
+	(v1.Identity)(0),                 // 141: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 142: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 143: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 144: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 145: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 146: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 147: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 148: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 149: millrace.internal.v1.SinkDef
+	(*ViewPause)(nil),                // 150: millrace.internal.v1.ViewPause
+	(*ExpiredRows)(nil),              // 151: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	109, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
-	15,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
-	16,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
-	17,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
-	18,  // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
-	19,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
-	20,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	72,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	73,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	77,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	70,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	71,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	75,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	76,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
-	24,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
-	28,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
-	29,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
-	30,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
-	31,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
-	32,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
-	46,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	50,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	51,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	52,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	53,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	54,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	55,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	56,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	57,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	59,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	63,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	58,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	64,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	65,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	66,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	67,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	68,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	69,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	110, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
-	45,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
-	44,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
-	33,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
-	34,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
-	35,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
-	36,  // 44: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
-	37,  // 45: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
-	38,  // 46: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
-	39,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
-	40,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
-	41,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
-	43,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
-	42,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	60,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
-	62,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
-	13,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
-	14,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
-	61,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	111, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	112, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	113, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
-	22,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
-	23,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
-	12,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
-	11,  // 63: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
-	25,  // 64: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
-	26,  // 65: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
-	27,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
-	4,   // 67: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
-	10,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	114, // 69: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
-	5,   // 70: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	6,   // 71: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	100, // 72: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
-	7,   // 73: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
-	8,   // 74: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
-	9,   // 75: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
-	3,   // 76: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
-	3,   // 77: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	115, // 78: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
-	1,   // 79: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	116, // 80: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
-	3,   // 81: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	115, // 82: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
-	2,   // 83: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	117, // 84: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	118, // 85: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	119, // 86: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	118, // 87: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	120, // 88: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	120, // 89: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	121, // 90: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	122, // 91: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	21,  // 92: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	123, // 93: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	101, // 94: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 95: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	102, // 96: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	103, // 97: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	124, // 98: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	125, // 99: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 100: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	126, // 101: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	127, // 102: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	127, // 103: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	128, // 104: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	129, // 105: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	130, // 106: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	131, // 107: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	132, // 108: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	132, // 109: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	133, // 110: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 111: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 112: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	49,  // 113: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	134, // 114: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	127, // 115: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	48,  // 116: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	135, // 117: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	47,  // 118: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	104, // 119: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	136, // 120: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	135, // 121: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	137, // 122: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	138, // 123: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	139, // 124: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	140, // 125: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	105, // 126: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	141, // 127: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	142, // 128: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	143, // 129: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	144, // 130: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	145, // 131: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 132: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	106, // 133: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	121, // 134: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	127, // 135: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 136: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	74,  // 137: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	117, // 138: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	117, // 139: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	117, // 140: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	79,  // 141: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	118, // 142: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	3,   // 143: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	78,  // 144: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	83,  // 145: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	84,  // 146: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	107, // 147: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	108, // 148: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	92,  // 149: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	93,  // 150: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	120, // 151: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	82,  // 152: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	146, // 153: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	48,  // 154: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	80,  // 155: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	82,  // 156: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	86,  // 157: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	90,  // 158: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	88,  // 159: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	96,  // 160: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	94,  // 161: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	81,  // 162: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	85,  // 163: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	87,  // 164: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	91,  // 165: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	89,  // 166: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	81,  // 167: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	95,  // 168: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	162, // [162:169] is the sub-list for method output_type
-	155, // [155:162] is the sub-list for method input_type
-	155, // [155:155] is the sub-list for extension type_name
-	155, // [155:155] is the sub-list for extension extendee
-	0,   // [0:155] is the sub-list for field type_name
+	113, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	16,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
+	17,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
+	18,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
+	19,  // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
+	20,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
+	21,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
+	73,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	74,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	78,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	71,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	72,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	76,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	77,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	25,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
+	29,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
+	30,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
+	31,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
+	32,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
+	33,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
+	47,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
+	51,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	52,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	53,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	54,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	55,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	56,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	57,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	58,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	60,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	64,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	59,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	65,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	66,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	67,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	68,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	69,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	70,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	114, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	46,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
+	45,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
+	34,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
+	35,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
+	36,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
+	37,  // 44: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
+	38,  // 45: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
+	39,  // 46: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
+	40,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
+	41,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
+	42,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
+	44,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
+	43,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
+	61,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	63,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	14,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
+	15,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
+	62,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
+	115, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	116, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	117, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	23,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
+	24,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
+	13,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
+	12,  // 63: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
+	26,  // 64: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
+	27,  // 65: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
+	28,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
+	5,   // 67: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
+	11,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
+	101, // 69: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
+	102, // 70: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	118, // 71: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	6,   // 72: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	7,   // 73: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	103, // 74: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	8,   // 75: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	9,   // 76: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	10,  // 77: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	4,   // 78: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	4,   // 79: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	119, // 80: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 81: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	120, // 82: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	4,   // 83: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	119, // 84: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	2,   // 85: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	121, // 86: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	122, // 87: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	123, // 88: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	122, // 89: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	124, // 90: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	124, // 91: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	125, // 92: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	126, // 93: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	22,  // 94: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	127, // 95: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	104, // 96: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 97: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	105, // 98: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	106, // 99: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	128, // 100: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	129, // 101: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 102: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	130, // 103: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	131, // 104: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	131, // 105: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	132, // 106: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	133, // 107: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	134, // 108: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	135, // 109: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	136, // 110: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	136, // 111: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	137, // 112: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 113: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 114: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	50,  // 115: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	138, // 116: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	131, // 117: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	49,  // 118: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	139, // 119: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	48,  // 120: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	107, // 121: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	140, // 122: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	139, // 123: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	141, // 124: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	142, // 125: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	143, // 126: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	144, // 127: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	108, // 128: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	145, // 129: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	146, // 130: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	147, // 131: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	148, // 132: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	149, // 133: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 134: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	109, // 135: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	125, // 136: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	131, // 137: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 138: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	75,  // 139: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	121, // 140: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	121, // 141: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	121, // 142: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	80,  // 143: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	122, // 144: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 145: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	79,  // 146: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	84,  // 147: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	85,  // 148: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	110, // 149: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	111, // 150: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	93,  // 151: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	94,  // 152: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	124, // 153: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	83,  // 154: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	150, // 155: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 156: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	112, // 157: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	151, // 158: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	49,  // 159: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	81,  // 160: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	83,  // 161: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	87,  // 162: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	91,  // 163: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	89,  // 164: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	97,  // 165: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	95,  // 166: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	82,  // 167: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	86,  // 168: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	88,  // 169: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	92,  // 170: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	90,  // 171: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	82,  // 172: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	96,  // 173: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	167, // [167:174] is the sub-list for method output_type
+	160, // [160:167] is the sub-list for method input_type
+	160, // [160:160] is the sub-list for extension type_name
+	160, // [160:160] is the sub-list for extension extendee
+	0,   // [0:160] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -8893,6 +9265,8 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_RecordEventTimes)(nil),
 		(*Command_StartJob)(nil),
 		(*Command_UpdateJob)(nil),
+		(*Command_ControlView)(nil),
+		(*Command_ChangeResourceGroup)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[46].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
@@ -8911,13 +9285,21 @@ func file_millrace_internal_v1_control_proto_init() {
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[52].OneofWrappers = []any{}
 	file_millrace_internal_v1_control_proto_msgTypes[66].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[97].OneofWrappers = []any{
+		(*ControlView_Pause)(nil),
+		(*ControlView_Resume)(nil),
+		(*ControlView_Recompute)(nil),
+		(*ControlView_Release)(nil),
+		(*ControlView_SetAside)(nil),
+		(*ControlView_ResourceGroup)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   106,
+			NumEnums:      4,
+			NumMessages:   109,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

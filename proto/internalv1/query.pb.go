@@ -842,6 +842,8 @@ type ScanRequest struct {
 	// new as this. It says as_now then; one of an older version doesn't, and its answer isn't taken.
 	AsNow         uint64 `protobuf:"varint,8,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"`
 	Followers     bool   `protobuf:"varint,180,opt,name=followers,proto3" json:"followers,omitempty"` // the node may be a follower of the partitions, and must check that its replicas have reached the tick
+	Role          uint64 `protobuf:"varint,200,opt,name=role,proto3" json:"role,omitempty"`           // whose resources the scan uses
+	Statement     uint64 `protobuf:"varint,201,opt,name=statement,proto3" json:"statement,omitempty"` // its ID on the node that runs it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -937,6 +939,20 @@ func (x *ScanRequest) GetFollowers() bool {
 		return x.Followers
 	}
 	return false
+}
+
+func (x *ScanRequest) GetRole() uint64 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *ScanRequest) GetStatement() uint64 {
+	if x != nil {
+		return x.Statement
+	}
+	return 0
 }
 
 type LookupRequest struct {
@@ -2060,6 +2076,7 @@ type ViewStats struct {
 	DurableTick   uint64                 `protobuf:"varint,150,opt,name=durable_tick,json=durableTick,proto3" json:"durable_tick,omitempty"`                                                       // while an input is being widened: no replica would resume the view from an earlier tick
 	Watermarks    map[uint64]int64       `protobuf:"bytes,151,rep,name=watermarks,proto3" json:"watermarks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by stream; only when asked for
 	ExpiredTime   *int64                 `protobuf:"varint,152,opt,name=expired_time,json=expiredTime,proto3,oneof" json:"expired_time,omitempty"`                                                 // the view's retention has removed the rows that became final up to this event time; only when asked for
+	Paused        bool                   `protobuf:"varint,200,opt,name=paused,proto3" json:"paused,omitempty"`                                                                                    // with the state failed: the view has exceeded a limit, and can resume
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2197,6 +2214,13 @@ func (x *ViewStats) GetExpiredTime() int64 {
 		return *x.ExpiredTime
 	}
 	return 0
+}
+
+func (x *ViewStats) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
 }
 
 // IndexStats is the figures of one index of a view, in the partitions that the answer covers.
@@ -2752,6 +2776,7 @@ type HealthResponse struct {
 	DeliveryFailures []*DeliveryFailure     `protobuf:"bytes,21,rep,name=delivery_failures,json=deliveryFailures,proto3" json:"delivery_failures,omitempty"` // of the alerts that this node delivers
 	Tiering          *TieringStatus         `protobuf:"bytes,30,opt,name=tiering,proto3" json:"tiering,omitempty"`                                           // unset without an archive
 	Loads            []*KeyLoad             `protobuf:"bytes,180,rep,name=loads,proto3" json:"loads,omitempty"`                                              // of the busiest logs and exchanges on this node
+	LargestView      uint64                 `protobuf:"varint,200,opt,name=largest_view,json=largestView,proto3" json:"largest_view,omitempty"`              // set if views and tables occupy more of the disk than the logs
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2861,6 +2886,13 @@ func (x *HealthResponse) GetLoads() []*KeyLoad {
 		return x.Loads
 	}
 	return nil
+}
+
+func (x *HealthResponse) GetLargestView() uint64 {
+	if x != nil {
+		return x.LargestView
+	}
+	return 0
 }
 
 // KeyLoad is how the recent rows of a log, or of one exchange of a view, are distributed. Its numbers are estimated from a sample.
@@ -3728,6 +3760,8 @@ type StatementsRequest struct {
 	Monitor       bool                   `protobuf:"varint,2,opt,name=monitor,proto3" json:"monitor,omitempty"`     // those of all other roles are listed too, without their constants
 	Superuser     bool                   `protobuf:"varint,3,opt,name=superuser,proto3" json:"superuser,omitempty"` // all statements are listed with their constants
 	Id            string                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`                // if set, only this statement is listed
+	Backends      bool                   `protobuf:"varint,200,opt,name=backends,proto3" json:"backends,omitempty"` // the connections of the PostgreSQL protocol are listed instead
+	Pid           uint32                 `protobuf:"varint,201,opt,name=pid,proto3" json:"pid,omitempty"`           // if set, only this connection is listed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3790,10 +3824,25 @@ func (x *StatementsRequest) GetId() string {
 	return ""
 }
 
+func (x *StatementsRequest) GetBackends() bool {
+	if x != nil {
+		return x.Backends
+	}
+	return false
+}
+
+func (x *StatementsRequest) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
 type StatementsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Statements    []*RunningStatement    `protobuf:"bytes,1,rep,name=statements,proto3" json:"statements,omitempty"`
 	Omitted       uint64                 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"` // statements beyond the limit of one response
+	Backends      []*Backend             `protobuf:"bytes,200,rep,name=backends,proto3" json:"backends,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3842,6 +3891,336 @@ func (x *StatementsResponse) GetOmitted() uint64 {
 	return 0
 }
 
+func (x *StatementsResponse) GetBackends() []*Backend {
+	if x != nil {
+		return x.Backends
+	}
+	return nil
+}
+
+// Backend is a connection of the PostgreSQL protocol. Times are in microseconds since 1970, and 0 if there is none.
+type Backend struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Pid         uint32                 `protobuf:"varint,1,opt,name=pid,proto3" json:"pid,omitempty"`
+	RoleId      uint64                 `protobuf:"varint,2,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
+	Role        string                 `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
+	Database    string                 `protobuf:"bytes,4,opt,name=database,proto3" json:"database,omitempty"`
+	Application string                 `protobuf:"bytes,5,opt,name=application,proto3" json:"application,omitempty"`
+	// The remaining fields are empty unless the request may see them.
+	Address       string `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
+	State         string `protobuf:"bytes,7,opt,name=state,proto3" json:"state,omitempty"` // as in pg_stat_activity
+	Text          string `protobuf:"bytes,8,opt,name=text,proto3" json:"text,omitempty"`   // of the current or last statement, without secrets
+	ConnectedUs   int64  `protobuf:"varint,9,opt,name=connected_us,json=connectedUs,proto3" json:"connected_us,omitempty"`
+	TransactionUs int64  `protobuf:"varint,10,opt,name=transaction_us,json=transactionUs,proto3" json:"transaction_us,omitempty"`
+	StatementUs   int64  `protobuf:"varint,11,opt,name=statement_us,json=statementUs,proto3" json:"statement_us,omitempty"`
+	ChangedUs     int64  `protobuf:"varint,12,opt,name=changed_us,json=changedUs,proto3" json:"changed_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backend) Reset() {
+	*x = Backend{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backend) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backend) ProtoMessage() {}
+
+func (x *Backend) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backend.ProtoReflect.Descriptor instead.
+func (*Backend) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Backend) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *Backend) GetRoleId() uint64 {
+	if x != nil {
+		return x.RoleId
+	}
+	return 0
+}
+
+func (x *Backend) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *Backend) GetDatabase() string {
+	if x != nil {
+		return x.Database
+	}
+	return ""
+}
+
+func (x *Backend) GetApplication() string {
+	if x != nil {
+		return x.Application
+	}
+	return ""
+}
+
+func (x *Backend) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Backend) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Backend) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Backend) GetConnectedUs() int64 {
+	if x != nil {
+		return x.ConnectedUs
+	}
+	return 0
+}
+
+func (x *Backend) GetTransactionUs() int64 {
+	if x != nil {
+		return x.TransactionUs
+	}
+	return 0
+}
+
+func (x *Backend) GetStatementUs() int64 {
+	if x != nil {
+		return x.StatementUs
+	}
+	return 0
+}
+
+func (x *Backend) GetChangedUs() int64 {
+	if x != nil {
+		return x.ChangedUs
+	}
+	return 0
+}
+
+type UsageRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageRequest) Reset() {
+	*x = UsageRequest{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageRequest) ProtoMessage() {}
+
+func (x *UsageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
+func (*UsageRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{51}
+}
+
+type UsageResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Views         []*Usage               `protobuf:"bytes,1,rep,name=views,proto3" json:"views,omitempty"`
+	Roles         []*Usage               `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`           // only their CPU time
+	Statements    []*Usage               `protobuf:"bytes,3,rep,name=statements,proto3" json:"statements,omitempty"` // those with significant usage, including the scans for other nodes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageResponse) Reset() {
+	*x = UsageResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageResponse) ProtoMessage() {}
+
+func (x *UsageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
+func (*UsageResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *UsageResponse) GetViews() []*Usage {
+	if x != nil {
+		return x.Views
+	}
+	return nil
+}
+
+func (x *UsageResponse) GetRoles() []*Usage {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *UsageResponse) GetStatements() []*Usage {
+	if x != nil {
+		return x.Statements
+	}
+	return nil
+}
+
+// Usage is what a view, role or statement uses on one node.
+type Usage struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	CpuUs           int64                  `protobuf:"varint,2,opt,name=cpu_us,json=cpuUs,proto3" json:"cpu_us,omitempty"`
+	Cores           float64                `protobuf:"fixed64,3,opt,name=cores,proto3" json:"cores,omitempty"` // in the last seconds
+	MemoryBytes     int64                  `protobuf:"varint,4,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	PeakMemoryBytes int64                  `protobuf:"varint,5,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"`
+	DiskBytes       int64                  `protobuf:"varint,6,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	GrowthBytes     int64                  `protobuf:"varint,7,opt,name=growth_bytes,json=growthBytes,proto3" json:"growth_bytes,omitempty"` // per second, in the last seconds
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Usage) Reset() {
+	*x = Usage{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Usage) ProtoMessage() {}
+
+func (x *Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Usage.ProtoReflect.Descriptor instead.
+func (*Usage) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *Usage) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Usage) GetCpuUs() int64 {
+	if x != nil {
+		return x.CpuUs
+	}
+	return 0
+}
+
+func (x *Usage) GetCores() float64 {
+	if x != nil {
+		return x.Cores
+	}
+	return 0
+}
+
+func (x *Usage) GetMemoryBytes() int64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetPeakMemoryBytes() int64 {
+	if x != nil {
+		return x.PeakMemoryBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetDiskBytes() int64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetGrowthBytes() int64 {
+	if x != nil {
+		return x.GrowthBytes
+	}
+	return 0
+}
+
 type RunningStatement struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3859,7 +4238,7 @@ type RunningStatement struct {
 
 func (x *RunningStatement) Reset() {
 	*x = RunningStatement{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +4250,7 @@ func (x *RunningStatement) String() string {
 func (*RunningStatement) ProtoMessage() {}
 
 func (x *RunningStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +4263,7 @@ func (x *RunningStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningStatement.ProtoReflect.Descriptor instead.
 func (*RunningStatement) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RunningStatement) GetId() string {
@@ -3953,13 +4332,15 @@ func (x *RunningStatement) GetText() string {
 type CancelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Pid           uint32                 `protobuf:"varint,200,opt,name=pid,proto3" json:"pid,omitempty"`             // instead of id: the statement of this connection
+	Terminate     bool                   `protobuf:"varint,201,opt,name=terminate,proto3" json:"terminate,omitempty"` // also close the connection
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4352,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4365,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -3992,6 +4373,20 @@ func (x *CancelRequest) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *CancelRequest) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *CancelRequest) GetTerminate() bool {
+	if x != nil {
+		return x.Terminate
+	}
+	return false
 }
 
 type CancelResponse struct {
@@ -4003,7 +4398,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4410,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4423,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CancelResponse) GetFound() bool {
@@ -4048,7 +4443,7 @@ type VerifySinkResponse_Difference struct {
 
 func (x *VerifySinkResponse_Difference) Reset() {
 	*x = VerifySinkResponse_Difference{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4455,7 @@ func (x *VerifySinkResponse_Difference) String() string {
 func (*VerifySinkResponse_Difference) ProtoMessage() {}
 
 func (x *VerifySinkResponse_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4554,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x04tick\x18\x03 \x01(\x04R\x04tick\"8\n" +
 	"\x10ChecksumResponse\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x10\n" +
-	"\x03sum\x18\x02 \x01(\x06R\x03sum\"\xa0\x02\n" +
+	"\x03sum\x18\x02 \x01(\x06R\x03sum\"\xd4\x02\n" +
 	"\vScanRequest\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\fR\x04plan\x12\x1e\n" +
 	"\n" +
@@ -4174,7 +4569,9 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
 	"tell_moved\x18\a \x01(\bR\ttellMoved\x12\x15\n" +
 	"\x06as_now\x18\b \x01(\x04R\x05asNow\x12\x1d\n" +
-	"\tfollowers\x18\xb4\x01 \x01(\bR\tfollowers\"\x98\x01\n" +
+	"\tfollowers\x18\xb4\x01 \x01(\bR\tfollowers\x12\x13\n" +
+	"\x04role\x18\xc8\x01 \x01(\x04R\x04role\x12\x1d\n" +
+	"\tstatement\x18\xc9\x01 \x01(\x04R\tstatement\"\x98\x01\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x12\n" +
@@ -4289,7 +4686,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\revicted_bytes\x18\n" +
 	" \x01(\x04R\fevictedBytes\x12%\n" +
 	"\x0earchived_bytes\x18\v \x01(\x04R\rarchivedBytes\x12\x18\n" +
-	"\aremoved\x18\f \x01(\x04R\aremoved\"\xea\x04\n" +
+	"\aremoved\x18\f \x01(\x04R\aremoved\"\x83\x05\n" +
 	"\tViewStats\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1a\n" +
@@ -4312,7 +4709,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
 	"watermarks\x18\x97\x01 \x03(\v2/.millrace.internal.v1.ViewStats.WatermarksEntryR\n" +
 	"watermarks\x12'\n" +
-	"\fexpired_time\x18\x98\x01 \x01(\x03H\x00R\vexpiredTime\x88\x01\x01\x1a=\n" +
+	"\fexpired_time\x18\x98\x01 \x01(\x03H\x00R\vexpiredTime\x88\x01\x01\x12\x17\n" +
+	"\x06paused\x18\xc8\x01 \x01(\bR\x06paused\x1a=\n" +
 	"\x0fWatermarksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\x0f\n" +
@@ -4370,7 +4768,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aprimary\x18\x03 \x01(\bR\aprimary\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\",\n" +
 	"\rHealthRequest\x12\x1b\n" +
-	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xd7\x04\n" +
+	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xfb\x04\n" +
 	"\x0eHealthResponse\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x01 \x01(\x04R\rdiskFreeBytes\x12,\n" +
 	"\x12disk_reserve_bytes\x18\x02 \x01(\x04R\x10diskReserveBytes\x12\x1d\n" +
@@ -4385,7 +4783,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aexposed\x18\x14 \x03(\tR\aexposed\x12R\n" +
 	"\x11delivery_failures\x18\x15 \x03(\v2%.millrace.internal.v1.DeliveryFailureR\x10deliveryFailures\x12=\n" +
 	"\atiering\x18\x1e \x01(\v2#.millrace.internal.v1.TieringStatusR\atiering\x124\n" +
-	"\x05loads\x18\xb4\x01 \x03(\v2\x1d.millrace.internal.v1.KeyLoadR\x05loads\"\xb1\x02\n" +
+	"\x05loads\x18\xb4\x01 \x03(\v2\x1d.millrace.internal.v1.KeyLoadR\x05loads\x12\"\n" +
+	"\flargest_view\x18\xc8\x01 \x01(\x04R\vlargestView\"\xb1\x02\n" +
 	"\aKeyLoad\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x1a\n" +
 	"\bexchange\x18\x02 \x01(\rR\bexchange\x12\x18\n" +
@@ -4458,17 +4857,51 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\blocation\x18\b \x01(\tR\blocation\x12\x14\n" +
 	"\x05bytes\x18\t \x01(\x03R\x05bytes\x12#\n" +
 	"\rwritten_bytes\x18\n" +
-	" \x01(\x03R\fwrittenBytes\"q\n" +
+	" \x01(\x03R\fwrittenBytes\"\xa1\x01\n" +
 	"\x11StatementsRequest\x12\x14\n" +
 	"\x05roles\x18\x01 \x03(\x04R\x05roles\x12\x18\n" +
 	"\amonitor\x18\x02 \x01(\bR\amonitor\x12\x1c\n" +
 	"\tsuperuser\x18\x03 \x01(\bR\tsuperuser\x12\x0e\n" +
-	"\x02id\x18\x04 \x01(\tR\x02id\"v\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\x12\x1b\n" +
+	"\bbackends\x18\xc8\x01 \x01(\bR\bbackends\x12\x11\n" +
+	"\x03pid\x18\xc9\x01 \x01(\rR\x03pid\"\xb2\x01\n" +
 	"\x12StatementsResponse\x12F\n" +
 	"\n" +
 	"statements\x18\x01 \x03(\v2&.millrace.internal.v1.RunningStatementR\n" +
 	"statements\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\x04R\aomitted\"\xf9\x01\n" +
+	"\aomitted\x18\x02 \x01(\x04R\aomitted\x12:\n" +
+	"\bbackends\x18\xc8\x01 \x03(\v2\x1d.millrace.internal.v1.BackendR\bbackends\"\xd6\x02\n" +
+	"\aBackend\x12\x10\n" +
+	"\x03pid\x18\x01 \x01(\rR\x03pid\x12\x17\n" +
+	"\arole_id\x18\x02 \x01(\x04R\x06roleId\x12\x12\n" +
+	"\x04role\x18\x03 \x01(\tR\x04role\x12\x1a\n" +
+	"\bdatabase\x18\x04 \x01(\tR\bdatabase\x12 \n" +
+	"\vapplication\x18\x05 \x01(\tR\vapplication\x12\x18\n" +
+	"\aaddress\x18\x06 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05state\x18\a \x01(\tR\x05state\x12\x12\n" +
+	"\x04text\x18\b \x01(\tR\x04text\x12!\n" +
+	"\fconnected_us\x18\t \x01(\x03R\vconnectedUs\x12%\n" +
+	"\x0etransaction_us\x18\n" +
+	" \x01(\x03R\rtransactionUs\x12!\n" +
+	"\fstatement_us\x18\v \x01(\x03R\vstatementUs\x12\x1d\n" +
+	"\n" +
+	"changed_us\x18\f \x01(\x03R\tchangedUs\"\x0e\n" +
+	"\fUsageRequest\"\xb2\x01\n" +
+	"\rUsageResponse\x121\n" +
+	"\x05views\x18\x01 \x03(\v2\x1b.millrace.internal.v1.UsageR\x05views\x121\n" +
+	"\x05roles\x18\x02 \x03(\v2\x1b.millrace.internal.v1.UsageR\x05roles\x12;\n" +
+	"\n" +
+	"statements\x18\x03 \x03(\v2\x1b.millrace.internal.v1.UsageR\n" +
+	"statements\"\xd5\x01\n" +
+	"\x05Usage\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
+	"\x06cpu_us\x18\x02 \x01(\x03R\x05cpuUs\x12\x14\n" +
+	"\x05cores\x18\x03 \x01(\x01R\x05cores\x12!\n" +
+	"\fmemory_bytes\x18\x04 \x01(\x03R\vmemoryBytes\x12*\n" +
+	"\x11peak_memory_bytes\x18\x05 \x01(\x03R\x0fpeakMemoryBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x06 \x01(\x03R\tdiskBytes\x12!\n" +
+	"\fgrowth_bytes\x18\a \x01(\x03R\vgrowthBytes\"\xf9\x01\n" +
 	"\x10RunningStatement\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\arole_id\x18\x02 \x01(\x04R\x06roleId\x12\x12\n" +
@@ -4480,11 +4913,13 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"started_us\x18\a \x01(\x03R\tstartedUs\x12\x1d\n" +
 	"\n" +
 	"elapsed_us\x18\b \x01(\x03R\telapsedUs\x12\x12\n" +
-	"\x04text\x18\t \x01(\tR\x04text\"\x1f\n" +
+	"\x04text\x18\t \x01(\tR\x04text\"Q\n" +
 	"\rCancelRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"&\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x11\n" +
+	"\x03pid\x18\xc8\x01 \x01(\rR\x03pid\x12\x1d\n" +
+	"\tterminate\x18\xc9\x01 \x01(\bR\tterminate\"&\n" +
 	"\x0eCancelResponse\x12\x14\n" +
-	"\x05found\x18\x01 \x01(\bR\x05found2\xc8\f\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found2\x9a\r\n" +
 	"\x05Query\x12Y\n" +
 	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12O\n" +
 	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12W\n" +
@@ -4507,7 +4942,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aBackups\x12$.millrace.internal.v1.BackupsRequest\x1a#.millrace.internal.v1.BackupHistory\x12_\n" +
 	"\n" +
 	"Statements\x12'.millrace.internal.v1.StatementsRequest\x1a(.millrace.internal.v1.StatementsResponse\x12S\n" +
-	"\x06Cancel\x12#.millrace.internal.v1.CancelRequest\x1a$.millrace.internal.v1.CancelResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\x06Cancel\x12#.millrace.internal.v1.CancelRequest\x1a$.millrace.internal.v1.CancelResponse\x12P\n" +
+	"\x05Usage\x12\".millrace.internal.v1.UsageRequest\x1a#.millrace.internal.v1.UsageResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_query_proto_rawDescOnce sync.Once
@@ -4522,7 +4958,7 @@ func file_millrace_internal_v1_query_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_query_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(LookupResponse_Outcome)(0),           // 0: millrace.internal.v1.LookupResponse.Outcome
 	(*SinkRequest)(nil),                   // 1: millrace.internal.v1.SinkRequest
@@ -4575,20 +5011,24 @@ var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(*BackupRecord)(nil),                  // 48: millrace.internal.v1.BackupRecord
 	(*StatementsRequest)(nil),             // 49: millrace.internal.v1.StatementsRequest
 	(*StatementsResponse)(nil),            // 50: millrace.internal.v1.StatementsResponse
-	(*RunningStatement)(nil),              // 51: millrace.internal.v1.RunningStatement
-	(*CancelRequest)(nil),                 // 52: millrace.internal.v1.CancelRequest
-	(*CancelResponse)(nil),                // 53: millrace.internal.v1.CancelResponse
-	(*VerifySinkResponse_Difference)(nil), // 54: millrace.internal.v1.VerifySinkResponse.Difference
-	nil,                                   // 55: millrace.internal.v1.EventTimesResponse.HighestEntry
-	nil,                                   // 56: millrace.internal.v1.ViewStats.WatermarksEntry
-	nil,                                   // 57: millrace.internal.v1.KeyLoad.RowsEntry
-	(*TieringStatus)(nil),                 // 58: millrace.internal.v1.TieringStatus
+	(*Backend)(nil),                       // 51: millrace.internal.v1.Backend
+	(*UsageRequest)(nil),                  // 52: millrace.internal.v1.UsageRequest
+	(*UsageResponse)(nil),                 // 53: millrace.internal.v1.UsageResponse
+	(*Usage)(nil),                         // 54: millrace.internal.v1.Usage
+	(*RunningStatement)(nil),              // 55: millrace.internal.v1.RunningStatement
+	(*CancelRequest)(nil),                 // 56: millrace.internal.v1.CancelRequest
+	(*CancelResponse)(nil),                // 57: millrace.internal.v1.CancelResponse
+	(*VerifySinkResponse_Difference)(nil), // 58: millrace.internal.v1.VerifySinkResponse.Difference
+	nil,                                   // 59: millrace.internal.v1.EventTimesResponse.HighestEntry
+	nil,                                   // 60: millrace.internal.v1.ViewStats.WatermarksEntry
+	nil,                                   // 61: millrace.internal.v1.KeyLoad.RowsEntry
+	(*TieringStatus)(nil),                 // 62: millrace.internal.v1.TieringStatus
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
-	54, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	54, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	54, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	55, // 3: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
+	58, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	58, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	58, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	59, // 3: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
 	17, // 4: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
 	0,  // 5: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
 	19, // 6: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
@@ -4598,7 +5038,7 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	26, // 10: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
 	30, // 11: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
 	29, // 12: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	56, // 13: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
+	60, // 13: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
 	32, // 14: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
 	31, // 15: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
 	28, // 16: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
@@ -4606,54 +5046,60 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	26, // 18: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
 	39, // 19: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
 	38, // 20: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
-	58, // 21: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
+	62, // 21: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
 	36, // 22: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
-	57, // 23: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
+	61, // 23: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
 	37, // 24: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
 	43, // 25: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
 	48, // 26: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
-	51, // 27: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
-	8,  // 28: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	14, // 29: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	15, // 30: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
-	20, // 31: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	22, // 32: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	10, // 33: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
-	12, // 34: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
-	24, // 35: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	34, // 36: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	41, // 37: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	6,  // 38: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	4,  // 39: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	1,  // 40: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 41: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	44, // 42: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	46, // 43: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	49, // 44: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	52, // 45: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	9,  // 46: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	18, // 47: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	16, // 48: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	21, // 49: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	23, // 50: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	11, // 51: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	13, // 52: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	25, // 53: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	35, // 54: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	42, // 55: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 56: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 57: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	2,  // 58: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 59: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	45, // 60: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	47, // 61: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	50, // 62: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	53, // 63: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	46, // [46:64] is the sub-list for method output_type
-	28, // [28:46] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	55, // 27: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
+	51, // 28: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
+	54, // 29: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
+	54, // 30: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
+	54, // 31: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
+	8,  // 32: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	14, // 33: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	15, // 34: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
+	20, // 35: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	22, // 36: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	10, // 37: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
+	12, // 38: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
+	24, // 39: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	34, // 40: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	41, // 41: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	6,  // 42: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	4,  // 43: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	1,  // 44: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 45: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	44, // 46: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	46, // 47: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	49, // 48: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	56, // 49: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	52, // 50: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 51: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	18, // 52: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	16, // 53: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	21, // 54: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	23, // 55: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	11, // 56: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	13, // 57: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	25, // 58: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	35, // 59: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	42, // 60: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 61: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 62: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	2,  // 63: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 64: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	45, // 65: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	47, // 66: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	50, // 67: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	57, // 68: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	53, // 69: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	51, // [51:70] is the sub-list for method output_type
+	32, // [32:51] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }
@@ -4670,7 +5116,7 @@ func file_millrace_internal_v1_query_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_query_proto_rawDesc), len(file_millrace_internal_v1_query_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   57,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

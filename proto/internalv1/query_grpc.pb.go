@@ -37,6 +37,7 @@ const (
 	Query_Backups_FullMethodName    = "/millrace.internal.v1.Query/Backups"
 	Query_Statements_FullMethodName = "/millrace.internal.v1.Query/Statements"
 	Query_Cancel_FullMethodName     = "/millrace.internal.v1.Query/Cancel"
+	Query_Usage_FullMethodName      = "/millrace.internal.v1.Query/Usage"
 )
 
 // QueryClient is the client API for Query service.
@@ -81,6 +82,8 @@ type QueryClient interface {
 	Statements(ctx context.Context, in *StatementsRequest, opts ...grpc.CallOption) (*StatementsResponse, error)
 	// Cancel cancels a statement that runs on this node. The caller has checked the privileges.
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
+	// Usage reports the CPU time, memory and disk space of the views, roles and statements on this node.
+	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error)
 }
 
 type queryClient struct {
@@ -301,6 +304,16 @@ func (c *queryClient) Cancel(ctx context.Context, in *CancelRequest, opts ...grp
 	return out, nil
 }
 
+func (c *queryClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UsageResponse)
+	err := c.cc.Invoke(ctx, Query_Usage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueryServer is the server API for Query service.
 // All implementations must embed UnimplementedQueryServer
 // for forward compatibility.
@@ -343,6 +356,8 @@ type QueryServer interface {
 	Statements(context.Context, *StatementsRequest) (*StatementsResponse, error)
 	// Cancel cancels a statement that runs on this node. The caller has checked the privileges.
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
+	// Usage reports the CPU time, memory and disk space of the views, roles and statements on this node.
+	Usage(context.Context, *UsageRequest) (*UsageResponse, error)
 	mustEmbedUnimplementedQueryServer()
 }
 
@@ -406,6 +421,9 @@ func (UnimplementedQueryServer) Statements(context.Context, *StatementsRequest) 
 }
 func (UnimplementedQueryServer) Cancel(context.Context, *CancelRequest) (*CancelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Cancel not implemented")
+}
+func (UnimplementedQueryServer) Usage(context.Context, *UsageRequest) (*UsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
 }
 func (UnimplementedQueryServer) mustEmbedUnimplementedQueryServer() {}
 func (UnimplementedQueryServer) testEmbeddedByValue()               {}
@@ -720,6 +738,24 @@ func _Query_Cancel_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Query_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).Usage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_Usage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).Usage(ctx, req.(*UsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Query_ServiceDesc is the grpc.ServiceDesc for Query service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -782,6 +818,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Cancel",
 			Handler:    _Query_Cancel_Handler,
+		},
+		{
+			MethodName: "Usage",
+			Handler:    _Query_Usage_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

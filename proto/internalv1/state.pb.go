@@ -86,6 +86,70 @@ func (MemberState) EnumDescriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{0}
 }
 
+type ViewPause_Cause int32
+
+const (
+	ViewPause_CAUSE_UNSPECIFIED ViewPause_Cause = 0
+	ViewPause_CAUSE_STATEMENT   ViewPause_Cause = 1 // ALTER MATERIALIZED VIEW ... PAUSE
+	ViewPause_CAUSE_MEMORY      ViewPause_Cause = 2 // a tick did not fit
+	ViewPause_CAUSE_LIMIT       ViewPause_Cause = 3 // a fixed limit of an operator or function
+	ViewPause_CAUSE_DISK_QUOTA  ViewPause_Cause = 4 // of its resource group
+	ViewPause_CAUSE_DISK_LOW    ViewPause_Cause = 5 // of a node
+	ViewPause_CAUSE_CRASH       ViewPause_Cause = 6 // it was running when a node crashed
+	ViewPause_CAUSE_FAILURE     ViewPause_Cause = 7 // it had failed for as long as it may hold its input
+)
+
+// Enum value maps for ViewPause_Cause.
+var (
+	ViewPause_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_STATEMENT",
+		2: "CAUSE_MEMORY",
+		3: "CAUSE_LIMIT",
+		4: "CAUSE_DISK_QUOTA",
+		5: "CAUSE_DISK_LOW",
+		6: "CAUSE_CRASH",
+		7: "CAUSE_FAILURE",
+	}
+	ViewPause_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"CAUSE_STATEMENT":   1,
+		"CAUSE_MEMORY":      2,
+		"CAUSE_LIMIT":       3,
+		"CAUSE_DISK_QUOTA":  4,
+		"CAUSE_DISK_LOW":    5,
+		"CAUSE_CRASH":       6,
+		"CAUSE_FAILURE":     7,
+	}
+)
+
+func (x ViewPause_Cause) Enum() *ViewPause_Cause {
+	p := new(ViewPause_Cause)
+	*p = x
+	return p
+}
+
+func (x ViewPause_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ViewPause_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_millrace_internal_v1_state_proto_enumTypes[1].Descriptor()
+}
+
+func (ViewPause_Cause) Type() protoreflect.EnumType {
+	return &file_millrace_internal_v1_state_proto_enumTypes[1]
+}
+
+func (x ViewPause_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ViewPause_Cause.Descriptor instead.
+func (ViewPause_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2, 0}
+}
+
 type Job_Kind int32
 
 const (
@@ -155,11 +219,11 @@ func (x Job_Kind) String() string {
 }
 
 func (Job_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_millrace_internal_v1_state_proto_enumTypes[1].Descriptor()
+	return file_millrace_internal_v1_state_proto_enumTypes[2].Descriptor()
 }
 
 func (Job_Kind) Type() protoreflect.EnumType {
-	return &file_millrace_internal_v1_state_proto_enumTypes[1]
+	return &file_millrace_internal_v1_state_proto_enumTypes[2]
 }
 
 func (x Job_Kind) Number() protoreflect.EnumNumber {
@@ -168,7 +232,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4, 0}
 }
 
 type Job_State int32
@@ -213,11 +277,11 @@ func (x Job_State) String() string {
 }
 
 func (Job_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_millrace_internal_v1_state_proto_enumTypes[2].Descriptor()
+	return file_millrace_internal_v1_state_proto_enumTypes[3].Descriptor()
 }
 
 func (Job_State) Type() protoreflect.EnumType {
-	return &file_millrace_internal_v1_state_proto_enumTypes[2]
+	return &file_millrace_internal_v1_state_proto_enumTypes[3]
 }
 
 func (x Job_State) Number() protoreflect.EnumNumber {
@@ -226,7 +290,7 @@ func (x Job_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_State.Descriptor instead.
 func (Job_State) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2, 1}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4, 1}
 }
 
 type TableWidening_Phase int32
@@ -262,11 +326,11 @@ func (x TableWidening_Phase) String() string {
 }
 
 func (TableWidening_Phase) Descriptor() protoreflect.EnumDescriptor {
-	return file_millrace_internal_v1_state_proto_enumTypes[3].Descriptor()
+	return file_millrace_internal_v1_state_proto_enumTypes[4].Descriptor()
 }
 
 func (TableWidening_Phase) Type() protoreflect.EnumType {
-	return &file_millrace_internal_v1_state_proto_enumTypes[3]
+	return &file_millrace_internal_v1_state_proto_enumTypes[4]
 }
 
 func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
@@ -275,7 +339,7 @@ func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableWidening_Phase.Descriptor instead.
 func (TableWidening_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20, 0}
 }
 
 // ClusterState is the Raft state machine's state: who is a member, what exists, and who holds which partition.
@@ -311,20 +375,21 @@ type ClusterState struct {
 	// After a restore the id of the cluster whose topics these were: Kafka's clients and the groups' offsets know topics by ids that were made of it.
 	TopicsClusterId string `protobuf:"bytes,25,opt,name=topics_cluster_id,json=topicsClusterId,proto3" json:"topics_cluster_id,omitempty"`
 	// After a restore: the tick up to which the logs were there. Transactions that were to count later are aborted, as a part of them may be missing.
-	RestoredTick       uint64          `protobuf:"varint,26,opt,name=restored_tick,json=restoredTick,proto3" json:"restored_tick,omitempty"`
-	Schemas            []*SchemaDef    `protobuf:"bytes,27,rep,name=schemas,proto3" json:"schemas,omitempty"`                                                   // by id; public isn't among them
-	Sequences          []*SequenceDef  `protobuf:"bytes,28,rep,name=sequences,proto3" json:"sequences,omitempty"`                                               // by id; those of identity columns aren't among them
-	Types              []*TypeDef      `protobuf:"bytes,29,rep,name=types,proto3" json:"types,omitempty"`                                                       // by id
-	Locks              []*AdvisoryLock `protobuf:"bytes,30,rep,name=locks,proto3" json:"locks,omitempty"`                                                       // in the order in which they were taken
-	Functions          []*FunctionDef  `protobuf:"bytes,31,rep,name=functions,proto3" json:"functions,omitempty"`                                               // by id
-	Archive            *ArchiveDef     `protobuf:"bytes,40,opt,name=archive,proto3" json:"archive,omitempty"`                                                   // unset: all history is on local disks
-	Dashboards         []*DashboardDef `protobuf:"bytes,50,rep,name=dashboards,proto3" json:"dashboards,omitempty"`                                             // by id
-	OriginalPartitions uint32          `protobuf:"varint,140,opt,name=original_partitions,json=originalPartitions,proto3" json:"original_partitions,omitempty"` // the partition count with which the cluster was created; 0: it has never grown
-	Growths            []uint32        `protobuf:"varint,141,rep,packed,name=growths,proto3" json:"growths,omitempty"`                                          // the partition count after each growth, ascending
-	Jobs               []*Job          `protobuf:"bytes,180,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                        // the unfinished ones, by ID
-	FinishedJobs       []*Job          `protobuf:"bytes,181,rep,name=finished_jobs,json=finishedJobs,proto3" json:"finished_jobs,omitempty"`                    // the most recent ones, in the order in which they finished
-	LastJobId          uint64          `protobuf:"varint,182,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
-	LostTicks          []*LostTicks    `protobuf:"bytes,190,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"` // one range for each restore in the cluster's ancestry, ascending
+	RestoredTick       uint64              `protobuf:"varint,26,opt,name=restored_tick,json=restoredTick,proto3" json:"restored_tick,omitempty"`
+	Schemas            []*SchemaDef        `protobuf:"bytes,27,rep,name=schemas,proto3" json:"schemas,omitempty"`                                                   // by id; public isn't among them
+	Sequences          []*SequenceDef      `protobuf:"bytes,28,rep,name=sequences,proto3" json:"sequences,omitempty"`                                               // by id; those of identity columns aren't among them
+	Types              []*TypeDef          `protobuf:"bytes,29,rep,name=types,proto3" json:"types,omitempty"`                                                       // by id
+	Locks              []*AdvisoryLock     `protobuf:"bytes,30,rep,name=locks,proto3" json:"locks,omitempty"`                                                       // in the order in which they were taken
+	Functions          []*FunctionDef      `protobuf:"bytes,31,rep,name=functions,proto3" json:"functions,omitempty"`                                               // by id
+	Archive            *ArchiveDef         `protobuf:"bytes,40,opt,name=archive,proto3" json:"archive,omitempty"`                                                   // unset: all history is on local disks
+	Dashboards         []*DashboardDef     `protobuf:"bytes,50,rep,name=dashboards,proto3" json:"dashboards,omitempty"`                                             // by id
+	OriginalPartitions uint32              `protobuf:"varint,140,opt,name=original_partitions,json=originalPartitions,proto3" json:"original_partitions,omitempty"` // the partition count with which the cluster was created; 0: it has never grown
+	Growths            []uint32            `protobuf:"varint,141,rep,packed,name=growths,proto3" json:"growths,omitempty"`                                          // the partition count after each growth, ascending
+	Jobs               []*Job              `protobuf:"bytes,180,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                        // the unfinished ones, by ID
+	FinishedJobs       []*Job              `protobuf:"bytes,181,rep,name=finished_jobs,json=finishedJobs,proto3" json:"finished_jobs,omitempty"`                    // the most recent ones, in the order in which they finished
+	LastJobId          uint64              `protobuf:"varint,182,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
+	LostTicks          []*LostTicks        `protobuf:"bytes,190,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`                // one range for each restore in the cluster's ancestry, ascending
+	ResourceGroups     []*ResourceGroupDef `protobuf:"bytes,200,rep,name=resource_groups,json=resourceGroups,proto3" json:"resource_groups,omitempty"` // by name; the default group is listed only once it has been altered
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -632,6 +697,167 @@ func (x *ClusterState) GetLostTicks() []*LostTicks {
 	return nil
 }
 
+func (x *ClusterState) GetResourceGroups() []*ResourceGroupDef {
+	if x != nil {
+		return x.ResourceGroups
+	}
+	return nil
+}
+
+// ResourceGroupDef is a resource group. Roles and views refer to it by its name.
+type ResourceGroupDef struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Limits        map[string]int64       `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by option; see resource.Options
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResourceGroupDef) Reset() {
+	*x = ResourceGroupDef{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResourceGroupDef) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResourceGroupDef) ProtoMessage() {}
+
+func (x *ResourceGroupDef) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResourceGroupDef.ProtoReflect.Descriptor instead.
+func (*ResourceGroupDef) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ResourceGroupDef) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ResourceGroupDef) GetLimits() map[string]int64 {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+// ViewPause records why a view does not run.
+type ViewPause struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cause         ViewPause_Cause        `protobuf:"varint,1,opt,name=cause,proto3,enum=millrace.internal.v1.ViewPause_Cause" json:"cause,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	SqlState      string                 `protobuf:"bytes,3,opt,name=sql_state,json=sqlState,proto3" json:"sql_state,omitempty"`
+	TimeUs        int64                  `protobuf:"varint,4,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`             // set by the catalog
+	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`                                // the ID of the node that paused the view
+	Tick          uint64                 `protobuf:"varint,6,opt,name=tick,proto3" json:"tick,omitempty"`                               // the tick that could not be computed
+	LimitBytes    int64                  `protobuf:"varint,7,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"` // the memory limit or the disk quota that applied
+	Released      bool                   `protobuf:"varint,8,opt,name=released,proto3" json:"released,omitempty"`                       // the view no longer holds its input
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ViewPause) Reset() {
+	*x = ViewPause{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ViewPause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ViewPause) ProtoMessage() {}
+
+func (x *ViewPause) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ViewPause.ProtoReflect.Descriptor instead.
+func (*ViewPause) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ViewPause) GetCause() ViewPause_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return ViewPause_CAUSE_UNSPECIFIED
+}
+
+func (x *ViewPause) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ViewPause) GetSqlState() string {
+	if x != nil {
+		return x.SqlState
+	}
+	return ""
+}
+
+func (x *ViewPause) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *ViewPause) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ViewPause) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *ViewPause) GetLimitBytes() int64 {
+	if x != nil {
+		return x.LimitBytes
+	}
+	return 0
+}
+
+func (x *ViewPause) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
+}
+
 // LostTicks is a range of ticks that a predecessor of the cluster may have issued after the backup from which the cluster was restored.
 type LostTicks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -643,7 +869,7 @@ type LostTicks struct {
 
 func (x *LostTicks) Reset() {
 	*x = LostTicks{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -655,7 +881,7 @@ func (x *LostTicks) String() string {
 func (*LostTicks) ProtoMessage() {}
 
 func (x *LostTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -668,7 +894,7 @@ func (x *LostTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTicks.ProtoReflect.Descriptor instead.
 func (*LostTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LostTicks) GetAfter() uint64 {
@@ -713,7 +939,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -725,7 +951,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -738,7 +964,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Job) GetId() uint64 {
@@ -893,7 +1119,7 @@ type JobError struct {
 
 func (x *JobError) Reset() {
 	*x = JobError{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -905,7 +1131,7 @@ func (x *JobError) String() string {
 func (*JobError) ProtoMessage() {}
 
 func (x *JobError) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -918,7 +1144,7 @@ func (x *JobError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobError.ProtoReflect.Descriptor instead.
 func (*JobError) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *JobError) GetKind() uint32 {
@@ -996,7 +1222,7 @@ type ArchiveDef struct {
 
 func (x *ArchiveDef) Reset() {
 	*x = ArchiveDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1234,7 @@ func (x *ArchiveDef) String() string {
 func (*ArchiveDef) ProtoMessage() {}
 
 func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1247,7 @@ func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveDef.ProtoReflect.Descriptor instead.
 func (*ArchiveDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ArchiveDef) GetUrl() string {
@@ -1062,7 +1288,7 @@ type FunctionDef struct {
 
 func (x *FunctionDef) Reset() {
 	*x = FunctionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1300,7 @@ func (x *FunctionDef) String() string {
 func (*FunctionDef) ProtoMessage() {}
 
 func (x *FunctionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1313,7 @@ func (x *FunctionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDef.ProtoReflect.Descriptor instead.
 func (*FunctionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FunctionDef) GetId() uint64 {
@@ -1158,7 +1384,7 @@ type SchemaDef struct {
 
 func (x *SchemaDef) Reset() {
 	*x = SchemaDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1396,7 @@ func (x *SchemaDef) String() string {
 func (*SchemaDef) ProtoMessage() {}
 
 func (x *SchemaDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1409,7 @@ func (x *SchemaDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaDef.ProtoReflect.Descriptor instead.
 func (*SchemaDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SchemaDef) GetId() uint64 {
@@ -1231,7 +1457,7 @@ type SequenceDef struct {
 
 func (x *SequenceDef) Reset() {
 	*x = SequenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1469,7 @@ func (x *SequenceDef) String() string {
 func (*SequenceDef) ProtoMessage() {}
 
 func (x *SequenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1482,7 @@ func (x *SequenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceDef.ProtoReflect.Descriptor instead.
 func (*SequenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SequenceDef) GetId() uint64 {
@@ -1382,7 +1608,7 @@ type TypeDef struct {
 
 func (x *TypeDef) Reset() {
 	*x = TypeDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1620,7 @@ func (x *TypeDef) String() string {
 func (*TypeDef) ProtoMessage() {}
 
 func (x *TypeDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1633,7 @@ func (x *TypeDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeDef.ProtoReflect.Descriptor instead.
 func (*TypeDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TypeDef) GetId() uint64 {
@@ -1486,7 +1712,7 @@ type SecretDef struct {
 
 func (x *SecretDef) Reset() {
 	*x = SecretDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1724,7 @@ func (x *SecretDef) String() string {
 func (*SecretDef) ProtoMessage() {}
 
 func (x *SecretDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1737,7 @@ func (x *SecretDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretDef.ProtoReflect.Descriptor instead.
 func (*SecretDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SecretDef) GetId() uint64 {
@@ -1556,7 +1782,7 @@ type ConnectionDef struct {
 
 func (x *ConnectionDef) Reset() {
 	*x = ConnectionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1794,7 @@ func (x *ConnectionDef) String() string {
 func (*ConnectionDef) ProtoMessage() {}
 
 func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1807,7 @@ func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionDef.ProtoReflect.Descriptor instead.
 func (*ConnectionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ConnectionDef) GetId() uint64 {
@@ -1641,7 +1867,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1879,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1892,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Connector) GetType() string {
@@ -1751,7 +1977,7 @@ type SinkDef struct {
 
 func (x *SinkDef) Reset() {
 	*x = SinkDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1989,7 @@ func (x *SinkDef) String() string {
 func (*SinkDef) ProtoMessage() {}
 
 func (x *SinkDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +2002,7 @@ func (x *SinkDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SinkDef.ProtoReflect.Descriptor instead.
 func (*SinkDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SinkDef) GetId() uint64 {
@@ -1853,7 +2079,7 @@ type KafkaEntity struct {
 
 func (x *KafkaEntity) Reset() {
 	*x = KafkaEntity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +2091,7 @@ func (x *KafkaEntity) String() string {
 func (*KafkaEntity) ProtoMessage() {}
 
 func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +2104,7 @@ func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaEntity.ProtoReflect.Descriptor instead.
 func (*KafkaEntity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KafkaEntity) GetKey() string {
@@ -1915,7 +2141,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2153,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2166,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetId() string {
@@ -2046,7 +2272,7 @@ type PartitionConfig struct {
 
 func (x *PartitionConfig) Reset() {
 	*x = PartitionConfig{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2284,7 @@ func (x *PartitionConfig) String() string {
 func (*PartitionConfig) ProtoMessage() {}
 
 func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2297,7 @@ func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionConfig.ProtoReflect.Descriptor instead.
 func (*PartitionConfig) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PartitionConfig) GetId() uint32 {
@@ -2160,7 +2386,7 @@ type StreamDef struct {
 
 func (x *StreamDef) Reset() {
 	*x = StreamDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2398,7 @@ func (x *StreamDef) String() string {
 func (*StreamDef) ProtoMessage() {}
 
 func (x *StreamDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2411,7 @@ func (x *StreamDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamDef.ProtoReflect.Descriptor instead.
 func (*StreamDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StreamDef) GetStream() *v1.Stream {
@@ -2353,7 +2579,7 @@ type LaterFunction struct {
 
 func (x *LaterFunction) Reset() {
 	*x = LaterFunction{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2365,7 +2591,7 @@ func (x *LaterFunction) String() string {
 func (*LaterFunction) ProtoMessage() {}
 
 func (x *LaterFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2378,7 +2604,7 @@ func (x *LaterFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaterFunction.ProtoReflect.Descriptor instead.
 func (*LaterFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LaterFunction) GetExpression() string {
@@ -2410,7 +2636,7 @@ type TableWidening struct {
 
 func (x *TableWidening) Reset() {
 	*x = TableWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2648,7 @@ func (x *TableWidening) String() string {
 func (*TableWidening) ProtoMessage() {}
 
 func (x *TableWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2661,7 @@ func (x *TableWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableWidening.ProtoReflect.Descriptor instead.
 func (*TableWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TableWidening) GetPhase() TableWidening_Phase {
@@ -2492,7 +2718,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2504,7 +2730,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2517,7 +2743,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Session) GetNode() string {
@@ -2554,7 +2780,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2792,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2805,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -2628,7 +2854,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +2866,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +2879,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -2738,7 +2964,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2976,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2989,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -2875,14 +3101,19 @@ type ViewDef struct {
 	// The privileges that planning required, if the view reads a plain view. Views from before cluster version 18 have none.
 	CheckedReads []*CheckedRead `protobuf:"bytes,170,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
 	// Set by RecordSwap if the view, or one that it has succeeded, has a retention.
-	Expired       *ExpiredRows `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Expired        *ExpiredRows `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
+	ResourceGroup  string       `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"` // empty: that of its owner
+	Pause          *ViewPause   `protobuf:"bytes,201,opt,name=pause,proto3" json:"pause,omitempty"`
+	Run            uint64       `protobuf:"varint,202,opt,name=run,proto3" json:"run,omitempty"`                       // raised by each change after which the nodes must load the view again from its stored state
+	Incomplete     string       `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`          // if set, keys that exceed a limit are set aside, and this is the first such error
+	Recomputations uint32       `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"` // consecutive attempts to compute the paused view again from corrected data
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +3125,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3138,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -3127,6 +3358,41 @@ func (x *ViewDef) GetExpired() *ExpiredRows {
 	return nil
 }
 
+func (x *ViewDef) GetResourceGroup() string {
+	if x != nil {
+		return x.ResourceGroup
+	}
+	return ""
+}
+
+func (x *ViewDef) GetPause() *ViewPause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *ViewDef) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *ViewDef) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
+}
+
+func (x *ViewDef) GetRecomputations() uint32 {
+	if x != nil {
+		return x.Recomputations
+	}
+	return 0
+}
+
 // ExpiredRows describes the rows that had expired when a view replaced another one. Its readers keep the versions that they have seen.
 type ExpiredRows struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3139,7 +3405,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3151,7 +3417,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3164,7 +3430,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -3200,7 +3466,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3212,7 +3478,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3225,7 +3491,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -3262,7 +3528,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3274,7 +3540,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3287,7 +3553,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -3330,7 +3596,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +3608,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +3621,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -3396,7 +3662,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3674,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3687,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -3494,7 +3760,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3772,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3785,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -3572,7 +3838,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +3850,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3863,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -3660,7 +3926,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3672,7 +3938,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3685,7 +3951,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -3763,7 +4029,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3775,7 +4041,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3788,7 +4054,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -3825,7 +4091,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3837,7 +4103,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3850,7 +4116,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -3885,7 +4151,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\x18millrace/v1/ingest.proto\"\xb7\x0f\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\x18millrace/v1/ingest.proto\"\x89\x10\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3937,7 +4203,33 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\rfinished_jobs\x18\xb5\x01 \x03(\v2\x19.millrace.internal.v1.JobR\ffinishedJobs\x12\x1f\n" +
 	"\vlast_job_id\x18\xb6\x01 \x01(\x04R\tlastJobId\x12?\n" +
 	"\n" +
-	"lost_ticks\x18\xbe\x01 \x03(\v2\x1f.millrace.internal.v1.LostTicksR\tlostTicks\";\n" +
+	"lost_ticks\x18\xbe\x01 \x03(\v2\x1f.millrace.internal.v1.LostTicksR\tlostTicks\x12P\n" +
+	"\x0fresource_groups\x18\xc8\x01 \x03(\v2&.millrace.internal.v1.ResourceGroupDefR\x0eresourceGroups\"\xad\x01\n" +
+	"\x10ResourceGroupDef\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12J\n" +
+	"\x06limits\x18\x02 \x03(\v22.millrace.internal.v1.ResourceGroupDef.LimitsEntryR\x06limits\x1a9\n" +
+	"\vLimitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa2\x03\n" +
+	"\tViewPause\x12;\n" +
+	"\x05cause\x18\x01 \x01(\x0e2%.millrace.internal.v1.ViewPause.CauseR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1b\n" +
+	"\tsql_state\x18\x03 \x01(\tR\bsqlState\x12\x17\n" +
+	"\atime_us\x18\x04 \x01(\x03R\x06timeUs\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\x12\x12\n" +
+	"\x04tick\x18\x06 \x01(\x04R\x04tick\x12\x1f\n" +
+	"\vlimit_bytes\x18\a \x01(\x03R\n" +
+	"limitBytes\x12\x1a\n" +
+	"\breleased\x18\b \x01(\bR\breleased\"\xa4\x01\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fCAUSE_STATEMENT\x10\x01\x12\x10\n" +
+	"\fCAUSE_MEMORY\x10\x02\x12\x0f\n" +
+	"\vCAUSE_LIMIT\x10\x03\x12\x14\n" +
+	"\x10CAUSE_DISK_QUOTA\x10\x04\x12\x12\n" +
+	"\x0eCAUSE_DISK_LOW\x10\x05\x12\x0f\n" +
+	"\vCAUSE_CRASH\x10\x06\x12\x11\n" +
+	"\rCAUSE_FAILURE\x10\a\";\n" +
 	"\tLostTicks\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\x04R\athrough\"\xc6\b\n" +
@@ -4210,8 +4502,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\x87\n" +
-	"\n" +
+	" \x01(\bR\tunchecked\"\xc4\v\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4254,7 +4545,14 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\vnot_widened\x18\x99\x01 \x01(\tR\n" +
 	"notWidened\x12G\n" +
 	"\rchecked_reads\x18\xaa\x01 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\x12<\n" +
-	"\aexpired\x18\xb9\x01 \x01(\v2!.millrace.internal.v1.ExpiredRowsR\aexpired\x1a;\n" +
+	"\aexpired\x18\xb9\x01 \x01(\v2!.millrace.internal.v1.ExpiredRowsR\aexpired\x12&\n" +
+	"\x0eresource_group\x18\xc8\x01 \x01(\tR\rresourceGroup\x126\n" +
+	"\x05pause\x18\xc9\x01 \x01(\v2\x1f.millrace.internal.v1.ViewPauseR\x05pause\x12\x11\n" +
+	"\x03run\x18\xca\x01 \x01(\x04R\x03run\x12\x1f\n" +
+	"\n" +
+	"incomplete\x18\xcb\x01 \x01(\tR\n" +
+	"incomplete\x12'\n" +
+	"\x0erecomputations\x18\xcc\x01 \x01(\rR\x0erecomputations\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
@@ -4352,135 +4650,143 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_state_proto_rawDescData
 }
 
-var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
-	(Job_Kind)(0),            // 1: millrace.internal.v1.Job.Kind
-	(Job_State)(0),           // 2: millrace.internal.v1.Job.State
-	(TableWidening_Phase)(0), // 3: millrace.internal.v1.TableWidening.Phase
-	(*ClusterState)(nil),     // 4: millrace.internal.v1.ClusterState
-	(*LostTicks)(nil),        // 5: millrace.internal.v1.LostTicks
-	(*Job)(nil),              // 6: millrace.internal.v1.Job
-	(*JobError)(nil),         // 7: millrace.internal.v1.JobError
-	(*ArchiveDef)(nil),       // 8: millrace.internal.v1.ArchiveDef
-	(*FunctionDef)(nil),      // 9: millrace.internal.v1.FunctionDef
-	(*SchemaDef)(nil),        // 10: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),      // 11: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),          // 12: millrace.internal.v1.TypeDef
-	(*SecretDef)(nil),        // 13: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),    // 14: millrace.internal.v1.ConnectionDef
-	(*Connector)(nil),        // 15: millrace.internal.v1.Connector
-	(*SinkDef)(nil),          // 16: millrace.internal.v1.SinkDef
-	(*KafkaEntity)(nil),      // 17: millrace.internal.v1.KafkaEntity
-	(*Member)(nil),           // 18: millrace.internal.v1.Member
-	(*PartitionConfig)(nil),  // 19: millrace.internal.v1.PartitionConfig
-	(*StreamDef)(nil),        // 20: millrace.internal.v1.StreamDef
-	(*LaterFunction)(nil),    // 21: millrace.internal.v1.LaterFunction
-	(*TableWidening)(nil),    // 22: millrace.internal.v1.TableWidening
-	(*Session)(nil),          // 23: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),     // 24: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),        // 25: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),    // 26: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),          // 27: millrace.internal.v1.ViewDef
-	(*ExpiredRows)(nil),      // 28: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),      // 29: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 30: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 31: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 32: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 33: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 34: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 35: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 36: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 37: millrace.internal.v1.IndexDef
-	nil,                      // 38: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 39: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 40: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 41: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 42: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 43: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 44: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 45: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 46: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 47: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 48: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 49: millrace.internal.v1.Access
-	(*Change)(nil),           // 50: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 51: millrace.internal.v1.DashboardDef
-	(*v1.Check)(nil),         // 52: millrace.v1.Check
-	(*v1.Stream)(nil),        // 53: millrace.v1.Stream
-	(*v1.Column)(nil),        // 54: millrace.v1.Column
+	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
+	(Job_Kind)(0),            // 2: millrace.internal.v1.Job.Kind
+	(Job_State)(0),           // 3: millrace.internal.v1.Job.State
+	(TableWidening_Phase)(0), // 4: millrace.internal.v1.TableWidening.Phase
+	(*ClusterState)(nil),     // 5: millrace.internal.v1.ClusterState
+	(*ResourceGroupDef)(nil), // 6: millrace.internal.v1.ResourceGroupDef
+	(*ViewPause)(nil),        // 7: millrace.internal.v1.ViewPause
+	(*LostTicks)(nil),        // 8: millrace.internal.v1.LostTicks
+	(*Job)(nil),              // 9: millrace.internal.v1.Job
+	(*JobError)(nil),         // 10: millrace.internal.v1.JobError
+	(*ArchiveDef)(nil),       // 11: millrace.internal.v1.ArchiveDef
+	(*FunctionDef)(nil),      // 12: millrace.internal.v1.FunctionDef
+	(*SchemaDef)(nil),        // 13: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),      // 14: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),          // 15: millrace.internal.v1.TypeDef
+	(*SecretDef)(nil),        // 16: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),    // 17: millrace.internal.v1.ConnectionDef
+	(*Connector)(nil),        // 18: millrace.internal.v1.Connector
+	(*SinkDef)(nil),          // 19: millrace.internal.v1.SinkDef
+	(*KafkaEntity)(nil),      // 20: millrace.internal.v1.KafkaEntity
+	(*Member)(nil),           // 21: millrace.internal.v1.Member
+	(*PartitionConfig)(nil),  // 22: millrace.internal.v1.PartitionConfig
+	(*StreamDef)(nil),        // 23: millrace.internal.v1.StreamDef
+	(*LaterFunction)(nil),    // 24: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),    // 25: millrace.internal.v1.TableWidening
+	(*Session)(nil),          // 26: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),     // 27: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),        // 28: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),    // 29: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),          // 30: millrace.internal.v1.ViewDef
+	(*ExpiredRows)(nil),      // 31: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),      // 32: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 33: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 34: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 35: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 36: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 37: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 38: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),           // 39: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 40: millrace.internal.v1.IndexDef
+	nil,                      // 41: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 42: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 43: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 44: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 45: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 46: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 47: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 48: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 49: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 50: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 51: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 52: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 53: millrace.internal.v1.Access
+	(*Change)(nil),           // 54: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 55: millrace.internal.v1.DashboardDef
+	(*v1.Check)(nil),         // 56: millrace.v1.Check
+	(*v1.Stream)(nil),        // 57: millrace.v1.Stream
+	(*v1.Column)(nil),        // 58: millrace.v1.Column
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
-	18, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
-	19, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	20, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	27, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	35, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	33, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	34, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
-	17, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
-	13, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
-	14, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
-	16, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	49, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	50, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
-	10, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
-	11, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
-	12, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	24, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
-	9,  // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
-	8,  // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	51, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
-	6,  // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
-	6,  // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
-	5,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	1,  // 23: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	2,  // 24: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	7,  // 25: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	23, // 26: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	36, // 27: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	52, // 28: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	38, // 29: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	39, // 30: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	40, // 31: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	41, // 32: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	15, // 33: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 34: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	53, // 35: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	42, // 36: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	15, // 37: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	43, // 38: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	25, // 39: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	26, // 40: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	23, // 41: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	44, // 42: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	22, // 43: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	21, // 44: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	3,  // 45: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	23, // 46: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	52, // 47: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	54, // 48: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	37, // 49: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	36, // 50: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	32, // 51: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	45, // 52: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	9,  // 53: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	30, // 54: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	31, // 55: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	29, // 56: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	28, // 57: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	46, // 58: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	47, // 59: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	54, // 60: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	36, // 61: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	48, // 62: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	23, // 63: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	21, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
+	22, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	23, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
+	30, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	38, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	36, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	37, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	20, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
+	16, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
+	17, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
+	19, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
+	53, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	54, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	13, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
+	14, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
+	15, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
+	27, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	12, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
+	11, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
+	55, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	9,  // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
+	9,  // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
+	8,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	6,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
+	41, // 24: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 25: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 26: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 27: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	10, // 28: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	26, // 29: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	39, // 30: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	56, // 31: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	42, // 32: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	43, // 33: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	44, // 34: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	45, // 35: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	18, // 36: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 37: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	57, // 38: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	46, // 39: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	18, // 40: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	47, // 41: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	28, // 42: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	29, // 43: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	26, // 44: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	48, // 45: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	25, // 46: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	24, // 47: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	4,  // 48: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	26, // 49: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	56, // 50: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	58, // 51: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	40, // 52: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	39, // 53: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	35, // 54: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	49, // 55: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	12, // 56: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	33, // 57: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	34, // 58: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	32, // 59: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	31, // 60: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	7,  // 61: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	50, // 62: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	51, // 63: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	58, // 64: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	39, // 65: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	52, // 66: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	26, // 67: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	68, // [68:68] is the sub-list for method output_type
+	68, // [68:68] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -4495,8 +4801,8 @@ func file_millrace_internal_v1_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   45,
+			NumEnums:      5,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

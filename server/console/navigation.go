@@ -33,6 +33,7 @@ var sectionGroups = []sectionGroup{
 		{"cluster", "Cluster", "/cluster", "c"},
 		{"alerts", "Alerts", "/alerts", "a"},
 		{"statements", "Statements", "/statements", "r"},
+		{"usage", "Usage", "/usage", "e"},
 		{"backups", "Backups", "/backups", "b"},
 		{"access", "Access", "/access", "x"},
 	}},

@@ -69,7 +69,7 @@ func (v View) Mark() string {
 		return "critical"
 	case v.State == "live" && v.Lag < behindAfter:
 		return "ok"
-	case v.State == "live", v.State == "held", v.State == "incomplete":
+	case v.State == "live", v.State == "held", v.State == "paused", v.State == "incomplete":
 		return "warning"
 	}
 	return "waiting"

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/service/backups"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/governor"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/sinks"
 )
@@ -37,6 +38,7 @@ type Query struct {
 	Sinks      *sinks.Runner
 	Backup     *backups.Service
 	Activity   *activity.Tracker
+	Governor   *governor.Service
 }
 
 // Progress implements internalv1.QueryServer.
@@ -133,5 +135,10 @@ func (s *Query) Statements(_ context.Context, req *internalv1.StatementsRequest)
 
 // Cancel implements internalv1.QueryServer.
 func (s *Query) Cancel(_ context.Context, req *internalv1.CancelRequest) (*internalv1.CancelResponse, error) {
-	return &internalv1.CancelResponse{Found: s.Activity.Cancel(req.Id)}, nil
+	return &internalv1.CancelResponse{Found: s.Activity.Cancel(req)}, nil
+}
+
+// Usage implements internalv1.QueryServer.
+func (s *Query) Usage(context.Context, *internalv1.UsageRequest) (*internalv1.UsageResponse, error) {
+	return s.Governor.LocalUsage(), nil
 }

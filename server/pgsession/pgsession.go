@@ -28,7 +28,7 @@ func (b Backend) Ready() error { return b.Readiness.Started() }
 
 // Begin implements pgwire.Backend.
 func (b Backend) Begin(g pgwire.Greeting) (pgwire.Session, []string, error) {
-	s, warnings, err := session.Connect(b.Sessions, session.Startup{Who: g.Who, Database: g.Database, Settings: g.Settings, TLS: g.TLS, ID: g.ID, Client: g.Client})
+	s, warnings, err := session.Connect(b.Sessions, session.Startup{Who: g.Who, Database: g.Database, Settings: g.Settings, TLS: g.TLS, ID: g.ID, Client: g.Client, Control: g.Client})
 	if err != nil {
 		return nil, nil, err
 	}

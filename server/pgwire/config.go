@@ -19,6 +19,8 @@ const (
 
 // Config is the settings of a Server.
 type Config struct {
+	FirstID uint32 // connections are numbered from the next number on
+
 	MaxConnections    int           // of clients; more are told so (53300)
 	MaxMessageBytes   int           // of a client's message
 	MaxStatementBytes int           // of a text of SQL

@@ -312,6 +312,18 @@ func (c *conn) dismiss(why error) {
 	c.wake()
 }
 
+// terminateGrace is how long a terminated connection waits for a client that does not read.
+const terminateGrace = 500 * time.Millisecond
+
+// Cancel implements Client.
+func (c *conn) Cancel() { c.cancelStatement(errCanceled) }
+
+// Terminate implements Client.
+func (c *conn) Terminate() {
+	c.dismiss(errTerminated)
+	_ = c.net.SetWriteDeadline(time.Now().Add(terminateGrace)) // fails only on a closed connection
+}
+
 // wake ends a wait for the client's next message. The connection's context has ended before, or what waits looks again.
 func (c *conn) wake() { _ = c.net.SetReadDeadline(time.Unix(1, 0)) } // fails only on a closed connection, which waits for nothing
 

@@ -13,11 +13,12 @@ import (
 
 // Errors of a connection as a whole; each ends what runs.
 var (
-	errCanceled = fault.SQL(fault.Canceled, "57014", "canceling statement due to user request")
-	errStopping = fault.SQL(fault.Unavailable, "57P01", "terminating connection because this node is stopping; reconnect to another node")
-	errGone     = fault.SQL(fault.Canceled, "08006", "the client has disconnected")
-	errTooMany  = fault.SQL(fault.Exhausted, "53300", "too many connections to this node; close some, or connect to another node")
-	errWoken    = fault.SQL(fault.Internal, "XX000", "waiting for the client was interrupted")
+	errCanceled   = fault.SQL(fault.Canceled, "57014", "canceling statement due to user request")
+	errTerminated = fault.SQL(fault.Unavailable, "57P01", "terminating connection due to administrator command")
+	errStopping   = fault.SQL(fault.Unavailable, "57P01", "terminating connection because this node is stopping; reconnect to another node")
+	errGone       = fault.SQL(fault.Canceled, "08006", "the client has disconnected")
+	errTooMany    = fault.SQL(fault.Exhausted, "53300", "too many connections to this node; close some, or connect to another node")
+	errWoken      = fault.SQL(fault.Internal, "XX000", "waiting for the client was interrupted")
 	// errOtherColumns has PostgreSQL's words, and the name of its routine: drivers look for either, and prepare the statement anew.
 	errOtherColumns = fault.SQL(fault.Unsupported, "0A000", "cached plan must not change result type").WithReason("RevalidateCachedQuery")
 	errIdle         = fault.SQL(fault.Canceled, "25P03", "terminating connection due to idle-in-transaction timeout")

@@ -222,9 +222,8 @@ func (c *conn) execute(m *pgproto3.Execute) error {
 
 // pieceOf is what taking some rows of a portal counts as: of a query it is what FETCH is of a cursor's.
 func pieceOf(st syntax.Statement) syntax.Statement {
-	switch st.(type) {
-	case *syntax.Select:
-		return &syntax.Fetch{}
+	if query, ok := st.(*syntax.Select); ok {
+		return &syntax.Fetch{Base: query.Base}
 	}
 	return st
 }

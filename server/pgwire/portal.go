@@ -35,13 +35,14 @@ type pump struct {
 	cancel  context.CancelCauseFunc
 	ended   chan struct{} // closed when the query has come to its end
 
-	mu     sync.Mutex
-	chunks [][]byte // whole DataRow messages
-	bytes  int64
-	over   bool
-	tag    string
-	err    error
-	change chan struct{} // closed and made anew with each change
+	mu      sync.Mutex
+	chunks  [][]byte // whole DataRow messages
+	bytes   int64
+	over    bool
+	tag     string
+	err     error
+	warning string        // that the client has not received yet
+	change  chan struct{} // closed and made anew with each change
 }
 
 func (p *pump) changed() {
@@ -58,7 +59,7 @@ func (c *conn) open(ctx context.Context, p *portal) error {
 		return fault.SQL(fault.Conflict, "25P02", "current transaction is aborted, commands ignored until end of transaction block")
 	}
 	p.changes = c.changes
-	for _, n := range syntax.Ignored(p.bound()) { // the output of a portal has no notices
+	for _, n := range syntax.Ignored(p.bound()) { // the output of a portal keeps only one warning
 		c.notice(severityOf(n.State), n.State, n.Message)
 	}
 	var err error
@@ -141,8 +142,33 @@ func (o *pumpOutput) Schema(s record.Schema) error {
 // Progress implements Output.
 func (o *pumpOutput) Progress(ids.Tick) error { return nil }
 
-// Notice implements Output. Queries have none.
-func (o *pumpOutput) Notice(string, string) error { return nil }
+// Notice implements Output. It keeps the latest warning for the next fetch.
+func (o *pumpOutput) Notice(state, message string) error {
+	if state == stateWarning {
+		o.p.mu.Lock()
+		defer o.p.mu.Unlock()
+		o.p.warning = message
+	}
+	return nil
+}
+
+// stateWarning is the SQLSTATE of a warning without a more specific one.
+const stateWarning = "01000"
+
+func (p *pump) takeWarning() (message string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	message, p.warning = p.warning, ""
+	return message
+}
+
+// Interrupt ends the query of a portal whose client is not fetching, and discards the rows that wait for it.
+func (o *pumpOutput) Interrupt(cause error) {
+	o.p.cancel(cause)
+	<-o.p.ended
+	o.p.drop()
+	o.p.finish("", cause)
+}
 
 // Rows implements Output. It waits while too much is in line.
 func (o *pumpOutput) Rows(d *record.Delta) error {
@@ -222,6 +248,9 @@ func (c *conn) take(ctx context.Context, p *portal, max int64, all bool, to func
 			left = 0
 		}
 		rows, k, over, change, err := p.pump.next(left)
+		if message := p.pump.takeWarning(); message != "" {
+			c.notice(severityOf(stateWarning), stateWarning, message)
+		}
 		if err == nil {
 			err = to(rows)
 		}

@@ -43,7 +43,7 @@ type Server struct {
 
 // New returns a server of sessions that backend begins, for those whom logins lets in.
 func New(cfg Config, backend Backend, logins *access.Logins, log *slog.Logger) *Server {
-	s := &Server{cfg: cfg, backend: backend, logins: logins, log: log, conns: map[uint32]*conn{}}
+	s := &Server{cfg: cfg, backend: backend, logins: logins, log: log, conns: map[uint32]*conn{}, next: cfg.FirstID}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	return s
 }

@@ -31,12 +31,16 @@ type Greeting struct {
 	Client         Client
 }
 
-// Client is the connection as its session sees it. Both may be called by any goroutine, and don't wait.
+// Client is the connection as its session sees it. Its methods may be called by any goroutine, and don't wait.
 type Client interface {
 	// Notified says that Session.Notified has something to give.
 	Notified()
 	// Missed ends the connection: it can't get all notifications.
 	Missed(why error)
+	// Cancel cancels the running statement, if there is one.
+	Cancel()
+	// Terminate ends the connection on behalf of an administrator.
+	Terminate()
 }
 
 // Notification is what NOTIFY has sent.

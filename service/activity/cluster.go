@@ -32,13 +32,13 @@ func (c *Cluster) Statements(ctx context.Context, req *internalv1.StatementsRequ
 	})
 }
 
-// CancelAnywhere cancels a statement on whichever node runs it, and reports whether one did.
-func (c *Cluster) CancelAnywhere(ctx context.Context, id string) bool {
+// CancelAnywhere cancels a statement or a connection on whichever node has it, and reports whether one did.
+func (c *Cluster) CancelAnywhere(ctx context.Context, req *internalv1.CancelRequest) bool {
 	answers := peers.AskByName(ctx, c.Peers, c.Applied.Snapshot(), func(ctx context.Context, client internalv1.QueryClient) (*internalv1.CancelResponse, error) {
 		if client == nil {
-			return &internalv1.CancelResponse{Found: c.Cancel(id)}, nil
+			return &internalv1.CancelResponse{Found: c.Cancel(req)}, nil
 		}
-		return client.Cancel(ctx, &internalv1.CancelRequest{Id: id})
+		return client.Cancel(ctx, req)
 	})
 	for _, a := range answers.ByNode {
 		if a.Found {

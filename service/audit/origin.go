@@ -60,6 +60,11 @@ func originOf(cmd *internalv1.Command) *internalv1.Origin {
 			action += " " + strings.ReplaceAll(strings.TrimPrefix(kind.String(), "OBJECT_KIND_"), "_", " ")
 		}
 		return &internalv1.Origin{Action: action, Object: namesAfter("", op.DropObjects.Names)}
+	case *internalv1.Command_ControlView:
+		return &internalv1.Origin{Action: "ALTER MATERIALIZED VIEW", Object: syntax.Quoted(op.ControlView.Name) + viewControl(op.ControlView)}
+	case *internalv1.Command_ChangeResourceGroup:
+		action := strings.TrimPrefix(op.ChangeResourceGroup.Action.String(), "ACTION_")
+		return &internalv1.Origin{Action: action + " RESOURCE GROUP", Object: op.ChangeResourceGroup.Name}
 	case *internalv1.Command_AlterDashboard:
 		return &internalv1.Origin{Action: "ALTER DASHBOARD", Object: syntax.Quoted(op.AlterDashboard.Name) + dashboardChange(op.AlterDashboard)}
 	case *internalv1.Command_RenameObject:
@@ -83,6 +88,17 @@ func originOfJob(start *internalv1.StartJob) *internalv1.Origin {
 	}
 	all[0].Also = all[1:]
 	return all[0]
+}
+
+// viewControl describes an action that a client can request, with a leading space.
+func viewControl(c *internalv1.ControlView) string {
+	switch c.Action.(type) {
+	case *internalv1.ControlView_Pause:
+		return " PAUSE"
+	case *internalv1.ControlView_Resume:
+		return " RESUME"
+	}
+	return " SET resource_group = " + strconv.Quote(c.GetResourceGroup())
 }
 
 // dashboardChange describes the action of an ALTER DASHBOARD, with a leading space. It omits queries, which may quote sensitive values.

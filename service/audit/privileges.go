@@ -106,6 +106,9 @@ func alteredRole(a *internalv1.AlterRole) string {
 	if a.QueryMemory != nil {
 		text += fmt.Sprintf(" SET query_memory = %d", *a.QueryMemory)
 	}
+	if a.ResourceGroup != nil {
+		text += fmt.Sprintf(" SET resource_group = %q", *a.ResourceGroup)
+	}
 	for name := range a.Set {
 		text += " SET " + name
 	}

@@ -17,6 +17,9 @@ type Facts struct {
 	Streams    []Stream
 	Loads      []Load
 	Suspended  []Suspended
+	Paused     []Paused
+	Holds      []Hold
+	Incomplete []Incomplete
 	Tables     []Inconsistency
 	Archives   []Archive
 	Damage     []Damage
@@ -51,6 +54,7 @@ type Node struct {
 	DiskFree    uint64 // bytes, when the disk was looked at last; 0: not known
 	DiskReserve uint64 // bytes below which the node takes no appends; 0: it lets the disk run full
 	DiskShort   bool   // that is so
+	LargestView string // the view or table that occupies the most, if these occupy more than the logs
 	NoRoom      bool   // its disk is so full that the node only waits for room: it is silent but for saying so
 
 	Held []uint32 // partitions whose copy here has acknowledged records that the primary's log lacks

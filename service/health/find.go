@@ -78,6 +78,7 @@ func Find(f Facts) []Problem {
 	out = append(out, archiveProblems(f)...)
 	out = append(out, skews(f.Loads)...)
 	out = append(out, suspendedRetention(f.Suspended)...)
+	out = append(out, pauseProblems(f)...)
 	for _, c := range f.Connectors {
 		if !c.Working {
 			out = append(out, connector(c))
@@ -93,7 +94,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
+var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)
@@ -142,7 +143,7 @@ func partitions(f Facts) []Problem {
 	if n := len(refusing); n > 0 && full == n {
 		out = append(out, Problem{Name: AppendsRefused, Severity: Critical,
 			Text:   fmt.Sprintf("%d of %d partitions reject appends: the disks of too many of their replicas are nearly full", n, len(f.Partitions)),
-			Advice: "free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); appends resume automatically"})
+			Advice: diskAdvice(f.Nodes...) + "; appends resume automatically"})
 	} else if n > 0 {
 		out = append(out, Problem{Name: AppendsRefused, Severity: Critical,
 			Text:   fmt.Sprintf("%d of %d partitions reject appends: too few of their replicas are reachable", n, len(f.Partitions)),
@@ -154,6 +155,16 @@ func partitions(f Facts) []Problem {
 			Advice: `start the missing nodes, or remove permanently lost nodes with "millrace cluster remove NODE" so that their data is replicated to other nodes`})
 	}
 	return out
+}
+
+// diskAdvice returns the remedy for the nearly full disks of some nodes. The size is left to SHOW USAGE, so that the text does not keep changing.
+func diskAdvice(nodes ...Node) string {
+	for _, n := range nodes {
+		if n.LargestView != "" {
+			return fmt.Sprintf("free disk space there, or drop or shrink %s, which occupies the most (see SHOW USAGE)", n.LargestView)
+		}
+	}
+	return "free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day')"
 }
 
 // Silenced tells whether the cluster does without the node, as it doesn't answer.
@@ -175,11 +186,11 @@ func node(n Node) []Problem {
 	case n.DiskShort:
 		out = append(out, Problem{Name: DiskLow, Object: n.Name, Severity: Critical,
 			Text:   fmt.Sprintf("the disk of node %s is full: the node rejects appends", n.Name),
-			Advice: "free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day'); appends resume automatically"})
+			Advice: diskAdvice(n) + "; appends resume automatically"})
 	case n.DiskFree > 0 && n.DiskFree < DiskReserve*n.DiskReserve:
 		out = append(out, Problem{Name: DiskLow, Object: n.Name, Severity: Warning,
 			Text:   fmt.Sprintf("the disk of node %s is nearly full: the node rejects appends when less than %s is free", n.Name, size(n.DiskReserve)),
-			Advice: "free disk space there, or shorten the retention of a stream with ALTER STREAM name SET (retention = '1 day')"})
+			Advice: diskAdvice(n)})
 	}
 	if n.Slow {
 		out = append(out, Problem{Name: NodeSlow, Object: n.Name, Severity: Warning,
@@ -255,7 +266,7 @@ func view(v View) []Problem {
 	case v.State == "held":
 		return []Problem{{Name: ViewBehind, Object: v.Name, Severity: Warning, Text: fmt.Sprintf("view %s is stalled", v.Name) + why,
 			Advice: "start the nodes that it is waiting for"}}
-	case v.State == "backfilling" || v.Lag < BehindAfter: // one that reads its history is behind by nature
+	case v.State == "backfilling" || v.State == "paused" || v.Lag < BehindAfter: // one that reads its history is behind by nature
 		return nil
 	}
 	p := Problem{Name: ViewBehind, Object: v.Name, Severity: Warning, Text: fmt.Sprintf("view %s is lagging by %s", v.Name, about(v.Lag)),

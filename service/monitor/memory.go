@@ -30,9 +30,9 @@ func (m Memory) Report(s *Scrape) {
 func (m Memory) reportLimits(s *Scrape) {
 	s.Put("ingest_held_bytes", float64(m.Admission.Held()))
 	s.Put("ingest_refused_total", float64(m.Admission.Refused()))
-	s.Put("query_held_bytes", float64(m.Queries.Held.Load()))
+	s.Put("query_held_bytes", float64(m.Queries.Held()))
 	s.Put("query_refused_total", float64(m.Queries.Refused.Load()))
-	s.Put("readers", float64(m.Readers.Now.Load()))
+	s.Put("readers", float64(m.Readers.Count()))
 }
 
 // reportBudget reports the parts of the memory budget and their use.
@@ -45,7 +45,7 @@ func (m Memory) reportBudget(s *Scrape) {
 	for name, used := range map[string]int64{
 		"tables": int64(log.MemTableBytes + state.MemTableBytes), "block_cache": log.CacheBytes + state.CacheBytes,
 		"in_flight": m.Logs.Load().PendingBytes, "ingest": m.Admission.Held(), "dirty": views.DirtyBytes, "state": views.StateBytes,
-		"decoded": views.DecodedBytes, "scratch": views.ScratchBytes, "backlog": m.Views.ShipMetrics().BacklogBytes, "queries": m.Queries.Held.Load(),
+		"decoded": views.DecodedBytes, "scratch": views.ScratchBytes, "backlog": m.Views.ShipMetrics().BacklogBytes, "queries": m.Queries.Held(),
 	} {
 		s.Put("memory_used_bytes", float64(used), name)
 	}

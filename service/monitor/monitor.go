@@ -57,6 +57,8 @@ type Archive interface {
 
 // Deps is what a Monitor observes.
 type Deps struct {
+	Governor interface{ LargestView() uint64 }
+
 	Self             ids.NodeID
 	Applied          *catalogcache.Applied
 	Chores           *chores.Clock

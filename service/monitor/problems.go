@@ -109,6 +109,7 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 		}
 	}
 	f.Views = mon.viewFacts(ctx, c, answers)
+	addPauseFacts(&f, c)
 	f.Loads = loadFacts(c, answers, f.Views)
 	f.Connectors = connectorFacts(c, answers, mon.Logs.Time())
 	return f
@@ -182,6 +183,7 @@ func nodeFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview, answers 
 		if answers != nil && answers[i] != nil {
 			h := answers[i]
 			node.DiskFree, node.DiskReserve, node.DiskShort = h.DiskFreeBytes, h.DiskReserveBytes, h.DiskShort
+			node.LargestView = c.NameOf(h.LargestView)
 			node.Exposed, node.RequiresTLS = len(h.Exposed) > 0, h.Tls.GetRequired()
 			if t := h.Tls; t != nil {
 				node.Unprotected, node.Unusable, node.Expiring, node.Expires = !t.Required, t.Problem, t.Expiring, time.UnixMicro(t.ExpiresUs)

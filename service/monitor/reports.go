@@ -185,7 +185,7 @@ func (mon *Monitor) reportViews(s *Scrape) {
 	m := mon.Metrics
 	type sums struct{ tick, lag, rows, state, queued float64 }
 	by := map[string]*sums{}
-	states := map[string]int{views.StateLive: 0, views.StateBackfilling: 0, views.StateHeld: 0, views.StateFailed: 0}
+	states := map[string]int{views.StateLive: 0, views.StateBackfilling: 0, views.StateHeld: 0, views.StateFailed: 0, views.StatePaused: 0}
 	for _, v := range s.totals.views {
 		d := s.catalog.Views[v.View]
 		if !hasMetrics(s.catalog, d) {

@@ -13,6 +13,9 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
+// processors is read at the start, because the node has fewer at rest and spare ones under load.
+var processors = runtime.GOMAXPROCS(0)
+
 // Resources returns the resource use of every node that answers.
 func (mon *Monitor) Resources(ctx context.Context) peers.Answers[internalv1.ResourcesResponse] {
 	return peers.AskByName(ctx, mon.Peers, mon.Applied.Snapshot(), func(ctx context.Context, client internalv1.QueryClient) (*internalv1.ResourcesResponse, error) {
@@ -26,7 +29,7 @@ func (mon *Monitor) Resources(ctx context.Context) peers.Answers[internalv1.Reso
 // LocalResources returns this node's resource use.
 func (mon *Monitor) LocalResources() *internalv1.ResourcesResponse {
 	out := &internalv1.ResourcesResponse{
-		Cpu: mon.cpu.read(mon.Started), Cpus: uint32(runtime.GOMAXPROCS(0)), MemoryBytes: residentBytes(), MemoryLimitBytes: uint64(mon.MemoryLimit),
+		Cpu: mon.cpu.read(mon.Started), Cpus: uint32(processors), MemoryBytes: residentBytes(), MemoryLimitBytes: uint64(mon.MemoryLimit),
 		StartedUs: mon.Started.UnixMicro(),
 	}
 	if disk, err := vfs.Default.GetDiskUsage(mon.DataDir); err == nil {

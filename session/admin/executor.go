@@ -22,7 +22,7 @@ type Auditor interface {
 // Statements finds and cancels running statements on all nodes. See activity.Cluster.
 type Statements interface {
 	Statements(context.Context, *internalv1.StatementsRequest) peers.Answers[internalv1.StatementsResponse]
-	CancelAnywhere(ctx context.Context, id string) bool
+	CancelAnywhere(context.Context, *internalv1.CancelRequest) bool
 }
 
 // Groups changes Kafka consumer groups. It checks the privileges itself, because only a group's coordinator knows its owner.

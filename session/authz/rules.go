@@ -80,6 +80,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.AlterSequence]():    statementRule(func(pr *Principal, st *syntax.AlterSequence) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.AlterReplacement](): statementRule(func(pr *Principal, st *syntax.AlterReplacement) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.RebuildView]():      statementRule(func(pr *Principal, st *syntax.RebuildView) error { return pr.Owns(st.Name) }),
+	reflect.TypeFor[*syntax.ControlView]():      statementRule((*Principal).mayControlView),
 	reflect.TypeFor[*syntax.SetBarrier]():       statementRule(func(pr *Principal, st *syntax.SetBarrier) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.AlterPartitions]():  statementRule(func(pr *Principal, st *syntax.AlterPartitions) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.Rename]():           statementRule((*Principal).MayRename),
@@ -93,6 +94,10 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.CreateReceiver]():   superusers,
 	reflect.TypeFor[*syntax.CreateSecret]():     superusers,
 	reflect.TypeFor[*syntax.CreateConnection](): superusers,
+
+	reflect.TypeFor[*syntax.ChangeResourceGroup](): statementRule(func(pr *Principal, st *syntax.ChangeResourceGroup) error {
+		return pr.catalog.Policy().Superuser(pr.Current(), st.Verb+" RESOURCE GROUP")
+	}),
 
 	reflect.TypeFor[*syntax.CreateRole]():    free,
 	reflect.TypeFor[*syntax.AlterRole]():     free,
@@ -176,6 +181,14 @@ func (pr *Principal) Authorize(ctx context.Context, st syntax.Statement) error {
 	return err
 }
 
+// mayControlView lets the owner pause and resume a view, but not escape the limits of its resource group.
+func (pr *Principal) mayControlView(st *syntax.ControlView) error {
+	if st.Action == syntax.SetViewGroup {
+		return pr.catalog.Policy().Superuser(pr.Current(), "changing the resource group of a view")
+	}
+	return pr.Owns(st.Name)
+}
+
 func (pr *Principal) mayDrop(st *syntax.Drop) error {
 	c := pr.catalog.Snapshot()
 	return checkEach(st.Names, func(name string) (err error) {
@@ -209,7 +222,7 @@ func (pr *Principal) mayDrop(st *syntax.Drop) error {
 }
 
 // shownToMonitors lists the SHOW statements about the whole cluster, which require pg_monitor.
-var shownToMonitors = []string{"nodes", "problems", "groups", "group", "backups"}
+var shownToMonitors = []string{"nodes", "problems", "groups", "group", "backups", "usage", "resource groups"}
 
 func (pr *Principal) mayShow(st *syntax.Show) error {
 	if slices.Contains(shownToMonitors, st.What) {

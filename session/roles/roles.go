@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/access"
@@ -332,10 +330,15 @@ func (c *request) roleSettings(to *internalv1.AlterRole, set *syntax.Set) (limit
 	switch {
 	case set == nil:
 		return false, nil
+	case set.Name == syntax.OptionResourceGroup:
+		if to.ResourceGroup = new(string); !set.Default {
+			to.ResourceGroup = &set.Value
+		}
+		return true, c.policy.Superuser(c.who, "ALTER ROLE ... SET resource_group")
 	case roleLimits[set.Name] != nil:
 		var v int64
 		if !set.Default {
-			if v, err = byteSize(set.Value); err != nil {
+			if v, err = syntax.ByteSize(set.Value); err != nil {
 				return true, result.BadSetting(set.Name, set.Value, "a number of bytes, such as 100MB, or 0 for no limit")
 			}
 		}
@@ -451,24 +454,4 @@ func (ex *Executor) DropTokens(ctx context.Context, st *syntax.Drop, out result.
 		}
 		return nil
 	})
-}
-
-// byteSize parses a number of bytes with an optional unit.
-func byteSize(text string) (int64, error) {
-	units := []struct {
-		suffix string
-		factor int64
-	}{{"kb", 1 << 10}, {"mb", 1 << 20}, {"gb", 1 << 30}, {"kib", 1 << 10}, {"mib", 1 << 20}, {"gib", 1 << 30}, {"b", 1}, {"", 1}}
-	lower := strings.ToLower(strings.TrimSpace(text))
-	for _, u := range units {
-		digits, ok := strings.CutSuffix(lower, u.suffix)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
-		if err == nil && n >= 0 && n <= math.MaxInt64/u.factor {
-			return n * u.factor, nil
-		}
-	}
-	return 0, fault.SQL(fault.Invalid, "22023", "%q is not a number of bytes, such as 65536 or 8MB", text)
 }

@@ -34,6 +34,7 @@ type Lists struct {
 	Resources  Resources
 	Backups    Backups
 	Statements Statements
+	Usage      Usage
 	Logs       Logs
 	Subjects   Subjects
 }

@@ -37,6 +37,10 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t, err = ex.showBackups(ctx, out)
 	case "statements":
 		t, err = ex.showStatements(ctx, out)
+	case "usage":
+		t, err = ex.showUsage(ctx, out)
+	case "resource groups":
+		t, err = ex.showResourceGroups(ctx)
 	case "jobs":
 		t, err = ex.showJobs(ctx)
 	case "subjects":
@@ -91,7 +95,7 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 // showsObjects is false for settings, and for the statements that diagnose a node that has lost its leader.
 func (ex *Executor) showsObjects(what string) bool {
 	switch what {
-	case "all", "nodes", "problems", "statements":
+	case "all", "nodes", "problems", "statements", "usage":
 		return false
 	}
 	_, err := ex.settings.ShowSetting(what)
@@ -126,6 +130,10 @@ func showFields(what string) record.Schema {
 		return backupsFields
 	case "statements":
 		return statementsFields
+	case "usage":
+		return usageFields
+	case "resource groups":
+		return resourceGroupsFields
 	case "jobs":
 		return jobsFields
 	case "subjects":

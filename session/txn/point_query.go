@@ -48,5 +48,8 @@ func (rd *Reader) queryPoint(ctx context.Context, st *syntax.Select, out result.
 		tag = "SELECT 1"
 		return out.Rows(reading.Scaled(p.Output, row))
 	})
+	if err == nil && tag != "" {
+		err = new(IncompleteWarning).check(rd.catalog.Snapshot(), p, out)
+	}
 	return tag, err
 }

@@ -3,8 +3,10 @@ package txn
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
@@ -90,7 +92,7 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 		return rd.querySystem(ctx, p, l)
 	}
 	return func(ctx context.Context, out result.Output) (string, error) {
-		rows, told := int64(0), false
+		rows, told, warning := int64(0), false, IncompleteWarning{}
 		tell := func() error { // wait for the first row, so that an early error is not preceded by a header
 			if told {
 				return nil
@@ -103,6 +105,9 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 			if err := tell(); err != nil {
 				return err
 			}
+			if err := warning.check(rd.catalog.Snapshot(), p, out); err != nil { // before the rows, because a cursor may not be read to its end
+				return err
+			}
 			for i := range d.N {
 				rows += d.Weight(i)
 			}
@@ -111,8 +116,36 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 		if err == nil {
 			err = tell()
 		}
+		if err == nil {
+			err = warning.check(rd.catalog.Snapshot(), p, out)
+		}
 		return selectTag(rows), err
 	}, nil
+}
+
+// IncompleteWarning tells a client, once, that it reads a view that sets keys aside. The catalog records that before the first key is set aside.
+type IncompleteWarning struct{ sent bool }
+
+// CheckRelation sends the warning if it is due for a relation.
+func (w *IncompleteWarning) CheckRelation(c *catalogcache.Snapshot, id uint64, out result.Output) error {
+	def := c.Incomplete[id]
+	if def == nil || w.sent {
+		return nil
+	}
+	w.sent = true
+	return out.Notice("01000", fmt.Sprintf("the result may be incomplete, because view %q has set keys aside; SHOW VIEWS reports the cause", def.Name))
+}
+
+func (w *IncompleteWarning) check(c *catalogcache.Snapshot, p *plan.Plan, out result.Output) error {
+	if len(c.Incomplete) == 0 {
+		return nil
+	}
+	for _, in := range reading.InputsOf(p) {
+		if err := w.CheckRelation(c, in.Object, out); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func selectTag(rows int64) string { return "SELECT " + strconv.FormatInt(rows, 10) }

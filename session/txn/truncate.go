@@ -145,6 +145,9 @@ func (wr *Writer) streamToTruncate(ctx context.Context, t *syntax.Truncate) (*sq
 
 // truncateStream removes a stream's records as retention does: offsets continue, and views keep what they have computed.
 func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.Output) error {
+	if paused := wr.catalog.Snapshot().PausedReaders(o.ID); len(paused) > 0 {
+		return fault.SQL(fault.Conflict, "55006", "cannot truncate stream %q, because view %q is paused and holds its records; resume the view or drop it", o.Name, paused[0].Name)
+	}
 	// The ends are fixed first. A job that is resumed after a failure would otherwise remove records that were appended after the statement.
 	trim, last := &internalv1.Trim{}, ids.Tick(0)
 	if catalog.Upgraded(wr.catalog.State()) {

@@ -18,6 +18,10 @@ func show(c *cursor.Cursor) (*syntax.Show, error) {
 		s.What = "views"
 		return s, c.Finish()
 	}
+	if c.Accept("resource", "groups") {
+		s.What = "resource groups"
+		return s, c.Finish()
+	}
 	if named, err := showNamed(c, s); named {
 		return s, err
 	}

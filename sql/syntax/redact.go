@@ -22,6 +22,9 @@ func Redacted(st Statement, constants bool) string {
 	return mask(text, true)
 }
 
+// WrittenLength returns the length of a statement as its client sent it, in bytes.
+func WrittenLength(st Statement) int { return len(writtenText(st)) }
+
 // writtenText returns a statement as its client sent it.
 func writtenText(st Statement) string {
 	b, ok := st.(interface{ base() *Base })

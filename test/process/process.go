@@ -255,3 +255,13 @@ func Eventually(t testing.TB, check func() error) {
 		time.Sleep(backoff.Next())
 	}
 }
+
+// PID returns the ID of the running process, or 0 if it has exited.
+func (n *Node) PID() int {
+	select {
+	case <-n.exited:
+		return 0
+	default:
+		return n.cmd.Process.Pid
+	}
+}

@@ -1,38 +1,48 @@
 package memory
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/resource"
 )
 
-func TestOnlyLargeTicksFail(t *testing.T) {
-	b := NewBudget(1<<20, 1<<20)
-	large, small := b.NewAccount(), b.NewAccount()
-	if err := errors.Join(large.Grow("large", 1<<20), small.Grow("small", 1<<16)); err != nil {
+func newBudget() *Budget {
+	return NewBudget(resource.NewGovernor(resource.Config{ViewBytes: 1 << 20}), 1<<20)
+}
+
+func TestOnlyLargeViewsFail(t *testing.T) {
+	b := newBudget()
+	var marks []bool
+	ctx, abort := context.WithCancel(t.Context())
+	large := b.NewView(ctx, resource.Spec{ID: 1}, func(large bool) { marks = append(marks, large) }).NewAccount()
+	small := b.NewView(ctx, resource.Spec{ID: 2}, nil).NewAccount()
+	if err := errors.Join(large.Grow(1<<20), small.Grow(1<<16)); err != nil {
 		t.Fatal(err)
 	}
-	if err := large.Grow("large", 1); fault.KindOf(err) != fault.Exhausted {
+	if err := large.Grow(0); fault.KindOf(err) != fault.Exhausted {
 		t.Errorf("above the limit: %v", err)
 	}
-	if large.Free(); b.TickBytes() != 1<<16 {
-		t.Errorf("%d bytes remain, want those of the small tick", b.TickBytes())
+	if large.Free(); b.TickBytes() != 1<<16 || !slices.Equal(marks, []bool{true, false}) {
+		t.Errorf("%d bytes remain, want those of the small tick; the large view was marked %v", b.TickBytes(), marks)
 	}
-	b.Abort()
-	if err := small.Grow("small", 0); fault.KindOf(err) != fault.Canceled {
-		t.Errorf("after Abort: %v", err)
+	abort()
+	if err := small.Grow(0); fault.KindOf(err) != fault.Canceled {
+		t.Errorf("after the context has ended: %v", err)
 	}
 }
 
 func TestLargeTicksEndInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(1<<20, 1<<20)
+		b := newBudget().NewView(t.Context(), resource.Spec{}, nil)
 		first, second := b.NewAccount(), b.NewAccount()
-		if err := errors.Join(first.Grow("v", 1<<19), second.Grow("v", 1<<19)); err != nil {
+		if err := errors.Join(first.Grow(1<<19), second.Grow(1<<19)); err != nil {
 			t.Fatal(err)
 		}
 		var abort atomic.Bool

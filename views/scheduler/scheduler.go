@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/yield"
 )
 
@@ -50,10 +51,14 @@ const (
 // Group holds the queued tasks of one view. A worker runs one piece of each before it visits the next group, so rows that sources have
 // read reach their targets before other views are read. The zero value is ready for use. The scheduler's lock guards it.
 type Group struct {
+	// Consumer, if not nil, measures the view's CPU time. It must be set before a task joins.
+	Consumer *resource.Consumer
+
 	ready  []Task
 	later  []Task // have had their piece, or were woken, while a worker was here: they come with the next visit
 	here   int    // workers
 	queued bool   // it is among the scheduler's, or a worker is here
+	behind bool   // it is busy, and so has no priority over the light groups that clients wait for
 
 	awaited atomic.Int32 // by so many readers and subscribers; needs no lock
 	busy    atomic.Int64 // nanoseconds
@@ -67,7 +72,9 @@ func (l *Group) AddBusy(d time.Duration) { l.busy.Add(int64(d)) }
 
 func (l *Group) waits() bool { return len(l.ready)+len(l.later) > 0 }
 
-func (l *Group) urgent() bool { return l.waits() && l.awaited.Load() > 0 }
+func (l *Group) urgent() bool { return l.waits() && l.awaited.Load() > 0 && !l.behind }
+
+func (l *Group) heavy() bool { return l != nil && l.Consumer != nil && l.Consumer.Busy() }
 
 // take returns the next task; there must be one.
 func (l *Group) take() Task {
@@ -96,8 +103,10 @@ type Scheduler struct {
 	size    int // processors; one worker more counts
 	usual   int // pieces that are being worked on by those that count, but for the one more
 	workers map[*worker]struct{}
-	long    int  // of these, that don't count
-	looking bool // look is about to run
+	long    int         // of these, that don't count
+	looker  *time.Timer // runs look
+	looksAt time.Time   // when it does; zero: it is not set
+	lightAt time.Time   // when a light group that a client waits for last had work
 	wg      sync.WaitGroup
 
 	idle   atomic.Bool // no live task waits or runs
@@ -110,6 +119,7 @@ type worker struct {
 	usual bool      // that piece is among the scheduler's usual ones
 	turn  yield.Turn
 	long  bool   // see scheduler
+	of    *Group // of its piece's task
 	at    *Group // where it is; nil: nowhere
 	left  int    // pieces that it may still have there
 }
@@ -119,6 +129,15 @@ const mostPieces = 256
 
 // longPiece is how long a piece may take before its worker doesn't count.
 const longPiece = 250 * time.Millisecond
+
+const (
+	// lightMemory is how long after its last work a light, awaited group is protected from busy ones.
+	lightMemory = time.Second
+	// lightPatience is how long such a group waits for the extra worker, and bounds Delay meanwhile.
+	lightPatience = 5 * time.Millisecond
+	// bulkChoices bounds the background tasks among which the next one is chosen.
+	bulkChoices = 64
+)
 
 // New returns a scheduler without workers. onIdle, if not nil, is called with the scheduler's lock held whenever Idle becomes true.
 func New(onIdle func()) *Scheduler {
@@ -217,12 +236,21 @@ func (s *Scheduler) queue(t Task) {
 
 // line lets a view wait for its turn. Called with mu held.
 func (s *Scheduler) line(l *Group) {
-	if l.awaited.Load() > 0 {
+	awaited := l.awaited.Load() > 0
+	if l.behind = awaited && l.heavy(); l.behind {
+		l.behind = s.protectsLight()
+	} else if awaited {
+		s.lightAt = time.Now()
+	}
+	if awaited && !l.behind {
 		s.first = append(s.first, l)
 	} else {
 		s.live = append(s.live, l)
 	}
 }
+
+// protectsLight reports whether clients are waiting for light groups. Otherwise a busy group has the whole node. Called with mu held.
+func (s *Scheduler) protectsLight() bool { return time.Since(s.lightAt) < lightMemory }
 
 // enter brings a worker to the next view, and leave ends its visit. Called with mu held.
 func (s *Scheduler) enter(w *worker) {
@@ -276,9 +304,19 @@ func (s *Scheduler) busy() bool {
 
 // lookLater has look run while tasks wait. Called with mu held.
 func (s *Scheduler) lookLater() {
-	if !s.looking && s.usual >= s.size && s.size > 0 && !s.closed && (s.busy() || len(s.bulk) > 0) {
-		s.looking = true
-		time.AfterFunc(longPiece, s.look)
+	if s.usual < s.size || s.size == 0 || s.closed || !s.busy() && len(s.bulk) == 0 {
+		return
+	}
+	wait := longPiece
+	if len(s.first) > 0 {
+		wait = lightPatience
+	}
+	if at := time.Now().Add(wait); s.looksAt.IsZero() || at.Before(s.looksAt) {
+		if s.looksAt = at; s.looker == nil {
+			s.looker = time.AfterFunc(wait, s.look)
+		} else {
+			s.looker.Reset(wait)
+		}
 	}
 }
 
@@ -287,14 +325,18 @@ func (s *Scheduler) look() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for w := range s.workers {
-		if !w.long && !w.since.IsZero() && time.Since(w.since) >= longPiece {
+		if w.long || w.since.IsZero() {
+			continue
+		}
+		// The extra worker may have taken a piece of a group that has only turned out to be busy since.
+		if took := time.Since(w.since); took >= longPiece || took >= lightPatience && !w.usual && w.of.heavy() && s.protectsLight() {
 			w.long = true
 			s.long++
 			s.endPiece(w)
 			s.leave(w) // the view's other tasks needn't wait for this one
 		}
 	}
-	s.looking = false
+	s.looksAt = time.Time{}
 	if !s.closed {
 		s.fill()
 	}
@@ -310,14 +352,23 @@ func (s *Scheduler) fill() {
 	}
 }
 
-// Delay estimates how long the next live task has been waiting for a worker.
+// Delay estimates how long the next live task has been waiting for a worker. It stays low while a busy group is the cause and clients wait for light
+// ones, because the caller spaces all ticks by it.
 func (s *Scheduler) Delay() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d := max(firstWait(s.live), firstWait(s.first)); d > 0 {
-		return d
+	d := max(firstWait(s.live), firstWait(s.first))
+	if d == 0 {
+		d = firstWait(s.visited)
 	}
-	return firstWait(s.visited)
+	if d > lightPatience && s.protectsLight() {
+		for w := range s.workers {
+			if !w.since.IsZero() && w.of.heavy() {
+				return lightPatience
+			}
+		}
+	}
+	return d
 }
 
 func firstWait(views []*Group) time.Duration {
@@ -335,7 +386,7 @@ func firstWait(views []*Group) time.Duration {
 func (s *Scheduler) next(w *worker) Task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.since = (time.Time{}); w.long {
+	if w.since, w.of = (time.Time{}), nil; w.long {
 		w.long = false
 		s.long--
 	}
@@ -356,6 +407,7 @@ func (s *Scheduler) next(w *worker) Task {
 	}
 	w.since = time.Now()
 	t := s.take(w)
+	w.of = t.state().together
 	s.lookLater()
 	if s.hasWork() {
 		s.cond.Signal()
@@ -370,18 +422,37 @@ func (s *Scheduler) take(w *worker) Task {
 		s.turn++
 	}
 	if w.usual && len(s.bulk) > 0 && (s.turn%4 == 0 || !s.busy()) {
-		t := s.bulk[0]
-		s.bulk[0] = nil
-		if s.bulk = s.bulk[1:]; len(s.bulk) == 0 {
-			s.bulk = nil
-		}
-		return t
+		return s.takeBulk()
 	}
 	if w.at == nil {
 		s.enter(w)
 	}
 	w.left--
 	return w.at.take()
+}
+
+// takeBulk returns the oldest background task of the view that has had the least of its share. Called with mu held.
+func (s *Scheduler) takeBulk() Task {
+	claim := func(i int) resource.Claim {
+		c := resource.Claim{Class: resource.Backfill}
+		if l := s.bulk[i].state().together; l != nil {
+			c.Consumer = l.Consumer
+		}
+		return c
+	}
+	next := 0
+	for i := 1; i < min(len(s.bulk), bulkChoices); i++ {
+		if a, b := claim(i), claim(next); a.Consumer != nil && b.Consumer != nil && a.Compare(b) < 0 {
+			next = i
+		}
+	}
+	t := s.bulk[next]
+	copy(s.bulk[1:], s.bulk[:next])
+	s.bulk[0] = nil
+	if s.bulk = s.bulk[1:]; len(s.bulk) == 0 {
+		s.bulk = nil
+	}
+	return t
 }
 
 // endPiece makes room for another piece in the place of a worker's. Called with mu held.

@@ -105,7 +105,7 @@ func TestDelay(t *testing.T) {
 // workAlone does all that waits with one worker, so that there is one order: run starts one more than it has processors, for views that are awaited.
 func workAlone(s *Scheduler) {
 	s.size = 1
-	s.looking = true // nor does another come in its place on a slow machine
+	s.looksAt = time.Unix(1, 0) // nor does another come in its place on a slow machine
 	w := &worker{}
 	s.workers[w] = struct{}{}
 	s.work(w)

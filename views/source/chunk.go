@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -13,6 +14,9 @@ import (
 
 // pushRows is how many decoded rows go to the operators at a time.
 const pushRows = 4096
+
+// expansion is how many times Config.ChunkBytes the operators may produce before a chunk ends early. Flow control acts only between chunks.
+const expansion = 16
 
 // chunk reads a bounded piece of the log for one scan and makes steps of it.
 type chunk struct {
@@ -113,7 +117,8 @@ func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd 
 
 // full tells whether the chunk has read enough.
 func (c *chunk) full() bool {
-	return c.bytes >= c.source.host.cfg.ChunkBytes || c.until != 0 && c.scan.pos.Offset >= c.until
+	most := c.source.host.cfg.ChunkBytes
+	return c.bytes >= most || c.source.account.Held() >= int64(expansion*most) || c.until != 0 && c.scan.pos.Offset >= c.until
 }
 
 func (c *chunk) liveBatch(b *LogBatch) (bool, error) {
@@ -168,7 +173,9 @@ func (c *chunk) pass(b *LogBatch, cost int) error {
 func (c *chunk) took(cost int) error {
 	s, sc := c.source, c.scan
 	c.bytes += max(cost, 1)
-	s.account.Yield()
+	if err := cmp.Or(s.watch(0), s.account.Meter().Check()); err != nil {
+		return err
+	}
 	sc.pos.HasEvent, sc.pos.MaxEvent = sc.dec.HasEventTime, sc.dec.MaxEventTime
 	if sc.skipping || c.beforeStart {
 		sc.in.Reset()

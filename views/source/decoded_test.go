@@ -6,16 +6,19 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 )
 
 // decodedRows is what a source with the plan's columns makes of a log, sharing what it can.
 func decodedRows(t *testing.T, d *decodedBatches, l *memLog, log *graph.Log, from ids.Offset) (rows *record.Delta, shared int) {
 	t.Helper()
-	s := &Source{host: &Host{decoded: d}, plan: &graph.Source{Log: log, Ops: nil}, workspace: &workspace{}}
+	usage := memory.NewBudget(resource.NewGovernor(resource.Config{ViewBytes: 1 << 30}), 0).NewView(t.Context(), resource.Spec{}, nil)
+	s := &Source{host: &Host{decoded: d}, plan: &graph.Source{Log: log, Ops: nil}, workspace: &workspace{}, account: usage.NewAccount()}
 	sc := &scan{pos: progress.Position{Offset: from}}
 	dec, err := formats.NewDecoder(log.Stream, log.Columns)
 	if err != nil {

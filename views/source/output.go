@@ -89,7 +89,7 @@ func (s *Source) serves(r *Reader) bool {
 // help asks for what makes a position below the retained ones readable.
 func (s *Source) help() {
 	if s.plan.InputView != 0 && s.plan.From.View.Plan.Retention > 0 {
-		s.set.owner.Fail(fault.New(fault.Conflict, "view %q needs rows that the retention of view %q has removed; replace it to compute it from the rows that remain",
+		s.set.owner.Fail(0, fault.New(fault.Conflict, "view %q needs rows that the retention of view %q has removed; replace it to compute it from the rows that remain",
 			s.view.Name, s.plan.From.View.Name))
 		return
 	}

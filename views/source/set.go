@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/scheduler"
 )
 
@@ -14,12 +15,20 @@ import (
 type Owner interface {
 	// Failed reports whether the view has failed on this node.
 	Failed() bool
-	// Fail stops the view on this node.
-	Fail(err error)
+	// Fail stops the view on this node, because it could not compute a tick. tick is 0 if that is not known.
+	Fail(tick ids.Tick, err error)
 	// Restart requests that the whole view be recomputed at a new created_tick.
 	Restart()
 	// Watched reports whether a client waits for the view's ticks. Its sources are then not deferred.
 	Watched() bool
+}
+
+// Mode says how the sources of a view run.
+type Mode struct {
+	Tasks    *scheduler.Group
+	Usage    *memory.View
+	Paused   bool // the sources accept readers, and read nothing
+	Released bool // they do not keep logs, or the changes of other views, from being removed
 }
 
 // Set holds what the sources of one view share on a node. It is safe for concurrent use.
@@ -27,16 +36,16 @@ type Set struct {
 	host       *Host
 	view       *graph.View
 	owner      Owner
-	tasks      *scheduler.Group
+	mode       Mode
 	workspaces []workspacePool // by graph.Source.Index
 
 	lastBulk   atomic.Uint64
 	deferredTo ids.Tick // guarded by deferredSources.mu
 }
 
-// NewSet returns the set for a view, whose sources will run in the group tasks.
-func (h *Host) NewSet(v *graph.View, owner Owner, tasks *scheduler.Group) *Set {
-	return &Set{host: h, view: v, owner: owner, tasks: tasks, workspaces: make([]workspacePool, len(v.Sources))}
+// NewSet returns the set for a view.
+func (h *Host) NewSet(v *graph.View, owner Owner, mode Mode) *Set {
+	return &Set{host: h, view: v, owner: owner, mode: mode, workspaces: make([]workspacePool, len(v.Sources))}
 }
 
 // LastBulk returns the commit tick of the bulk transaction that one of the sources has read last, or 0.

@@ -101,8 +101,8 @@ type scan struct {
 
 // NewSource returns a source for one epoch of a partition. up is nil if the plan reads a log. The caller must eventually call Stop.
 func (set *Set) NewSource(plan *graph.Source, p ids.PartitionID, epoch ids.Epoch, up Upstream) *Source {
-	s := &Source{host: set.host, set: set, view: set.view, plan: plan, p: p, to: plan.LocalTarget(p), epoch: epoch, up: up, account: set.host.deps.Memory.NewAccount()}
-	s.Join(set.tasks, false)
+	s := &Source{host: set.host, set: set, view: set.view, plan: plan, p: p, to: plan.LocalTarget(p), epoch: epoch, up: up, account: set.mode.Usage.NewAccount()}
+	s.Join(set.mode.Tasks, false)
 	for range plan.Consumers {
 		s.durable = append(s.durable, make([]ids.Offset, plan.View.Partitions))
 	}
@@ -128,7 +128,12 @@ func (s *Source) Upstream() Upstream { return s.up }
 func (s *Source) Watched() bool { return s.set.owner.Watched() }
 
 // LowWater returns the lowest offset, or tick of an output, that any target may still request.
-func (s *Source) LowWater() ids.Offset { return ids.Offset(s.low.Load()) }
+func (s *Source) LowWater() ids.Offset {
+	if s.set.mode.Released && (s.up == nil || s.plan.InputView != 0) {
+		return math.MaxUint64
+	}
+	return ids.Offset(s.low.Load())
+}
 
 // EachPosition calls fn with each reader's position. The source's lock is held meanwhile.
 func (s *Source) EachPosition(fn func(progress.Position)) {
@@ -184,7 +189,7 @@ func (s *Source) wakeAt(at time.Time) {
 
 // Run implements scheduler.Task. It reads one chunk of one scan.
 func (s *Source) Run() bool {
-	if s.set.owner.Failed() {
+	if s.set.mode.Paused || s.set.owner.Failed() {
 		return false
 	}
 	closed := s.closed()
@@ -220,10 +225,11 @@ func (s *Source) Run() bool {
 	if sc == nil {
 		return false
 	}
+	s.account.Begin(sc.pos.Through < s.view.Created)
 	err := scheduler.Guard(s.host.deps.Logger, c.read)
-	if err != nil {
-		s.account.Free()
-	} else if trace := s.host.deps.Trace; trace != nil {
+	s.account.End()
+	s.account.Free()
+	if trace := s.host.deps.Trace; trace != nil && err == nil {
 		trace(s, c.steps, now)
 	}
 	s.mu.Lock()
@@ -237,7 +243,7 @@ func (s *Source) Run() bool {
 	}
 	s.publish(sc, c.steps)
 	if err != nil {
-		return s.trouble(sc, err, c.logErr)
+		return s.trouble(c, err)
 	}
 	s.pause = 0
 	if c.waits {
@@ -274,14 +280,12 @@ func (s *Source) watch(more int64) error {
 	if s.ended.Load() {
 		return fault.New(fault.Canceled, "partition %d of view %q is no longer read on this node", s.p, s.view.Name)
 	}
-	return s.account.Grow(s.view.Name, more)
+	return s.account.Grow(more)
 }
 
-// endTick ends a tick of the fragment.
+// endTick ends a tick of the fragment. Its rows stay in memory until the chunk's steps are delivered, and so do their bytes in the account.
 func (s *Source) endTick(tick ids.Tick) (*record.Delta, error) {
-	out, err := s.workspace.frag.EndTick(tick, operator.NoMarks)
-	s.account.Free()
-	return out, err
+	return s.workspace.frag.EndTick(tick, operator.NoMarks)
 }
 
 // measure notes what a chunk has done. Called with mu held.
@@ -302,15 +306,16 @@ func (s *Source) closed() ids.Tick {
 }
 
 // trouble handles a failed chunk: what the log can't give now is tried again, all else ends the view on this node.
-func (s *Source) trouble(sc *scan, err error, ofLog bool) bool {
+func (s *Source) trouble(c *chunk, err error) bool {
+	sc := c.scan
 	if errors.Is(err, fault.Of(fault.Canceled)) {
 		// The source is about to stop, and may run once more before it has: what the chunk had read must not count as sent.
 		s.drop(sc)
 		s.dropScratch()
 		return false
 	}
-	if !ofLog {
-		s.set.owner.Fail(err)
+	if !c.logErr {
+		s.set.owner.Fail(max(c.tick, s.view.Created), err)
 		return false
 	}
 	if f := (*fault.Error)(nil); s.plan.InputView != 0 && sc.pos.Through < s.view.Created && errors.As(err, &f) && f.GetReason() == store.ReasonNotRetained {

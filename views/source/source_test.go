@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -90,10 +91,10 @@ func (l *memLog) Start(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID,
 // healthyView is an Owner that fails the test instead of the view.
 type healthyView struct{ t *testing.T }
 
-func (healthyView) Failed() bool     { return false }
-func (healthyView) Watched() bool    { return true }
-func (v healthyView) Fail(err error) { v.t.Errorf("the view has failed: %v", err) }
-func (v healthyView) Restart()       { v.t.Error("the view was restarted") }
+func (healthyView) Failed() bool                 { return false }
+func (healthyView) Watched() bool                { return true }
+func (v healthyView) Fail(_ ids.Tick, err error) { v.t.Errorf("the view has failed: %v", err) }
+func (v healthyView) Restart()                   { v.t.Error("the view was restarted") }
 
 // newTestSource returns a source of the column n. Its scheduler has no workers, so it runs only in readTo.
 func newTestSource(t *testing.T, logs LogReader, created ids.Tick) *Source {
@@ -108,10 +109,11 @@ func newTestSource(t *testing.T, logs LogReader, created ids.Tick) *Source {
 	}}
 	closed := closedticks.NewTracker()
 	closed.Resize(1)
+	budget := memory.NewBudget(resource.NewGovernor(resource.Config{ViewBytes: 1 << 30}), 1<<20)
 	host := NewHost(Config{ChunkBytes: 1000}, Deps{
-		Logs: logs, Scheduler: scheduler.New(nil), Closed: closed, Memory: memory.NewBudget(1<<30, 1<<20), Logger: slog.New(slog.DiscardHandler),
+		Logs: logs, Scheduler: scheduler.New(nil), Closed: closed, Memory: budget, Logger: slog.New(slog.DiscardHandler),
 	})
-	s := host.NewSet(v, healthyView{t}, &scheduler.Group{}).NewSource(v.Sources[0], 0, 1, nil)
+	s := host.NewSet(v, healthyView{t}, Mode{Tasks: &scheduler.Group{}, Usage: budget.NewView(t.Context(), resource.Spec{}, nil)}).NewSource(v.Sources[0], 0, 1, nil)
 	t.Cleanup(func() { s.Stop("the test has ended") })
 	return s
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/shuffle"
@@ -52,7 +53,9 @@ func (d *workspacePool) take(s *Source) (*workspace, error) {
 		return w, nil
 	}
 	var err error
-	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.AppendOnly, Room: s.host.deps.Memory.Buffers(), Watch: func(more int64) error { return w.user.watch(more) }}
+	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.AppendOnly, Room: s.host.deps.Memory.Buffers(), PartBytes: s.set.mode.Usage.PartBytes()}
+	env.Watch = func(more int64) error { return w.user.watch(more) }
+	env.Meter = func() *resource.Meter { return w.user.account.Meter() }
 	w.frag, err = dataflow.New(s.plan.Ops, env)
 	return w, err
 }

@@ -46,6 +46,8 @@ type Options struct {
 
 	// Watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.
 	Watch func(more int64) error
+	// WatchState is called with the growth of the state and rows in memory, and during long scans. Its error fails the access. It may be nil.
+	WatchState func(more int64) error
 }
 
 // Partition is all that a stage keeps in one partition. Not safe for concurrent use; AsOf and Points, once made, are read beside it.
@@ -75,6 +77,7 @@ func (p *Partition) clear() {
 	p.state = newStateTable(p.o.Store, p.o.Prefix(storage.SpaceState))
 	p.rows = newRowStore(p.state, p.o.Prefix(storage.SpaceRows), p.o.Codec)
 	p.rows.watch, p.rows.texts, p.rows.placer = p.o.Watch, &p.texts, p.o.Store.Place
+	p.state.watch, p.rows.table.watch = p.o.WatchState, p.o.WatchState
 	p.rows.copies = p.o.CopiesTables && p.o.Codec.upserted != nil
 	p.deltas = deltaLog{prefix: p.o.Prefix(storage.SpaceDeltas), p: p.o.Partition, texts: &p.texts, placer: p.o.Store.Place}
 	if p.o.Codec.layout == appended {

@@ -33,7 +33,10 @@ type stateTable struct {
 	recalled  int  // entries of young that a small cache would have to read from the store
 	recurring bool // many entries of old were such
 	forgotten keyFilter
-	bytes     int64 // of keys and values of the whole space, about: exact for entries that were known when they changed
+	bytes     int64                  // of keys and values of the whole space, about: exact for entries that were known when they changed
+	watch     func(more int64) error // see Options.WatchState; may be nil
+	scanned   int                    // stored entries that scans have visited
+	watched   int                    // young.bytes at the last call of watch
 	dirtyBytes,
 	limit int // of young, in bytes, beyond which flush turns the generations over
 }
@@ -145,6 +148,21 @@ func (s *stateTable) find(key []byte) (int32, error) {
 	return i, nil
 }
 
+// watchBytes is the growth of the younger generation after which watch is called.
+const watchBytes = 256 << 10
+
+// grown reports the growth of the younger generation, which keeps every entry that a tick reads or writes.
+func (s *stateTable) grown() error {
+	more := s.young.bytes - s.watched
+	if more >= 0 && more < watchBytes {
+		return nil
+	}
+	if s.watched = s.young.bytes; more < 0 || s.watch == nil {
+		return nil
+	}
+	return s.watch(int64(more))
+}
+
 // Get implements opstate.State. What isn't there is only remembered where the store would have to be asked again.
 func (s *stateTable) Get(key []byte) ([]byte, bool, error) {
 	if s.complete {
@@ -153,6 +171,9 @@ func (s *stateTable) Get(key []byte) ([]byte, bool, error) {
 		}
 	}
 	i, err := s.lookup(key)
+	if err == nil {
+		err = s.grown()
+	}
 	if err != nil || s.young.entries[i].absent {
 		return nil, false, err
 	}
@@ -221,7 +242,7 @@ func (s *stateTable) Set(key, value []byte) error {
 	s.young.put(i, value)
 	s.dirtyBytes += len(value)
 	s.bytes += int64(len(key) + len(value))
-	return nil
+	return s.grown()
 }
 
 // Append implements opstate.Appender.
@@ -234,7 +255,7 @@ func (s *stateTable) Append(key, more []byte) error {
 	n := int(s.young.entries[i].valueLen)
 	s.dirtyBytes += n
 	s.bytes += int64(len(key) + n)
-	return nil
+	return s.grown()
 }
 
 // Delete implements opstate.State.
@@ -245,7 +266,7 @@ func (s *stateTable) Delete(key []byte) error {
 		s.recalled--
 	}
 	e.absent, e.valueLen, e.recalled = true, 0, false
-	return nil
+	return s.grown()
 }
 
 // order returns an order that has all dirty entries with lo <= key < hi.
@@ -324,10 +345,11 @@ func (s *stateTable) merge(it *storage.Iter, dirty *keyOrder, lo, hi []byte, fn 
 					return false
 				}
 			}
-			if more, err = fn(k, value); err != nil {
-				more = false
+			more, err = fn(k, value)
+			if s.scanned++; s.scanned%watchEvery == 0 && s.watch != nil && err == nil {
+				err = s.watch(0)
 			}
-			if more {
+			if more = more && err == nil; more {
 				stored = it.Next()
 			}
 		}

@@ -113,10 +113,24 @@ func EachBytes(f func(c *Call, dst []byte, i int) ([]byte, error)) Func {
 				continue
 			}
 			mark := len(c.Out.Bytes)
+			if len(c.Args) > 3 && !c.errs.Building(c.argumentBytes(i)) { // concat can repeat one large value a hundred times
+				c.EndBytes(i, mark, c.Out.Bytes, ErrResultSize)
+				continue
+			}
 			b, err := f(c, c.Out.Bytes, i)
 			c.EndBytes(i, mark, b, err)
 		}
 	}
+}
+
+// argumentBytes returns the size of the variable-length arguments of row i.
+func (c *Call) argumentBytes(i int) (n int) {
+	for _, a := range c.Args {
+		if at := i & a.Mask; len(a.Col.Offsets) > at+1 {
+			n += int(a.Col.Offsets[at+1] - a.Col.Offsets[at])
+		}
+	}
+	return n
 }
 
 // UnaryBytes implements a function of one argument that appends its variable-length result to dst.

@@ -251,10 +251,12 @@ const (
 	MaxResultBytes = 1 << 30
 	// MaxTextBytes limits one result of functions such as repeat and lpad.
 	MaxTextBytes = 16 << 20
+	// maxFoldedBytes limits a folded constant, which no view or statement accounts for.
+	maxFoldedBytes = 1 << 20
 )
 
 // Fold returns the result as a Constant if all arguments are constants. Otherwise it returns the call itself. It also does
-// so if the call fails, because the error must be reported for each row that reaches it.
+// so if the call fails, because the error must be reported for each row that reaches it, and if the result is large.
 func (c *Call) Fold() Expression {
 	for _, a := range c.exprs {
 		if _, ok := a.(*Constant); !ok {
@@ -262,7 +264,8 @@ func (c *Call) Fold() Expression {
 		}
 	}
 	v, err := c.TryEval(&record.Delta{N: 1})
-	if err != nil {
+	if err != nil || len(v.Col.Bytes) > maxFoldedBytes {
+		c.Out.Bytes = nil
 		return c
 	}
 	folded := &Constant{col: record.NewColumn(c.Out.Type, 1)}
@@ -273,9 +276,12 @@ func (c *Call) Fold() Expression {
 // TryEval is like Eval, but returns the first error instead of reporting it to the fragment. The result does not count
 // against the fragment's size limit.
 func (c *Call) TryEval(in *record.Delta) (Vector, error) {
-	fragment, own := c.errs, NewFaults(AdHoc)
+	fragment, own := c.errs, c.errs.Nested()
 	c.errs = own
 	v := c.Eval(in)
+	if own.refused {
+		fragment.Abort(own.err)
+	}
 	c.release()
 	c.errs = fragment
 	return v, own.err
@@ -288,4 +294,5 @@ func (c *Call) Report(i int, err error) { c.errs.Fail(err, c.in.Appears(i)) }
 func (c *Call) Account(n int) {
 	c.held += n
 	c.errs.held += n
+	c.errs.Work(n)
 }

@@ -29,6 +29,12 @@ type Faults struct {
 	most   int   // what held may be; 0: MaxResultBytes
 	parted bool  // rows can go in smaller parts
 	full   bool  // and they must, as held came to most
+
+	host    *Host // may be nil
+	work    int   // since the last report; see Work
+	told    int   // bytes of results that the host knows of
+	toldAt  int   // in which of its ticks
+	refused bool  // the host has ended the fragment
 }
 
 // Mode returns the fragment's mode.

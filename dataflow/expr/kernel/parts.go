@@ -3,7 +3,7 @@ package kernel
 import "github.com/millrace/millrace/record"
 
 const (
-	// MaxPartBytes limits the total size of the results for the rows that InParts evaluates together.
+	// MaxPartBytes limits the total size of the results for the rows that InParts evaluates together. Host.PartBytes can lower it.
 	MaxPartBytes = 128 << 20
 	maxRowBytes  = 256 << 20 // the same of one row
 )
@@ -24,12 +24,19 @@ func (f *Faults) InParts(op Parted, in *record.Delta, need []bool) error {
 	if in.N == 1 {
 		f.most = maxRowBytes
 		op.Evaluate(in)
-		f.most = 0
+		if f.most = 0; f.refused {
+			return f.err
+		}
 		return op.Pass(in)
 	}
-	before := *f
-	f.most, f.parted = max(1, f.held+(MaxPartBytes-f.held)/2), true // operators behind this one need some, too
-	op.Evaluate(in)
+	before, limit := *f, MaxPartBytes
+	if f.host != nil && f.host.PartBytes > 0 {
+		limit = min(limit, f.host.PartBytes)
+	}
+	f.most, f.parted = max(1, f.held+(limit-f.held)/2), true // operators behind this one need some, too
+	if op.Evaluate(in); f.refused {
+		return f.err
+	}
 	full := f.full
 	f.most, f.parted, f.full = 0, false, false
 	if !full {
@@ -65,7 +72,13 @@ func (f *Faults) Fits(n int) bool {
 // Reserve counts n more bytes of results, or returns false if they exceed the limit.
 func (f *Faults) Reserve(n int) bool {
 	if !f.Fits(n) {
-		f.full = f.parted
+		f.full = f.parted || f.refused
+		return false
+	}
+	if f.work += n; f.work >= reportBytes {
+		f.report(n)
+	}
+	if f.refused {
 		return false
 	}
 	f.held += n

@@ -186,7 +186,7 @@ func regexpReplaceFrom(m *regexpMemo) kernel.Func {
 			return append(dst, s...), nil
 		}
 		r.template = goTemplate(r.template[:0], kernel.BytesArg(c, 2, i))
-		return r.append(dst, m, s, textfn.RuneOffset(s, start-1), n)
+		return r.append(c.Faults(), dst, m, s, textfn.RuneOffset(s, start-1), n)
 	})
 }
 

@@ -96,7 +96,7 @@ func regexpReplace(m *regexpMemo) kernel.Func {
 		if all {
 			n = 0
 		}
-		return r.append(dst, m, kernel.BytesArg(c, 0, i), 0, n)
+		return r.append(c.Faults(), dst, m, kernel.BytesArg(c, 0, i), 0, n)
 	})
 }
 
@@ -104,17 +104,18 @@ func regexpReplace(m *regexpMemo) kernel.Func {
 type replacement struct{ template []byte }
 
 // append appends s with its n-th match from from on replaced; 0: with all.
-func (r *replacement) append(dst []byte, m *regexpMemo, s []byte, from int, n int64) ([]byte, error) {
-	kept, k := 0, int64(0)
+func (r *replacement) append(errs *kernel.Faults, dst []byte, m *regexpMemo, s []byte, from int, n int64) ([]byte, error) {
+	kept, k, start, fits := 0, int64(0), len(dst), true
 	err := m.each(s, from, func(at []int) bool {
 		if k++; n == 0 || k == n {
 			dst = append(dst, s[kept:at[0]]...)
 			dst = m.re.Expand(dst, r.template, s, at)
 			kept = at[1]
 		}
-		return k != n && len(dst) <= kernel.MaxResultBytes
+		fits = errs.Building(len(dst) - start)
+		return k != n && fits
 	})
-	if err == nil && len(dst) > kernel.MaxResultBytes {
+	if err == nil && !fits {
 		err = kernel.ErrTextLength
 	}
 	return append(dst, s[kept:]...), err

@@ -12,15 +12,13 @@ import (
 
 // bytesImpls is functions of bytea and its encodings as text.
 var bytesImpls = map[string]kernel.Impl{
-	"concat_op(bytea, bytea)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, func(dst, a, b []byte) ([]byte, error) {
-		return append(append(dst, a...), b...), nil
-	}),
-	"length(bytea)":       kernel.Pure(kernel.GetBytes, kernel.SetInt, func(a []byte) int64 { return int64(len(a)) }),
-	"octet_length(bytea)": kernel.Pure(kernel.GetBytes, kernel.SetInt, func(a []byte) int64 { return int64(len(a)) }),
-	"md5(text)":           kernel.UnaryBytes(kernel.GetBytes, appendMD5),
-	"md5(bytea)":          kernel.UnaryBytes(kernel.GetBytes, appendMD5),
-	"encode(bytea, text)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, encodeBytes),
-	"decode(text, text)":  kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, decodeBytes),
+	"concat_op(bytea, bytea)": concatenation,
+	"length(bytea)":           kernel.Pure(kernel.GetBytes, kernel.SetInt, func(a []byte) int64 { return int64(len(a)) }),
+	"octet_length(bytea)":     kernel.Pure(kernel.GetBytes, kernel.SetInt, func(a []byte) int64 { return int64(len(a)) }),
+	"md5(text)":               kernel.UnaryBytes(kernel.GetBytes, appendMD5),
+	"md5(bytea)":              kernel.UnaryBytes(kernel.GetBytes, appendMD5),
+	"encode(bytea, text)":     kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, encodeBytes),
+	"decode(text, text)":      kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, decodeBytes),
 }
 
 func appendMD5(dst, a []byte) ([]byte, error) {

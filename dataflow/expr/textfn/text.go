@@ -3,12 +3,12 @@ package textfn
 import (
 	"bytes"
 	"math"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -21,11 +21,9 @@ var (
 // textImpls is functions of text. They count characters, not bytes; a byte that is no part of a character counts as
 // one. Case is Unicode's simple mapping, one character to one.
 var textImpls = map[string]kernel.Impl{
-	"concat_op(text, text)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, func(dst, a, b []byte) ([]byte, error) {
-		return append(append(dst, a...), b...), nil
-	}),
-	"length(text)":       kernel.Pure(kernel.GetBytes, kernel.SetInt, runeCount),
-	"octet_length(text)": kernel.Pure(kernel.GetBytes, kernel.SetInt, func(a []byte) int64 { return int64(len(a)) }),
+	"concat_op(text, text)": concatenation,
+	"length(text)":          kernel.Pure(kernel.GetBytes, kernel.SetInt, runeCount),
+	"octet_length(text)":    kernel.Pure(kernel.GetBytes, kernel.SetInt, func(a []byte) int64 { return int64(len(a)) }),
 	"lower(text)": kernel.WithFusion(kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {
 		return appendCased(dst, a, 'A', unicode.ToLower), nil
 	}), "eq(text, text)", kernel.Impl{Safe: true, New: equalLowered}),
@@ -317,13 +315,27 @@ var padImpls = map[string]kernel.Impl{
 		if n > kernel.MaxTextBytes/int64(len(a)) {
 			return dst, kernel.ErrTextLength
 		}
-		dst = slices.Grow(dst, int(n)*len(a))
+		dst = buffer.Grow(dst, int(n)*len(a))
 		for range n {
 			dst = append(dst, a...)
 		}
 		return dst, nil
 	}),
 }
+
+// concatenation is the operator ||. A recursion or a user-defined aggregate can double a value with it in every step.
+var concatenation = kernel.Impl{New: func() kernel.Func {
+	return kernel.EachBytes(func(c *kernel.Call, dst []byte, i int) ([]byte, error) {
+		a, b := kernel.BytesArg(c, 0, i), kernel.BytesArg(c, 1, i)
+		if len(a)+len(b) < 1<<16 {
+			return append(append(dst, a...), b...), nil
+		}
+		if !c.Faults().Building(len(a) + len(b)) {
+			return dst, kernel.ErrResultSize
+		}
+		return buffer.Append(buffer.Append(buffer.Grow(dst, len(a)+len(b)), a), b), nil
+	})
+}}
 
 func trimSides(left, right bool) func(dst, a, set []byte) ([]byte, error) {
 	return func(dst, a, set []byte) ([]byte, error) {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 	"time"
 
 	"github.com/shirou/gopsutil/v4/process"
@@ -14,17 +15,19 @@ import (
 // checkInterval is short enough that a script can touch only some tens of megabytes between two checks.
 const checkInterval = 5 * time.Millisecond
 
+// runtimeBytes is about what the Go runtime and the packages of the binary need without any script.
+const runtimeBytes = 12 << 20
+
 // watchdog ends the process when a request exceeds a limit. Interrupting the interpreter would not stop a built-in function, such as
 // a regular expression that backtracks.
 type watchdog struct {
 	self  process.Process
+	limit atomic.Uint64 // of the memory, in bytes
 	timer *time.Timer
 	done  chan struct{} // a request that is being watched has ended
 }
 
 func newWatchdog() *watchdog {
-	// The garbage collector works harder near this limit, so that garbage does not count against a script.
-	debug.SetMemoryLimit(javascript.MaxMemory / 2)
 	w := &watchdog{self: process.Process{Pid: int32(os.Getpid())}, done: make(chan struct{})}
 	w.timer = time.AfterFunc(time.Hour, w.watch)
 	w.timer.Stop()
@@ -32,7 +35,11 @@ func newWatchdog() *watchdog {
 }
 
 // guard runs one request. Most requests end before the first check, and cost only a timer.
-func (w *watchdog) guard(request func()) {
+func (w *watchdog) guard(memory uint64, request func()) {
+	if w.limit.Swap(memory) != memory {
+		// The garbage collector works harder near this limit, so that garbage does not count against a script.
+		debug.SetMemoryLimit(int64(min(memory+runtimeBytes, javascript.MaxMemory/2)))
+	}
 	w.timer.Reset(checkInterval)
 	request()
 	if !w.timer.Stop() {
@@ -43,7 +50,7 @@ func (w *watchdog) guard(request func()) {
 func (w *watchdog) watch() {
 	start := w.cpuTime()
 	for {
-		if memoryInUse() > javascript.MaxMemory {
+		if memoryInUse() > min(w.limit.Load()+runtimeBytes, javascript.MaxMemory) {
 			os.Exit(javascript.ExitMemory)
 		}
 		// The limit is CPU time, so that a busy machine does not fail a correct function.

@@ -47,7 +47,7 @@ func Main() {
 	for {
 		select {
 		case r := <-requests:
-			limits.guard(func() { serve(in, r, out) })
+			limits.guard(r.Memory, func() { serve(in, r, out) })
 			out.Flush()
 		case <-time.After(idleTimeout):
 			os.Exit(0)

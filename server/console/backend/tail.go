@@ -54,7 +54,7 @@ func (b *Backend) Tail(ctx context.Context, t console.Tail, take func(*console.T
 	if err != nil {
 		return err
 	}
-	leave, err := b.Readers.Enter()
+	leave, err := b.Readers.Enter(ctx)
 	if err != nil {
 		return err
 	}

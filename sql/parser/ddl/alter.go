@@ -24,6 +24,9 @@ func hasColumns(r *syntax.Rename) bool {
 
 // Alter parses ALTER. It rejects the unsupported actions by name.
 func Alter(c *cursor.Cursor) (syntax.Statement, error) {
+	if isResourceGroup(c) {
+		return changeResourceGroup(c)
+	}
 	if c.Accept("alter", "dashboard") {
 		return alterDashboard(c)
 	}
@@ -101,6 +104,9 @@ func (p alterParser) alterRelation() (syntax.Statement, error) {
 	}
 	if w := p.Peek(); (w == "wait" || w == "cancel") && (p.target.Kind == syntax.ObjectView || p.target.Kind == syntax.ObjectAlert) {
 		return p.alterReplacement()
+	}
+	if p.controlsView() {
+		return p.controlView()
 	}
 	if p.target.Kind == syntax.ObjectView && p.Accept("rebuild") {
 		return &syntax.RebuildView{Base: p.target.Base, Name: p.target.Name, IfExists: p.target.IfExists}, p.Finish()

@@ -12,6 +12,9 @@ func Create(c *cursor.Cursor, parse ParseFunc) (syntax.Statement, error) {
 	if makesAggregate(c) {
 		return createAggregate(c, parse)
 	}
+	if isResourceGroup(c) {
+		return changeResourceGroup(c)
+	}
 	if makesFunction(c) {
 		return createFunction(c, parse)
 	}

@@ -9,6 +9,9 @@ import (
 
 // Drop parses DROP.
 func Drop(c *cursor.Cursor) (syntax.Statement, error) {
+	if isResourceGroup(c) {
+		return changeResourceGroup(c)
+	}
 	c.Index = 1
 	switch c.Word(1) {
 	case "role", "user", "group":

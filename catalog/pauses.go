@@ -1,0 +1,105 @@
+package catalog
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/millrace/millrace/internal/fault"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// maxPauseReason bounds ViewPause.Reason and ViewDef.Incomplete, in bytes.
+const maxPauseReason = 2048
+
+// MayPause reports whether a view can be paused for a limit. Writers depend on a table, and a replacement that exceeds a limit is abandoned instead.
+func MayPause(st *internalv1.ClusterState, def *internalv1.ViewDef) bool {
+	return Upgraded(st) && def.Table == 0 && def.Replaces == 0 && def.ReplacedBy == 0
+}
+
+// PausedByStatement reports whether a user has requested a pause. It may be nil.
+func PausedByStatement(p *internalv1.ViewPause) bool {
+	return p.GetCause() == internalv1.ViewPause_CAUSE_STATEMENT
+}
+
+func (a *application) controlView(c *internalv1.ControlView) error {
+	at := a.view(c.Id)
+	if c.Run != nil && (at < 0 || a.st.Views[at].Run != *c.Run || a.st.Views[at].CreatedTick != c.CreatedTick) {
+		return nil
+	}
+	if at < 0 || a.st.Views[at].Table != 0 || c.Run == nil && a.st.Views[at].ReplacedBy != 0 {
+		return fault.SQL(fault.Conflict, sqlInUse, "the view was dropped or replaced concurrently; run the statement again").WithReason(ReasonBeingReplaced)
+	}
+	was := a.st.Views[at]
+	switch action := c.Action.(type) {
+	case *internalv1.ControlView_Pause:
+		return a.pauseView(at, action.Pause)
+	case *internalv1.ControlView_Resume:
+		if was.Pause == nil {
+			a.res.Notice = quote(was.Name) + " is not paused, skipping"
+			return nil
+		}
+		def := a.reloadView(at)
+		def.Pause, def.Recomputations = nil, 0
+	case *internalv1.ControlView_Recompute:
+		if was.Pause != nil && a.cmd.Tick > was.CreatedTick {
+			def := a.reloadView(at)
+			def.Pause, def.Incomplete, def.CreatedTick, def.Recomputations = nil, "", a.cmd.Tick, was.Recomputations+1
+		}
+	case *internalv1.ControlView_Release:
+		if was.Pause != nil && !was.Pause.Released {
+			a.reloadView(at).Pause.Released = true
+		}
+	case *internalv1.ControlView_SetAside:
+		if was.Incomplete == "" && action.SetAside != "" {
+			a.reloadView(at).Incomplete = cutReason(action.SetAside)
+		}
+	case *internalv1.ControlView_ResourceGroup:
+		if err := a.checkResourceGroup(action.ResourceGroup); err != nil {
+			return err
+		}
+		for i, v := range a.st.Views {
+			if i == at || v.Replaces == c.Id {
+				a.editView(i).ResourceGroup = action.ResourceGroup
+			}
+		}
+	default:
+		return fault.New(fault.Invalid, "the command has no action")
+	}
+	return nil
+}
+
+func (a *application) pauseView(at int, pause *internalv1.ViewPause) error {
+	was := a.st.Views[at]
+	byUser := PausedByStatement(pause)
+	switch {
+	case pause == nil:
+		return fault.New(fault.Invalid, "the pause has no cause")
+	case was.Pause != nil && (!byUser || PausedByStatement(was.Pause)):
+		a.res.Notice = quote(was.Name) + " is already paused, skipping"
+		return nil
+	case byUser && Pending(a.st, was.Id) != nil:
+		return beingReplaced(a.viewObject(was.Id), "pause it")
+	}
+	def := a.reloadView(at)
+	def.Pause = proto.CloneOf(pause)
+	def.Pause.Reason, def.Pause.TimeUs = cutReason(pause.Reason), int64(a.cmd.TimeUs)
+	if was.Pause != nil { // the user takes over an automatic pause, which must not extend its hold
+		def.Pause.TimeUs, def.Pause.Released = was.Pause.TimeUs, was.Pause.Released
+	}
+	if pause.Tick > was.CreatedTick { // the last recomputation succeeded
+		def.Recomputations = 0
+	}
+	return nil
+}
+
+// reloadView is editView for a change after which the nodes load the view again.
+func (a *application) reloadView(at int) *internalv1.ViewDef {
+	def := a.editView(at)
+	def.Run++
+	return def
+}
+
+func cutReason(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxPauseReason)], "")
+}

@@ -1,0 +1,87 @@
+package catalogcache
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// indexIncomplete maps each view whose result may lack keys to the view that sets them aside. It returns nil if there is none.
+func (c *Snapshot) indexIncomplete() (out map[uint64]*internalv1.ViewDef) {
+	for _, def := range c.State.Views {
+		if def.Incomplete == "" {
+			continue
+		}
+		if out == nil {
+			out = map[uint64]*internalv1.ViewDef{}
+		}
+		out[def.Id] = def
+		for _, reader := range c.Graph.Readers(def.Id) {
+			out[reader.ID] = cmp.Or(out[reader.ID], def)
+		}
+	}
+	return out
+}
+
+// PausedReaders returns the paused views that hold the records of a stream: those that read it, and the paused inputs of those that read it.
+func (c *Snapshot) PausedReaders(stream uint64) (out []*internalv1.ViewDef) {
+	var readers map[uint64]bool
+	for _, def := range c.State.Views {
+		if def.Pause == nil || def.Pause.Released {
+			continue
+		}
+		if readers == nil {
+			readers = c.ScannersOf(stream)
+		}
+		holds := readers[def.Id]
+		for _, n := range c.Graph.Readers(def.Id) {
+			holds = holds || readers[n.ID]
+		}
+		if holds {
+			out = append(out, def)
+		}
+	}
+	return out
+}
+
+// ScannersOf returns the IDs of the views that read the log of a stream, directly or through a stream that is another name for it.
+func (c *Snapshot) ScannersOf(stream uint64) map[uint64]bool {
+	out := map[uint64]bool{}
+	for _, def := range c.State.Views {
+		for _, id := range c.Graph.Scanned(def.Id) {
+			if s := c.Streams[ids.StreamID(id)]; s != nil && (id == stream || s.Stream.Log == stream) {
+				out[def.Id] = true
+			}
+		}
+	}
+	return out
+}
+
+// OwnerOfView returns the ID of the role that owns a view or table, or 0.
+func (c *Snapshot) OwnerOfView(def *internalv1.ViewDef) uint64 {
+	return c.Policy.Owner(access.Object{Class: access.Relation, Name: def.Name})
+}
+
+// GroupOfRole returns the name of a role's resource group.
+func (c *Snapshot) GroupOfRole(role uint64) string {
+	return cmp.Or(c.Policy.RoleByID(role).GetResourceGroup(), resource.DefaultGroup)
+}
+
+// GroupOfView returns the name of a view's resource group. A view that was restored by itself may name one that does not exist.
+func (c *Snapshot) GroupOfView(def *internalv1.ViewDef) string {
+	if def.ResourceGroup == resource.DefaultGroup || catalog.ResourceGroup(c.State, def.ResourceGroup) != nil {
+		return def.ResourceGroup
+	}
+	return c.GroupOfRole(c.OwnerOfView(def))
+}
+
+// Hold returns how long a view holds its input while it is paused or has failed.
+func (c *Snapshot) Hold(def *internalv1.ViewDef) time.Duration {
+	hold := catalog.ResourceGroup(c.State, c.GroupOfView(def)).GetLimits()[resource.OptionHold]
+	return cmp.Or(time.Duration(hold)*time.Microsecond, resource.DefaultHold)
+}

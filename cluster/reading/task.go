@@ -1,0 +1,68 @@
+package reading
+
+import (
+	"context"
+
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/internal/resource"
+	"github.com/millrace/millrace/record"
+)
+
+// streamedBytes is the memory that a fragment may use without being counted if it passes its rows on as they come.
+const streamedBytes = 16 << 20
+
+// task accounts for the CPU time and the memory of one fragment of a statement. Its methods may not run at once.
+type task struct {
+	*resource.Meter
+	of      *Holding
+	free    int64 // bytes that are not counted
+	held    int64
+	counted int64
+}
+
+// newTask returns a task that ends with ctx. streams says that the fragment passes its rows on as they come.
+func (h *Holding) newTask(ctx context.Context, streams bool) *task {
+	t := &task{Meter: h.consumer.NewMeter(ctx), of: h}
+	if streams {
+		t.free = streamedBytes
+	}
+	return t
+}
+
+// env adds the task's limits to a fragment's environment.
+func (t *task) env(env operator.Env) operator.Env {
+	env.Watch, env.Meter = t.watch, func() *resource.Meter { return t.Meter }
+	env.PartBytes = int(max(t.of.Limit()/8, t.free/2, 256<<10))
+	return env
+}
+
+func (t *task) watch(more int64) error {
+	if t.held += more; t.held-t.free > t.counted {
+		if err := t.of.Add(t.held - t.free - t.counted); err != nil {
+			return err
+		}
+		t.counted = t.held - t.free
+	}
+	if err := t.Step(); err != nil {
+		return err
+	}
+	return t.Context().Err()
+}
+
+// release gives back the memory, when the fragment has ended a tick or is no longer used.
+func (t *task) release() {
+	if t.counted > 0 {
+		t.of.release(t.counted)
+	}
+	t.held, t.counted = 0, 0
+}
+
+// outside returns a function that calls emit, whose time is not the task's: it may wait for a client or for another task.
+func (t *task) outside(emit func(*record.Delta) error) func(*record.Delta) error {
+	return func(d *record.Delta) error {
+		if d != nil && d.N > 0 && t.End() {
+			defer t.Resume()
+		}
+		return emit(d)
+	}
+}
