@@ -121,6 +121,10 @@ simulate: # random workloads and faults on simulated clusters, on all cores; DUR
 simulate-commit: # the same for three minutes, with seeds that the commit determines
 	$(MAKE) simulate DURATION=3m SEED=$$((0x$$(git rev-parse HEAD | cut -c1-8) + 1)) FLAGS='-shrink 1m'
 
+.PHONY: expensive
+expensive: build # generated views and queries that try to take a node past its memory; DURATION, SEED, FLAGS="-memory 768"
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/isolation -vet=off -count=1 -timeout 0 -v -run '^TestExpensiveWorkloads$$' -duration $(DURATION) -seed $(SEED) $(FLAGS)
+
 .PHONY: soak
 soak: DURATION = 30m
 soak: build # whether anything grows on three nodes under a steady load; DURATION (at least 10m), KILL=10m kills a node that often
@@ -129,11 +133,11 @@ soak: build # whether anything grows on three nodes under a steady load; DURATIO
 .PHONY: vet
 vet: # formatting and vet, with the tests' tags so that packages are compiled once for both
 	@test -z "$$(gofmt -l . | tee /dev/stderr)"
-	$(GO) vet $(TEST_TAGS),upgrade,pictures ./...
+	$(GO) vet $(TEST_TAGS),upgrade,pictures,bench ./...
 
 .PHONY: lint
 lint: vet # staticcheck, and the client for other operating systems
-	$(GO) tool staticcheck $(TEST_TAGS),upgrade,pictures ./...
+	$(GO) tool staticcheck $(TEST_TAGS),upgrade,pictures,bench ./...
 	GOOS=windows $(GO) build ./client
 	GOOS=darwin $(GO) build ./client
 
@@ -168,6 +172,10 @@ bench-growth: build # what a record costs with 1 to 1,000 views, 1 to 12 nodes, 
 .PHONY: bench-memory
 bench-memory: build # RSS of a node with 256 MiB and 2.8 GB of state in all it does, and whether its answers are right; some five minutes, 10 GB of disk
 	$(GO) run ./test/bench -memory $(FLAGS)
+
+.PHONY: bench-isolation
+bench-isolation: build # a well-behaved tenant beside each of 22 careless workloads, on one node and on three; seven minutes; FLAGS="-nodes 1 -only JavaScript -restart"
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/isolation -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestBesideCarelessWorkloads$$' $(FLAGS)
 
 .PHONY: bench-move
 bench-move: build # a fourth node joins 5 GB of log and 1 GB of view state under load, then one is drained; some ten minutes, 25 GB of disk

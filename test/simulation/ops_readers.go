@@ -165,6 +165,7 @@ func (s *subscriber) follow(ctx context.Context, c *session) {
 		s.tick = 0
 		s.mu.Unlock()
 	case is(err, "42P01", "3F000", "UNKNOWN_VIEW", "UNKNOWN_STREAM", "COLUMNS_CHANGED"): // the relation was renamed, altered or dropped
+	case is(err, "VIEW_PAUSED"):
 	default:
 		c.w.tolerate(err)
 	}

@@ -92,8 +92,9 @@ func (w *world) resolveRows(o *object, unknown []row) {
 	w.checkRows(o, got)
 }
 
-func insert(w *world, s Step) {
-	o := w.arg("into")
+func insert(w *world, s Step) { insertInto(w, w.arg("into"), s) }
+
+func insertInto(w *world, o *object, s Step) {
 	name, rows := w.qualified(o), w.newRows(o, s.number("rows"))
 	sql := insertStatement(name, rows)
 	if o.kind == stream || s.text("how") == "copy" {
