@@ -37,7 +37,7 @@ func pauseView(w *world, s Step) {
 		base = w.find(base.inputs[0])
 	}
 	// The model does not have the concurrent writer's rows yet, which an interrupted write would then seem to have added.
-	if enter("write"); base.kind != changelog && s.text("writer") == "" {
+	if enter("write"); (base.kind == table || base.kind == stream) && s.text("writer") == "" {
 		insertInto(w, base, s)
 	}
 	enter("resume")
