@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -101,15 +102,24 @@ func columnWithNumber(log *millracev1.Stream, number uint32) int {
 	return -1
 }
 
+// takeNumbers returns the next numbers for a column, and their numberSource.
+func (c *changer) takeNumbers(ctx context.Context, at, count int) (numbers []int64, of uint64, err error) {
+	if of = c.numberSource(at); of == 0 {
+		return make([]int64, count), 0, nil
+	}
+	numbers, err = c.wr.engine.tables.writer(ids.StreamID(of)).numbers.take(ctx, c.wr.engine, of, count)
+	return numbers, of, err
+}
+
 func (c *changer) numberColumn(ctx context.Context, rows *record.Delta, at int) error {
 	field := c.ch.Table.Columns[at]
 	if more := rows.N - len(c.numbers[at]); more > 0 {
-		got, of := make([]int64, more), c.numberSource(at)
-		if of != 0 {
-			var err error
-			if got, err = c.wr.engine.tables.writer(ids.StreamID(of)).numbers.take(ctx, c.wr.engine, of, more); err != nil {
-				return err
-			}
+		got, of, err := c.takeNumbers(ctx, at, more)
+		if fault.KindOf(err) == fault.NotFound && c.wr.catalog.Sync(ctx) == nil { // the leader may have dropped the column already
+			got, of, err = c.takeNumbers(ctx, at, more)
+		}
+		if err != nil {
+			return err
 		}
 		if c.numbers == nil {
 			c.numbers = rowNumbers{}
