@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -46,8 +47,7 @@ func appendStored(dst []byte, c *Column, i int) []byte {
 		dst = binary.AppendVarint(dst, v.Micros)
 	case LayoutBytes:
 		v := c.At(i)
-		dst = binary.AppendUvarint(dst, uint64(len(v)))
-		dst = append(dst, v...)
+		dst = buffer.Append(binary.AppendUvarint(dst, uint64(len(v))), v)
 	}
 	return dst
 }

@@ -101,6 +101,9 @@ func (a *Operator) Push(in *record.Delta) error {
 	if a.ended {
 		return operator.Defect("operator %d received rows after the single tick of an ad-hoc query", a.index)
 	}
+	if err := a.accountAhead(in); err != nil {
+		return err
+	}
 	slots, err := a.assign(in)
 	if err != nil {
 		return err

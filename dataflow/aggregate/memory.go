@@ -3,7 +3,9 @@ package aggregate
 import (
 	"unsafe"
 
+	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/record"
 )
 
 // bytesOf is what a slice's elements take, without what they point to.
@@ -80,11 +82,21 @@ func (a *Operator) slotMemory() int64 {
 }
 
 // account tells Env.Watch how much more the tick's groups take.
-func (a *Operator) account() error {
+func (a *Operator) account() error { return a.accountWith(0) }
+
+// accountAhead reports what multisets are about to need for large values. They keep two encodings of each one, and build them in two more buffers.
+func (a *Operator) accountAhead(in *record.Delta) error {
+	if len(a.sets) == 0 || in.N == 0 || in.Bytes()/int64(in.N) < batch.ChunkBytes/4 {
+		return nil
+	}
+	return a.accountWith(4*in.Bytes() + 2*in.Bytes()/int64(in.N))
+}
+
+func (a *Operator) accountWith(pending int64) error {
 	if !a.out.Watched() {
 		return nil
 	}
-	size := a.table.Memory() + a.slotMemory()
+	size := a.table.Memory() + a.slotMemory() + pending
 	if more := size - a.held; more > 0 {
 		a.held = size
 		return operator.BlameClause(a.name, a.out.Reserve(more))

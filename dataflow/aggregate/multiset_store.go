@@ -165,7 +165,7 @@ func (m *multiset) add(dst, src int) {
 	}
 	a, b := m.lists[dst], m.lists[src]
 	ca, cb := make([]int64, len(m.filters)), make([]int64, len(m.filters))
-	var out []byte
+	out := make([]byte, 0, len(a)+len(b))
 	for len(a) > 0 || len(b) > 0 {
 		ka, ra, _ := m.peekListed(a, ca)
 		kb, rb, _ := m.peekListed(b, cb)

@@ -102,7 +102,11 @@ func (s *sorter) beforeCutoff(in *record.Delta) *record.Delta {
 
 // prune drops all but the first keep rows, of which more are gathered.
 func (s *sorter) prune(keep int64) error {
-	order, n := s.sort(), 0
+	order, err := s.sort()
+	if err != nil {
+		return err
+	}
+	n := 0
 	for ; keep > 0 && n < len(order); n++ {
 		keep -= s.all.Weights[order[n]]
 	}
@@ -138,8 +142,17 @@ func (s *sorter) account() error {
 
 // gathered calls fn with the rows in memory, in order, and forgets them.
 func (s *sorter) gathered(fn func(d *record.Delta, i int, weight int64) error) error {
-	for _, i := range s.sort() {
-		if err := fn(s.all, int(i), s.all.Weights[i]); err != nil {
+	order, err := s.sort()
+	if err != nil {
+		return err
+	}
+	for rows := range slices.Chunk(order, batch.ChunkRows) {
+		for _, i := range rows {
+			if err := fn(s.all, int(i), s.all.Weights[i]); err != nil {
+				return err
+			}
+		}
+		if err := s.out.Reserve(0); err != nil {
 			return err
 		}
 	}
@@ -159,7 +172,7 @@ func (s *sorter) inOrder(fn func(d *record.Delta, i int, weight int64) error) er
 }
 
 // sort moves the gathered rows to s.all and returns their order.
-func (s *sorter) sort() []int32 {
+func (s *sorter) sort() ([]int32, error) {
 	s.all.Reset()
 	s.all.Weights = s.all.Weights[:0]
 	for lo := 0; lo < s.merge.Len(); {
@@ -170,8 +183,7 @@ func (s *sorter) sort() []int32 {
 	for i := range order {
 		order[i] = int32(i)
 	}
-	slices.SortFunc(order, func(a, b int32) int { return s.compare(s.all, int(a), s.all, int(b)) })
-	return order
+	return order, operator.Sort(s.out, order, func(a, b int32) int { return s.compare(s.all, int(a), s.all, int(b)) })
 }
 
 // compare orders row i of a and row j of b; it is 0 only for the same row.

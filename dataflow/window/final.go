@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"math"
-	"slices"
 
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/eventtime"
@@ -215,9 +214,10 @@ func (w *finalWindow) release(through int64) error {
 	if err := w.held.Release(through, w.addReady); err != nil {
 		return err
 	}
-	slices.SortFunc(w.ready, func(a, b finalRow) int {
-		return cmp.Or(bytes.Compare(a.partition, b.partition), a.Compare(b.Key))
-	})
+	order := func(a, b finalRow) int { return cmp.Or(bytes.Compare(a.partition, b.partition), a.Compare(b.Key)) }
+	if err := operator.Sort(w.emitter.Link(), w.ready, order); err != nil {
+		return err
+	}
 	discarded := w.discarded // the order of the partitions must not matter
 	for rows := w.ready; len(rows) > 0; {
 		partition := rows[0].partition

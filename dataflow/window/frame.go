@@ -201,7 +201,7 @@ func (f *windowFunc) account(results *record.Column) error {
 		more += f.agg.Memory()
 	}
 	if more < batch.ChunkBytes {
-		return nil
+		return f.out.Reserve(0) // such a row can also take long
 	}
 	f.held += more
 	return operator.BlameClause(operator.Clause(plan.OpWindow), f.out.Reserve(more))
@@ -400,6 +400,9 @@ func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool) fu
 	}
 }
 
+// mergeStep is the number of rows that enter a frame between two reports to Env.Watch. Merging a list takes time in proportion to its length.
+const mergeStep = 16
+
 // aggregate computes an aggregate over the frames, which slide: two stacks, as in sweep. Where frames have no start the sum
 // only grows, from what is before the part on.
 func (f *windowFunc) aggregate(p *placedRows, from, to int, out *record.Column, weight int64) error {
@@ -423,7 +426,11 @@ func (f *windowFunc) aggregate(p *placedRows, from, to int, out *record.Column, 
 	for i := from; i < to; i++ {
 		lo, hi := f.frame(p, i)
 		for ; next < hi; next++ {
-			a.Merge(sum, next)
+			if a.Merge(sum, next); next%mergeStep == mergeStep-1 {
+				if err := f.out.Reserve(0); err != nil {
+					return err
+				}
+			}
 		}
 		if lo = min(lo, next); lo > turned {
 			for s := next - 2; s >= lo; s-- {

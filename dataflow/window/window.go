@@ -148,7 +148,9 @@ func (w *window) apply(horizon int64) error {
 		lo = w.merge.AppendRows(w.rows, lo, w.merge.Len())
 	}
 	w.merge.Reset()
-	w.gatherChanges()
+	if err := w.gatherChanges(); err != nil {
+		return err
+	}
 	for lo := 0; lo < len(w.changes); {
 		hi := lo + 1
 		prefix := w.changes[lo].Bytes[:w.changes[lo].PartitionEnd]
@@ -176,7 +178,7 @@ func (w *window) apply(horizon int64) error {
 }
 
 // gatherChanges fills changes from rows, in the order of their keys.
-func (w *window) gatherChanges() {
+func (w *window) gatherChanges() error {
 	w.buf, w.changes = w.buf[:0], w.changes[:0]
 	type ends struct{ prefix, sorted, end int }
 	at := make([]ends, w.rows.N)
@@ -202,7 +204,7 @@ func (w *window) gatherChanges() {
 		from = e.end
 	}
 	// A key that is the beginning of another one's can't be of the same partition and order.
-	slices.SortFunc(w.changes, func(a, b rowtree.Change) int {
+	err := operator.Sort(w.out, w.changes, func(a, b rowtree.Change) int {
 		if c := bytes.Compare(a.Bytes[:a.OrderEnd], b.Bytes[:b.OrderEnd]); c != 0 {
 			return c
 		}
@@ -211,6 +213,7 @@ func (w *window) gatherChanges() {
 	if cap(w.buf) > 16*buffer.KeptBytes {
 		w.buf = nil
 	}
+	return err
 }
 
 // change brings one partition up to date and emits what changed.
