@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -16,6 +17,13 @@ import (
 
 // requestTimeout ends a worker that neither answers nor enforces its own limits, for example because it has been stopped.
 const requestTimeout = time.Minute
+
+const (
+	// slowRequest is the time after which a request lowers its worker's priority, if the node has light work too.
+	slowRequest = 20 * time.Millisecond
+	// startAllowance is added to it if an urgent request has to start its worker.
+	startAllowance = 200 * time.Millisecond
+)
 
 // Check compiles a function and returns its syntax error, if any.
 func Check(f *Function) error { return Call(nil, f, nil, nil) }
@@ -59,15 +67,24 @@ func (l *lease) run(f *Function, calls [][]byte, reply func(int, []byte, error))
 		request.Memory = MaxMemory
 	}
 	for {
-		reused := l.worker != nil
+		reused, patience := l.worker != nil, slowRequest
 		if !reused {
+			if l.urgent {
+				patience += startAllowance
+			}
 			if l.worker, err = start(); err != nil {
 				return 0, fault.Wrap(fault.Internal, err, "could not start a process for JavaScript function %q", f.Name)
 			}
 		}
 		p := l.worker
 		spare := context.AfterFunc(l.ctx, func() { p.cmd.Process.Kill() })
+		slow := time.AfterFunc(patience, func() {
+			if c := l.claim.Consumer; c != nil && c.Shared() && !p.lowered.Swap(true) {
+				lowerPriority(p.cmd.Process.Pid)
+			}
+		})
 		started, err := p.exchange(request, calls, reply)
+		slow.Stop()
 		if spare() && !errors.Is(err, errBroken) {
 			return 0, err
 		}
@@ -100,6 +117,7 @@ type process struct {
 	requests *bufio.Writer
 	replies  *bufio.Reader
 	exited   chan struct{}
+	lowered  atomic.Bool // its priority, which cannot be raised again without privileges
 }
 
 func start() (*process, error) {

@@ -47,6 +47,7 @@ type lease struct {
 	caller  caller
 	group   string
 	limit   int64 // of the group's workers; 0: none
+	width   int   // the most workers of its caller
 	urgent  bool  // it is for a view that keeps up
 	large   bool  // it has MaxMemory
 	worker  *process
@@ -61,7 +62,7 @@ type caller struct {
 
 // acquire waits for a worker, which the caller must release.
 func (p *pool) acquire(task *resource.Meter, f *Function) (*lease, error) {
-	l := &lease{ctx: context.Background(), granted: make(chan struct{})}
+	l := &lease{ctx: context.Background(), width: p.width, granted: make(chan struct{})}
 	if task != nil {
 		l.ctx, l.claim = task.Context(), task.Claim()
 		c := l.claim.Consumer
@@ -69,6 +70,9 @@ func (p *pool) acquire(task *resource.Meter, f *Function) (*lease, error) {
 		l.group, l.limit, l.caller.role = name, limits.JavaScriptWorkers, c.Role()
 		if c.Kind() == resource.View {
 			l.caller.view, l.urgent = c, l.claim.Class == resource.Live && !c.Busy()
+		}
+		if c.Shared() && !l.urgent {
+			l.width = max(1, p.width-1)
 		}
 		if task.End() {
 			defer task.Resume()
@@ -130,13 +134,30 @@ func (p *pool) dispatch() {
 		}
 		l := p.waiting[next]
 		p.running, p.waiting = append(p.running, l), slices.Delete(p.waiting, next, next+1)
-		if n := len(p.idle); l.large {
+		if l.large {
 			l.worker, p.idleLarge = p.idleLarge, nil
-		} else if n > 0 {
-			l.worker, p.idle = p.idle[n-1], p.idle[:n-1]
+		} else {
+			l.worker = p.takeIdle(l.urgent)
 		}
 		close(l.granted)
 	}
+}
+
+// takeIdle returns an idle worker, or nil. It prefers one with a normal priority for an urgent request, and leaves those to them otherwise. The caller
+// holds mu.
+func (p *pool) takeIdle(urgent bool) *process {
+	at := len(p.idle) - 1
+	for i, w := range p.idle {
+		if w.lowered.Load() != urgent {
+			at = i
+		}
+	}
+	if at < 0 || urgent && p.idle[at].lowered.Load() && len(p.idle)+len(p.running) <= p.width+2 {
+		return nil
+	}
+	w := p.idle[at]
+	p.idle = slices.Delete(p.idle, at, at+1)
+	return w
 }
 
 func (l *lease) precedes(o *lease) bool {
@@ -163,5 +184,5 @@ func (p *pool) admits(l *lease) bool {
 			ordinary++
 		}
 	}
-	return len(p.running) < p.width+2 && ofCaller < p.width && (l.urgent || ordinary <= p.width) && (l.limit == 0 || ofGroup < l.limit)
+	return len(p.running) < p.width+2 && ofCaller < l.width && (l.urgent || ordinary <= p.width) && (l.limit == 0 || ofGroup < l.limit)
 }

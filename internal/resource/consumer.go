@@ -46,7 +46,8 @@ type Consumer struct {
 
 	held, peak atomic.Int64 // bytes
 	cpu        atomic.Int64 // nanoseconds
-	debt       atomic.Int64 // see Busy
+	debt       debt         // see Busy
+	wasBusy    atomic.Int64 // when it last was; 0: never
 }
 
 // Start returns a new consumer in its role's group. The caller must call Close.
@@ -115,6 +116,11 @@ func (c *Consumer) Explain(err error) error {
 // Close ends the context, and removes the consumer from the governor's list. Memory that it still holds must be released by Shrink.
 func (c *Consumer) Close() {
 	c.cancel(nil)
+	if used := c.cpu.Load(); c.spec.Kind == Statement && used > 0 && used < int64(lightStatement) {
+		now := c.gov.now()
+		c.gov.light.note(now)
+		c.tenant.Load().lightStatements.note(now)
+	}
 	if c.closed.Store(true); c.listed.Load() {
 		c.gov.mu.Lock()
 		defer c.gov.mu.Unlock()

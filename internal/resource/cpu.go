@@ -40,14 +40,7 @@ const (
 	debtFactor = 4
 	busyDebt   = 80 * time.Millisecond
 	maxDebt    = 400 * time.Millisecond
-	lightDebt  = 4 * time.Millisecond
 )
-
-// lightMemory is how long after light work the node counts as shared.
-const lightMemory = 100 * time.Millisecond
-
-// sharedAt reports whether light work has recently run.
-func (g *Governor) sharedAt(now int64) bool { return now-g.lightAt.Load() < int64(lightMemory) }
 
 // share is the weighted CPU time of a group, or of one class of a tenant, as in start-time fair queuing. Its siblings have a common floor, which is
 // the position of the one that ran last. Concurrent updates may lose a charge, which only makes the division less exact.
@@ -68,23 +61,44 @@ func (s *share) charge(floor *atomic.Int64, cost int64) {
 // Busy reports whether the consumer has recently used much CPU time. Only busy consumers wait for a processor, so light work always goes first.
 func (c *Consumer) Busy() bool { return c.busyAt(c.gov.now()) }
 
-func (c *Consumer) busyAt(now int64) bool { return c.debt.Load()-now > int64(busyDebt) }
+func (c *Consumer) busyAt(now int64) bool { return c.debt.high(now) || c.floods(now) }
+
+// floods reports whether c is one of many short statements of a role that together delay the light work of other roles.
+func (c *Consumer) floods(now int64) bool {
+	if c.spec.Kind != Statement || c.cpu.Load() < int64(lightStatement) {
+		return false
+	}
+	t := c.tenant.Load()
+	return t.statements.high(now) && c.gov.light.steady(now) && !t.lightViews.steady(now) && !t.lightStatements.steady(now)
+}
+
+// debt measures recent CPU time. It is the time until which its owner would have to rest to be even.
+type debt struct{ atomic.Int64 }
+
+func (d *debt) add(spent, now int64) {
+	d.Store(min(max(d.Load(), now-spent)+debtFactor*spent, now+int64(maxDebt)))
+}
+
+func (d *debt) high(now int64) bool { return d.Load()-now > int64(busyDebt) }
+
+// keep restores a debt after a wait for a processor, which is no rest. before is its value when the wait began.
+func (d *debt) keep(before, waited int64) { d.Store(max(d.Load(), before+waited)) }
 
 // charge counts CPU time that ended at now.
 func (c *Consumer) charge(class Class, spent, now int64) {
 	t := c.tenant.Load()
 	c.cpu.Add(spent)
 	t.cpu.Add(spent)
-	c.debt.Store(min(max(c.debt.Load(), now-spent)+debtFactor*spent, now+int64(maxDebt)))
+	if c.debt.add(spent, now); c.spec.Kind == Statement && c.cpu.Load() >= int64(lightStatement) {
+		t.statements.add(spent, now)
+	}
 	if !c.busyAt(now) {
-		// A consumer that is only beginning to be busy is no evidence of light work.
-		if light := &c.gov.lightAt; c.debt.Load()-now < int64(lightDebt) && now-light.Load() > int64(lightMemory/8) {
-			light.Store(now)
-		}
 		return
 	}
 	c.list()
 	c.gov.busyAt.Store(now)
+	c.wasBusy.Store(now)
+	c.gov.cpu.pace.charge(Claim{c, class}, spent, now)
 	cost := spent * classCost[class]
 	t.shares[class].charge(&t.group.floor, cost)
 	t.group.share.charge(&c.gov.floor, cost*DefaultWeight/t.group.limits.Load().CPUWeight)
@@ -111,17 +125,24 @@ func (a Claim) Compare(b Claim) int {
 	return cmp.Compare(x.shares[a.Class].position(&x.group.floor), y.shares[b.Class].position(&x.group.floor))
 }
 
+// hasCredit reports whether the claim has had much less than its share of late.
+func (a Claim) hasCredit() bool {
+	t := a.Consumer.tenant.Load()
+	return t.shares[a.Class].used.Load() < t.group.floor.Load()-int64(maxCredit/2) || t.group.share.used.Load() < a.Consumer.gov.floor.Load()-int64(maxCredit/2)
+}
+
 // cpuQueue lets only Config.Processors tasks of busy consumers run at once. Go's scheduler would run all of them in turn, and each step of an append
 // would wait for a whole round. A turn expires unless its holder reports progress, so a task that blocks cannot hold up the others.
 type cpuQueue struct {
-	gov *Governor
+	gov  *Governor
+	pace pace
 
 	mu      sync.Mutex
 	running []*Meter
 	waiting []*Meter // in order of arrival
 	overdue int64    // when a task last got a turn because of maxWait
 	timer   *time.Timer
-	armed   bool
+	due     int64 // when the timer fires; 0: it is not set
 }
 
 // acquire ends m's turn, if it has one, and waits for its next turn or for the end of its context.
@@ -162,35 +183,54 @@ func (q *cpuQueue) remove(m *Meter) {
 
 // dispatch gives the free processors to waiting tasks. The caller holds mu.
 func (q *cpuQueue) dispatch(now int64) {
-	if len(q.waiting) == 0 {
-		return
+	patience, shared := blockedAfter, q.gov.light.steady(now)
+	if shared {
+		patience *= 4 // a long step is more likely than a blocked task, and a second task beside it would delay the light work
+	} else {
+		q.pace.lift()
 	}
-	q.running = slices.DeleteFunc(q.running, func(m *Meter) bool {
-		blocked := now-m.seen.Load() > int64(blockedAfter)
-		m.hasTurn.Store(!blocked)
-		return blocked
-	})
+	q.pace.settle(now)
+	if len(q.waiting) > 0 {
+		q.running = slices.DeleteFunc(q.running, func(m *Meter) bool {
+			blocked := now-m.seen.Load() > int64(patience)
+			m.hasTurn.Store(!blocked)
+			return blocked
+		})
+	}
 	for len(q.running) < q.gov.cfg.Processors && len(q.waiting) > 0 {
 		next := q.choose(now)
 		m := q.waiting[next]
+		if (q.pace.paid > now || float64(len(q.running)) >= q.pace.processors(m.claim, now)) && !m.claim.hasCredit() {
+			break
+		}
 		q.running, q.waiting = append(q.running, m), slices.Delete(q.waiting, next, next+1)
 		m.seen.Store(now)
 		m.hasTurn.Store(true)
 		m.granted <- struct{}{}
 	}
-	if len(q.waiting) == 0 || q.armed {
+	switch {
+	case shared && now-q.gov.busyAt.Load() < int64(maxRest+patience):
+		q.wakeAfter(probeInterval, now)
+	case len(q.waiting) > 0:
+		q.wakeAfter(blockedAfter, now)
+	}
+}
+
+// wakeAfter sets the timer, unless it is set. The caller holds mu.
+func (q *cpuQueue) wakeAfter(delay time.Duration, now int64) {
+	if q.due != 0 {
 		return
 	}
-	if q.armed = true; q.timer == nil {
-		q.timer = time.AfterFunc(blockedAfter, q.expire)
+	if q.due = now + int64(delay); q.timer == nil {
+		q.timer = time.AfterFunc(delay, q.wake)
 	} else {
-		q.timer.Reset(blockedAfter)
+		q.timer.Reset(delay)
 	}
 }
 
 // choose returns the index of the waiting task that runs next. The caller holds mu.
 func (q *cpuQueue) choose(now int64) (next int) {
-	if now-q.waiting[0].queued >= int64(maxWait) && now-q.overdue >= int64(overdueInterval) {
+	if q.pace.paid <= now && now-q.waiting[0].queued >= int64(maxWait) && now-q.overdue >= int64(overdueInterval) {
 		q.overdue = now
 		return 0
 	}
@@ -202,9 +242,12 @@ func (q *cpuQueue) choose(now int64) (next int) {
 	return next
 }
 
-func (q *cpuQueue) expire() {
+// wake runs when the timer fires. How late that is shows how long light work waits for a processor.
+func (q *cpuQueue) wake() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.armed = false
-	q.dispatch(q.gov.now())
+	now := q.gov.now()
+	q.pace.observe(now, time.Duration(now-q.due))
+	q.due = 0
+	q.dispatch(now)
 }

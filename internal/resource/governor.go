@@ -48,7 +48,7 @@ type Governor struct {
 	heap    heapGuard
 	floor   atomic.Int64 // see share
 	busyAt  atomic.Int64 // see Contended
-	lightAt atomic.Int64 // see sharedAt
+	light   lightWork
 
 	byRole atomic.Pointer[map[uint64]*tenant] // each role in its own group; immutable
 
@@ -74,6 +74,9 @@ type tenant struct {
 	group  *group
 	cpu    atomic.Int64 // nanoseconds, including consumers that have ended
 	shares [classes]share
+
+	statements                  debt // of those that are not light
+	lightViews, lightStatements lightWork
 }
 
 type tenantKey struct {

@@ -13,6 +13,8 @@ const (
 	checkInterval = 250 * time.Microsecond
 	// heapInterval is how often a long piece of work is checked against the heap, whatever it has reported.
 	heapInterval = 2 * time.Millisecond
+	// skippedSteps is how many short steps follow each one that reads the clock.
+	skippedSteps = 7
 )
 
 // longWork is the CPU time after which a piece of work is blamed for memory that nobody has reported.
@@ -23,7 +25,7 @@ type Meter struct {
 	ctx   context.Context
 	claim Claim
 	yield yield.Turn
-	steps uint8
+	skip  uint8 // calls of Step until the next Check
 
 	last      int64 // up to when the time has been charged; 0 outside Begin and End
 	spent     int64 // in this piece of work, at least
@@ -66,6 +68,11 @@ func (m *Meter) End() (running bool) {
 	if c.charge(m.claim.Class, now-m.last, now); m.hasTurn.Load() {
 		c.gov.cpu.release(m, now)
 	}
+	// On an overloaded machine, a light view can look busy, but it still uses much less than the others.
+	if at := c.wasBusy.Load(); c.spec.Kind == View && (at == 0 || now-at > int64(time.Second) || m.claim.hasCredit()) {
+		c.gov.light.note(now)
+		c.tenant.Load().lightViews.note(now)
+	}
 	m.last = 0
 	m.yield.End()
 	return true
@@ -74,9 +81,10 @@ func (m *Meter) End() (running bool) {
 // Resume continues a piece of work that End has interrupted.
 func (m *Meter) Resume() { m.last = m.claim.Consumer.gov.now() }
 
-// Step is Check for work that comes in many steps of microseconds.
+// Step is Check for work that comes in many steps. While they take only microseconds, it skips most of them.
 func (m *Meter) Step() error {
-	if m.steps++; m.steps%8 != 0 {
+	if m.skip > 0 {
+		m.skip--
 		return nil
 	}
 	return m.Check()
@@ -85,7 +93,7 @@ func (m *Meter) Step() error {
 // Check charges the time since the last call, and lets other work run if it is due. It fails if the node's memory has run out because of this
 // consumer. It does not report the end of the context.
 func (m *Meter) Check() error {
-	if m.last == 0 {
+	if m.skip = skippedSteps; m.last == 0 {
 		m.yield.Check()
 		return nil
 	}
@@ -95,15 +103,20 @@ func (m *Meter) Check() error {
 	if now-m.last < int64(checkInterval) {
 		return nil
 	}
+	if now-m.last > int64(4*checkInterval) {
+		m.skip = 0
+	}
 	c.charge(m.claim.Class, now-m.last, now)
 	m.spent += min(now-m.last, int64(turnLength)) // a longer gap may have been a stall of the whole process
 	m.seen.Store(now)
 	if g.cfg.Processors > 0 && c.busyAt(now) && (!m.hasTurn.Load() || now > m.turnEnds) {
-		debt := c.debt.Load() - now
+		all := &c.tenant.Load().statements
+		own, ofRole := c.debt.Load(), all.Load()
 		g.cpu.acquire(m, now)
 		granted := g.now()
 		m.turnEnds = granted + int64(turnLength)
-		c.debt.Store(max(c.debt.Load(), granted+debt)) // waiting is not resting
+		c.debt.keep(own, granted-now)
+		all.keep(ofRole, granted-now)
 	}
 	m.yield.Check()
 	m.last = g.now()

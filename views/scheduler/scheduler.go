@@ -124,6 +124,12 @@ type worker struct {
 	left  int    // pieces that it may still have there
 }
 
+// heavyPiece is how long a piece may take before it counts as that of a busy group. A task that waits for a processor or for a JavaScript call reports
+// no CPU time meanwhile.
+const heavyPiece = 20 * time.Millisecond
+
+func (w *worker) heavy() bool { return w.of.heavy() || time.Since(w.since) >= heavyPiece }
+
 // mostPieces bounds a visit: a view whose targets always have more must not keep the others waiting.
 const mostPieces = 256
 
@@ -329,7 +335,7 @@ func (s *Scheduler) look() {
 			continue
 		}
 		// The extra worker may have taken a piece of a group that has only turned out to be busy since.
-		if took := time.Since(w.since); took >= longPiece || took >= lightPatience && !w.usual && w.of.heavy() && s.protectsLight() {
+		if took := time.Since(w.since); took >= longPiece || took >= lightPatience && !w.usual && w.heavy() && s.protectsLight() {
 			w.long = true
 			s.long++
 			s.endPiece(w)
@@ -363,7 +369,7 @@ func (s *Scheduler) Delay() time.Duration {
 	}
 	if d > lightPatience && s.protectsLight() {
 		for w := range s.workers {
-			if !w.since.IsZero() && w.of.heavy() {
+			if !w.since.IsZero() && w.heavy() {
 				return lightPatience
 			}
 		}

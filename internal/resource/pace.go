@@ -1,0 +1,113 @@
+package resource
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Each piece of light work adds lightCredit, up to maxLightCredit, and the credit runs out in real time. From steadyCredit, the work is steady.
+	lightCredit    = 100 * time.Millisecond
+	steadyCredit   = 300 * time.Millisecond
+	maxLightCredit = time.Second
+	// lightSpacing is the time within which pieces count as one.
+	lightSpacing = 10 * time.Millisecond
+	// lightStatement is the most CPU time of a statement that counts as light work.
+	lightStatement = time.Millisecond
+)
+
+// lightWork detects light work that arrives more than ten times a second. It is safe for concurrent use.
+type lightWork struct{ last, until atomic.Int64 }
+
+// note records that a piece has ended.
+func (w *lightWork) note(now int64) {
+	if now-w.last.Load() >= int64(lightSpacing) {
+		w.last.Store(now)
+		w.until.Store(min(max(w.until.Load(), now)+int64(lightCredit), now+int64(maxLightCredit)))
+	}
+}
+
+func (w *lightWork) steady(now int64) bool { return w.until.Load()-now > int64(steadyCredit) }
+
+// Shared reports whether light work runs steadily on the consumer's node, so that heavy work must not delay it.
+func (c *Consumer) Shared() bool { return c.gov.light.steady(c.gov.now()) }
+
+const (
+	// probeInterval is how often a shared node measures how late a goroutine wakes, while busy consumers run.
+	probeInterval = 4 * time.Millisecond
+	// toleratedDelay is the lateness from which busy consumers get less time. It exceeds one time slice of the operating system.
+	toleratedDelay = 4500 * time.Microsecond
+	// maxRest bounds the wait that one long step causes.
+	maxRest = 500 * time.Millisecond
+)
+
+// These are parts of all processors.
+const (
+	firstPace    = 0.5
+	paceDecrease = 0.7 // a factor, for each late probe
+	paceIncrease = 0.1 // per second
+	leastPace    = 0.1 // for a group with the default weight
+	// leastOwnPace is for the live views of a role that has light views too. They are one pipeline, in which a view that falls behind is the greater harm.
+	leastOwnPace = 0.5
+)
+
+// pace limits the CPU time that busy consumers use together on a shared node. It follows the delay that light work sees, by additive increase and
+// multiplicative decrease. That delay includes what the CPU queue cannot see: garbage collection, page faults and other processes.
+type pace struct {
+	limit atomic.Uint64 // bits of a part of all processors; 0: the node is not shared
+	owed  atomic.Int64  // time that settle has yet to add to paid
+
+	// The CPU queue's lock guards these.
+	paid   int64 // until when busy consumers must rest
+	probed int64 // when observe last ran
+}
+
+func (p *pace) part() float64 { return math.Float64frombits(p.limit.Load()) }
+
+// observe adapts the pace to one measurement.
+func (p *pace) observe(now int64, late time.Duration) {
+	part := p.part()
+	switch {
+	case part == 0:
+		part = firstPace
+	case late > toleratedDelay:
+		part = max(part*paceDecrease, leastPace)
+	default:
+		part = min(part+paceIncrease*time.Duration(min(now-p.probed, int64(maxRest))).Seconds(), 1)
+	}
+	p.probed = now
+	p.limit.Store(math.Float64bits(part))
+}
+
+// lift removes the limit.
+func (p *pace) lift() {
+	p.limit.Store(0)
+	p.paid = 0
+}
+
+// processors returns how many processors a claim may use.
+func (p *pace) processors(a Claim, now int64) float64 {
+	part, all, t := p.part(), float64(a.Consumer.gov.cfg.Processors), a.Consumer.tenant.Load()
+	if part == 0 {
+		return all
+	}
+	if a.Class == Live && t.lightViews.steady(now) {
+		part = max(part, leastOwnPace)
+	}
+	return all * min(1, max(part, leastPace*float64(t.group.limits.Load().CPUWeight)/DefaultWeight))
+}
+
+// charge counts CPU time of a busy consumer. It needs no lock.
+func (p *pace) charge(a Claim, spent, now int64) {
+	if p.part() > 0 {
+		p.owed.Add(int64(float64(spent) / p.processors(a, now)))
+	}
+}
+
+// settle turns the charges into rest. The work that they are for has taken about one turn of that time already.
+func (p *pace) settle(now int64) {
+	if owed := p.owed.Swap(0); owed > 0 {
+		p.paid = min(max(p.paid, now-int64(turnLength+probeInterval))+owed, now+int64(maxRest))
+	}
+}

@@ -1,0 +1,79 @@
+package resource
+
+import (
+	"context"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// pacedRun describes heavy work on four processors, beside a light view that is always delayed.
+type pacedRun struct {
+	role      uint64
+	class     Class
+	lightRole uint64        // 0: there is no light view
+	statement time.Duration // the length of each of the heavy statements; 0: they are endless
+	calm      bool          // the light view is not delayed
+}
+
+// processors returns how many the heavy work uses on average, after the pace has settled.
+func (r pacedRun) processors(t *testing.T) (used float64) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGovernor(Config{Processors: 4}, Limits{CPUWeight: 300})
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		for range 8 {
+			go func() {
+				for ctx.Err() == nil {
+					c := g.Start(ctx, Spec{Kind: Statement, Role: r.role})
+					m := c.NewMeter(c)
+					m.Begin(r.class)
+					for c.Err() == nil && m.Check() == nil && (r.statement == 0 || c.Usage().CPU < r.statement) {
+						time.Sleep(time.Millisecond)
+					}
+					m.End()
+					c.Close()
+				}
+			}()
+		}
+		go func() {
+			m := g.Start(ctx, Spec{Role: r.lightRole}).NewMeter(ctx)
+			for r.lightRole != 0 && ctx.Err() == nil {
+				m.Begin(Live)
+				m.End()
+				g.cpu.mu.Lock()
+				if !r.calm { // a simulated timer is never late
+					g.cpu.pace.observe(g.now(), 2*toleratedDelay)
+				}
+				g.cpu.mu.Unlock()
+				time.Sleep(20 * time.Millisecond)
+			}
+		}()
+		time.Sleep(10 * time.Second)
+		before := g.CPUByRole()[r.role]
+		time.Sleep(12 * time.Second)
+		used = (g.CPUByRole()[r.role] - before).Seconds() / 10
+	})
+	return used
+}
+
+func TestPace(t *testing.T) {
+	for name, c := range map[string]struct {
+		run  pacedRun
+		want float64
+	}{
+		"alone":                       {pacedRun{role: bob, class: AdHoc}, 4},
+		"light work is not delayed":   {pacedRun{role: bob, class: AdHoc, lightRole: ann, calm: true}, 4},
+		"light work is delayed":       {pacedRun{role: bob, class: AdHoc, lightRole: ann}, 0.4},
+		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.4},
+		"the same role's live views":  {pacedRun{role: ann, class: Live, lightRole: ann}, 2},
+		"a higher weight":             {pacedRun{role: cy, class: AdHoc, lightRole: ann}, 1.2},
+		"short statements alone":      {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond}, 8},
+		"a flood of short statements": {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond, lightRole: ann}, 0.4},
+	} {
+		if got := c.run.processors(t); math.Abs(got-c.want) > 0.15*c.want {
+			t.Errorf("%s: the heavy work used %.2f processors, want %.2f", name, got, c.want)
+		}
+	}
+}
