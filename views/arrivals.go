@@ -25,7 +25,7 @@ func (rt *Runtime) readArrivals(ctx context.Context, view ids.StreamID, p ids.Pa
 	if _, err := t.await(ctx, tick); err != nil {
 		return err
 	}
-	s, err := t.open(tick, store.Keys{}, nil)
+	s, err := t.open(ctx, tick, store.Keys{}, nil)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,9 @@ func (rt *Runtime) Count(ctx context.Context, view ids.StreamID, p ids.Partition
 	if _, err := t.await(ctx, tick); err != nil {
 		return 0, false, err
 	}
-	t.mu.Lock()
+	if err := t.lockToRead(ctx); err != nil {
+		return 0, false, err
+	}
 	defer t.mu.Unlock()
 	if err := t.gone(); err != nil {
 		return 0, false, err

@@ -116,7 +116,7 @@ func (rt *Runtime) Unchanged(view ids.StreamID, parts []ids.PartitionID, since i
 }
 
 // Oldest returns the oldest tick as of which the view can be read in all of the partitions, which must be here.
-func (rt *Runtime) Oldest(view ids.StreamID, parts []ids.PartitionID) (ids.Tick, error) {
+func (rt *Runtime) Oldest(ctx context.Context, view ids.StreamID, parts []ids.PartitionID) (ids.Tick, error) {
 	_, targets, err := rt.findAll(view, parts)
 	if err != nil {
 		return 0, err
@@ -127,7 +127,9 @@ func (rt *Runtime) Oldest(view ids.StreamID, parts []ids.PartitionID) (ids.Tick,
 		if t.plan.Codec.Appended() && t.view.Plan.Retention == 0 {
 			continue // its rows say when they came, and stay
 		}
-		t.mu.Lock()
+		if err := t.lockToRead(ctx); err != nil {
+			return 0, err
+		}
 		out = max(out, t.data.Floor())
 		t.mu.Unlock()
 	}
@@ -160,7 +162,7 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 			return err
 		}
 		if len(scan.Index.Among) > 0 && t.view.Keyed() {
-			at, err := t.asOf(tick, scan.Index)
+			at, err := t.asOf(ctx, tick, scan.Index)
 			if err != nil {
 				return err
 			}
@@ -168,7 +170,7 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 				return at.Among(scan.Index.Among, scan.Index.AmongColumns, readRows, fn)
 			}
 		}
-		s, err := t.open(tick, store.Keys{}, scan.Index)
+		s, err := t.open(ctx, tick, store.Keys{}, scan.Index)
 		if err != nil {
 			return err
 		}
@@ -228,7 +230,7 @@ func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionI
 			WithReason(ReasonTickNotRetained)
 	}
 	if len(rows.prefix) > 0 && t.view.HasKey(len(rows.prefix)) {
-		found, err := t.points(tick, [][]byte{key.Prefix})
+		found, err := t.points(ctx, tick, [][]byte{key.Prefix})
 		if err != nil || found.N == 0 {
 			return err
 		}
@@ -257,7 +259,7 @@ func (t *target) readPoints(ctx context.Context, tick ids.Tick, all []plan.KeyRe
 		if err := ctx.Err(); err != nil {
 			return fault.Wrap(kindOfContext(ctx), err, "read of view %q", t.view.Name)
 		}
-		rows, err := t.points(tick, chunk)
+		rows, err := t.points(ctx, tick, chunk)
 		if err != nil {
 			return err
 		}
@@ -271,8 +273,14 @@ func (t *target) readPoints(ctx context.Context, tick ids.Tick, all []plan.KeyRe
 }
 
 // points returns the rows with some keys, as of a tick.
-func (t *target) points(tick ids.Tick, keys [][]byte) (*record.Delta, error) {
-	t.mu.Lock()
+func (t *target) points(ctx context.Context, tick ids.Tick, keys [][]byte) (*record.Delta, error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return nil, err
+	}
+	return t.pointsAndUnlock(tick, keys)
+}
+
+func (t *target) pointsAndUnlock(tick ids.Tick, keys [][]byte) (*record.Delta, error) {
 	err := t.gone()
 	var found *store.Points
 	if err == nil {
@@ -295,7 +303,7 @@ func (t *target) gone() error {
 
 // scan hands over all rows with some keys.
 func (t *target) scan(ctx context.Context, tick ids.Tick, keys store.Keys, fn func(*record.Delta) error) error {
-	s, err := t.open(tick, keys, nil)
+	s, err := t.open(ctx, tick, keys, nil)
 	if err != nil {
 		return err
 	}
@@ -303,16 +311,18 @@ func (t *target) scan(ctx context.Context, tick ids.Tick, keys store.Keys, fn fu
 }
 
 // open begins to read the rows as of a tick, of an index's range if read isn't nil; nil: the index isn't complete here.
-func (t *target) open(tick ids.Tick, keys store.Keys, read *plan.IndexRead) (*store.Scan, error) {
-	at, err := t.asOf(tick, read)
+func (t *target) open(ctx context.Context, tick ids.Tick, keys store.Keys, read *plan.IndexRead) (*store.Scan, error) {
+	at, err := t.asOf(ctx, tick, read)
 	if at == nil || err != nil {
 		return nil, err
 	}
 	return at.Scan(keys) // without mu: it may have many changes to take back
 }
 
-func (t *target) asOf(tick ids.Tick, read *plan.IndexRead) (*store.AsOf, error) {
-	t.mu.Lock()
+func (t *target) asOf(ctx context.Context, tick ids.Tick, read *plan.IndexRead) (*store.AsOf, error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return nil, err
+	}
 	defer t.mu.Unlock()
 	if read != nil && (t.closed || !t.data.HasIndex(read.ID)) {
 		return nil, nil

@@ -2,6 +2,7 @@ package views
 
 import (
 	"context"
+	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -20,8 +21,11 @@ func (rt *Runtime) ReadRow(ctx context.Context, view ids.StreamID, p ids.Partiti
 	if _, err := t.await(ctx, tick); err != nil {
 		return nil, err
 	}
-	return t.row(tick, key)
+	return onlyRow(t.points(ctx, tick, [][]byte{key}))
 }
+
+// peekPatience is how long PeekRow waits for a later tick that is being processed.
+const peekPatience = 10 * time.Millisecond
 
 // PeekRow is ReadRow without the wait. ok is false if ReadRow would wait or fail.
 func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (row *record.Delta, ok bool) {
@@ -29,7 +33,14 @@ func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, 
 	if err != nil || !t.reached(tick) || t.view.failure() != nil {
 		return nil, false
 	}
-	row, err = t.row(tick, key)
+	if !t.mu.TryLock() {
+		ctx, cancel := context.WithTimeout(context.Background(), peekPatience)
+		defer cancel()
+		if t.lockToRead(ctx) != nil {
+			return nil, false
+		}
+	}
+	row, err = onlyRow(t.pointsAndUnlock(tick, [][]byte{key}))
 	return row, err == nil
 }
 
@@ -53,8 +64,8 @@ func (t *target) reached(tick ids.Tick) bool {
 	return !t.group.ended(t) && t.group.doneOf(t) >= tick
 }
 
-func (t *target) row(tick ids.Tick, key []byte) (*record.Delta, error) {
-	row, err := t.points(tick, [][]byte{key})
+// onlyRow turns an empty result of points into nil.
+func onlyRow(row *record.Delta, err error) (*record.Delta, error) {
 	if err != nil || row.N == 0 {
 		return nil, err
 	}

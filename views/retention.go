@@ -1,6 +1,7 @@
 package views
 
 import (
+	"context"
 	"time"
 
 	"github.com/millrace/millrace/dataflow/ttl"
@@ -41,22 +42,21 @@ func (t *target) grace() ids.Tick {
 	return min(t.history(), max(ids.Tick(t.view.Plan.Retention), leastGrace))
 }
 
+// expiredTimePatience is how long the statistics of a view wait for its ticks.
+const expiredTimePatience = time.Second
+
 // addExpiredTime adds to a view's statistics the event time up to which its retention has removed rows.
 func (v *view) addExpiredTime(st *internalv1.ViewStats, targets []*target) {
 	if !v.Plan.RetainsChanges() || v.Plan.RetainsByTick() {
 		return
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), expiredTimePatience)
+	defer cancel()
 	for _, t := range targets {
 		if !t.plan.Last {
 			continue
 		}
-		t.mu.Lock()
-		cutoff, ok, err := int64(0), false, t.gone()
-		if err == nil {
-			cutoff, ok, err = ttl.StoredCutoff(t.data.State(), byte(len(t.plan.Ops)-1))
-		}
-		t.mu.Unlock()
-		if err != nil {
+		if cutoff, ok, err := t.expiredTime(ctx); err != nil {
 			st.Partitions -= min(st.Partitions, 1) // the answer does not cover this partition
 		} else if ok && (st.ExpiredTime == nil || cutoff > *st.ExpiredTime) {
 			st.ExpiredTime = &cutoff
@@ -107,4 +107,15 @@ func (t *target) expiredAt(now time.Time, done, oldest ids.Tick, hasDeltas bool)
 	}
 	through := t.deletable(now, done, low)
 	return through > 0 && t.data.HasRowsUpTo(through)
+}
+
+func (t *target) expiredTime(ctx context.Context) (cutoff int64, ok bool, err error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return 0, false, err
+	}
+	defer t.mu.Unlock()
+	if err := t.gone(); err != nil {
+		return 0, false, err
+	}
+	return ttl.StoredCutoff(t.data.State(), byte(len(t.plan.Ops)-1))
 }

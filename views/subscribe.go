@@ -53,7 +53,7 @@ func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts 
 		if err != nil {
 			return err
 		}
-		deltas, upto, err := changes(targets, after, upto)
+		deltas, upto, err := changes(ctx, targets, after, upto)
 		if err != nil {
 			return err
 		}
@@ -80,13 +80,13 @@ func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts 
 }
 
 // changes returns the deltas of targets in (after, upto], which all have done, by tick; with a lower upto if that is much.
-func changes(targets []*target, after, upto ids.Tick) ([]store.TickDelta, ids.Tick, error) {
+func changes(ctx context.Context, targets []*target, after, upto ids.Tick) ([]store.TickDelta, ids.Tick, error) {
 	var out []store.TickDelta
 	for _, t := range targets {
 		if ids.Tick(t.lastOut.Load()) <= after {
 			continue // without its lock, which the tick that it works on holds
 		}
-		some, all, err := t.Changes(after, upto, subscribeBytes)
+		some, all, err := t.changes(ctx, after, upto, subscribeBytes)
 		if err != nil {
 			return nil, 0, err
 		}

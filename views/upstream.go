@@ -1,6 +1,8 @@
 package views
 
 import (
+	"context"
+
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
@@ -18,7 +20,7 @@ func (t *target) LastOutput() ids.Tick { return ids.Tick(t.lastOut.Load()) }
 
 // Rows implements source.Upstream.
 func (t *target) Rows(tick ids.Tick) (*store.Scan, int64, error) {
-	s, err := t.open(tick, store.Keys{}, nil)
+	s, err := t.open(context.Background(), tick, store.Keys{}, nil)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -33,7 +35,13 @@ func (t *target) Recompute() {
 
 // Changes returns some of the deltas in (after, upto], and whether that is all.
 func (t *target) Changes(after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {
-	t.mu.Lock()
+	return t.changes(context.Background(), after, upto, maxBytes)
+}
+
+func (t *target) changes(ctx context.Context, after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return nil, false, err
+	}
 	defer t.mu.Unlock()
 	if err := t.gone(); err != nil {
 		return nil, false, err

@@ -80,7 +80,7 @@ func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.
 		}
 	}()
 	for _, t := range targets {
-		s, err := t.open(tick, store.Keys{}, nil)
+		s, err := t.open(ctx, tick, store.Keys{}, nil)
 		if err != nil {
 			return 0, 0, err
 		}

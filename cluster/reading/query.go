@@ -80,7 +80,7 @@ func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressReque
 			}
 		}
 		if req.Oldest {
-			oldest, err := pr.n.runtime.Oldest(object, parts)
+			oldest, err := pr.n.runtime.Oldest(ctx, object, parts)
 			if err != nil {
 				return nil, notServedYet(err)
 			}

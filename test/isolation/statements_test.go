@@ -1,6 +1,7 @@
 package isolation
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -160,6 +161,33 @@ func TestBackendsAcrossNodes(t *testing.T) {
 	await(t, root, activity)
 	if err := c.try("SELECT 1"); err == nil {
 		t.Error("the connection is still open")
+	}
+}
+
+// TestReadsOfSlowViewTimeOut reads a view as of a finished tick, while a later tick holds its state for minutes.
+func TestReadsOfSlowViewTimeOut(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, "--partitions", "1")
+	n.SQL("%s", functions+`; CREATE TABLE b (id BIGINT PRIMARY KEY); CREATE MATERIALIZED VIEW slow AS SELECT id, sum(spin(16000 + g)) AS n FROM b, generate_series(1, id) g GROUP BY id`)
+	n.SQL("INSERT INTO b VALUES (1)")
+	await(t, n.URL(), "SELECT count(*) FROM slow", one("1"))
+	var readers []*connection
+	for range 3 {
+		c := connect(t, n.URL())
+		c.run(t, "SET statement_timeout = '300ms'; BEGIN READ ONLY; SELECT count(*) FROM slow")
+		readers = append(readers, c)
+	}
+	n.SQL("INSERT INTO b VALUES (300000)")
+	process.Eventually(t, func() error {
+		if runningChildren(n.PID()) == 0 {
+			return errors.New("the tick has not begun")
+		}
+		return nil
+	})
+	for i, sql := range []string{"SELECT count(*) FROM slow", "SELECT * FROM slow", "SELECT * FROM slow WHERE id = 1"} {
+		if err := readers[i].try(sql); err != nil { // a read that needs no lock may succeed
+			checkError(t, err, "57014", "statement timeout")
+		}
 	}
 }
 
