@@ -29,6 +29,7 @@ type Change struct {
 	Tick    uint64
 	Columns record.Schema
 	Rows    []ChangedRow
+	Warning string // set while the view's rows may be incomplete
 }
 
 // ChangedRow is a row that appears (weight +1 or more) or disappears (-1 or less).
@@ -155,6 +156,7 @@ func (s *subscription) gather(change *Change, m *millracev1.SubscribeResponse) (
 	if change == nil || change.Tick != m.Tick {
 		change = &Change{Tick: m.Tick, Columns: s.columns}
 	}
+	change.Warning = m.Warning
 	for _, r := range m.Rows {
 		values, err := appendValues(make([]record.Value, 0, len(s.columns)), s.columns, r.Row)
 		if err != nil {

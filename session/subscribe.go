@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -70,6 +71,18 @@ func (sub *Subscription) Run(ctx context.Context, to fanout.Subscriber) error {
 	err = running.Explain(sub.run(running, to))
 	sub.srv.cfg.Auditor.Refused(sub.auth.Current(), "SUBSCRIBE", "", err)
 	return err
+}
+
+// Warning returns what the client must be told while its rows may be incomplete, and otherwise "".
+func (sub *Subscription) Warning() (text string) {
+	if c := sub.srv.catalog.Snapshot(); len(c.Incomplete) > 0 {
+		sub.mu.Lock()
+		defer sub.mu.Unlock()
+		for _, use := range sub.uses {
+			text = cmp.Or(text, c.IncompleteWarning(use.Object.ID))
+		}
+	}
+	return text
 }
 
 func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscription, error) {

@@ -2,6 +2,7 @@ package catalogcache
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/millrace/millrace/access"
@@ -84,4 +85,13 @@ func (c *Snapshot) GroupOfView(def *internalv1.ViewDef) string {
 func (c *Snapshot) Hold(def *internalv1.ViewDef) time.Duration {
 	hold := catalog.ResourceGroup(c.State, c.GroupOfView(def)).GetLimits()[resource.OptionHold]
 	return cmp.Or(time.Duration(hold)*time.Microsecond, resource.DefaultHold)
+}
+
+// IncompleteWarning returns what a reader of a relation must be told, or "" if its result is complete. The catalog records that a view is incomplete
+// before the first key is set aside.
+func (c *Snapshot) IncompleteWarning(id uint64) string {
+	if def := c.Incomplete[id]; def != nil {
+		return fmt.Sprintf("the result may be incomplete, because view %q has set keys aside; SHOW VIEWS reports the cause", def.Name)
+	}
+	return ""
 }

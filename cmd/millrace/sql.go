@@ -369,7 +369,7 @@ func (s *shell) subscribe(ctx context.Context, view string, after uint64) error 
 	if s.pager != nil { // it would hold changes back
 		defer s.pager.live()()
 	}
-	begun := false
+	begun, warning := false, ""
 	for change, err := range s.c.Subscribe(ctx, view, client.AfterTick(after)) {
 		if err != nil {
 			if ctx.Err() != nil && errors.Is(err, fault.Of(fault.Canceled)) && s.follow {
@@ -383,6 +383,10 @@ func (s *shell) subscribe(ctx context.Context, view string, after uint64) error 
 				return err
 			}
 		}
+		if change.Warning != warning && change.Warning != "" {
+			fmt.Fprintf(s.app.stderr, "NOTICE: %s\n", oneLine(change.Warning))
+		}
+		warning = change.Warning
 		if err := s.writeChange(change); err != nil {
 			return err
 		}

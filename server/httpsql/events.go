@@ -1,6 +1,7 @@
 package httpsql
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -141,7 +142,7 @@ func (s *Server) subscribe(r *http.Request, out *eventStream) error {
 		if err != nil {
 			return err
 		}
-		out.rows, out.written = newRowEncoder(sub.Columns, req.quoted), time.Time{}
+		out.rows, out.warning, out.written = newRowEncoder(sub.Columns, req.quoted), sub.Warning, time.Time{}
 		if req.after == 0 && !req.noSnapshot {
 			out.written = time.Now() // the snapshot comes first and carries the tick
 		}
@@ -187,6 +188,7 @@ var errGone = errors.New("the client has disconnected or stopped reading")
 type eventStream struct {
 	w       http.ResponseWriter
 	rows    rowEncoder
+	warning func() string
 	buf     []byte
 	started bool      // the response header has been sent
 	inEvent bool      // an event has been begun and not terminated
@@ -217,7 +219,12 @@ func (e *eventStream) Change(tick ids.Tick, rows *record.Delta, last bool) error
 	if !last {
 		return nil
 	}
-	e.buf, e.inEvent = append(e.buf, "]}\n\n"...), false
+	e.buf = append(e.buf, ']')
+	if text := e.warning(); text != "" {
+		quoted, _ := json.Marshal(text) // a string cannot fail
+		e.buf = append(append(e.buf, `,"warning":`...), quoted...)
+	}
+	e.buf, e.inEvent = append(e.buf, "}\n\n"...), false
 	return e.flush()
 }
 

@@ -163,7 +163,7 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 	if err := s.Catalog.CheckNotLost(after); err != nil {
 		return err
 	}
-	out := &subscribeOutput{stream: stream}
+	out := &subscribeOutput{stream: stream, warning: func() string { return s.Catalog.Snapshot().IncompleteWarning(view.ID) }}
 	out.schema, out.shown = view.Columns.Shown()
 	return s.Follower.Subscribe(ctx, view, after, 0, max(seen, s.Catalog.CreatedTick(view)), out)
 }
@@ -174,6 +174,8 @@ type subscribeOutput struct {
 	schema record.Schema
 	shown  []int // the positions of schema's columns in the view
 	told   bool  // the schema has been sent
+
+	warning func() string
 }
 
 func (o *subscribeOutput) send(resp *millracev1.SubscribeResponse) error {
@@ -181,6 +183,7 @@ func (o *subscribeOutput) send(resp *millracev1.SubscribeResponse) error {
 		resp.Schema = &millracev1.RowSchema{Columns: catalogcache.ColumnsOf(o.schema)}
 		o.told = true
 	}
+	resp.Warning = o.warning()
 	return o.stream.Send(resp)
 }
 

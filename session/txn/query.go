@@ -3,7 +3,6 @@ package txn
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -123,17 +122,17 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 	}, nil
 }
 
-// IncompleteWarning tells a client, once, that it reads a view that sets keys aside. The catalog records that before the first key is set aside.
+// IncompleteWarning tells a client, once, that it reads a view that sets keys aside.
 type IncompleteWarning struct{ sent bool }
 
 // CheckRelation sends the warning if it is due for a relation.
 func (w *IncompleteWarning) CheckRelation(c *catalogcache.Snapshot, id uint64, out result.Output) error {
-	def := c.Incomplete[id]
-	if def == nil || w.sent {
+	text := c.IncompleteWarning(id)
+	if text == "" || w.sent {
 		return nil
 	}
 	w.sent = true
-	return out.Notice("01000", fmt.Sprintf("the result may be incomplete, because view %q has set keys aside; SHOW VIEWS reports the cause", def.Name))
+	return out.Notice("01000", text)
 }
 
 func (w *IncompleteWarning) check(c *catalogcache.Snapshot, p *plan.Plan, out result.Output) error {

@@ -1,13 +1,19 @@
 package isolation
 
 import (
+	"bufio"
+	"encoding/json"
 	"fmt"
+	"iter"
+	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -138,8 +144,71 @@ func TestBusyKeyIsSetAside(t *testing.T) {
 			t.Errorf("%s: the reader was told %q", sql, c.notices)
 		}
 	}
+	for name, warning := range map[string]string{"gRPC": firstChange(t, n, "cards").Warning, "HTTP": firstEvent(t, n, "cards?card=calm")} {
+		if !strings.Contains(warning, "incomplete, because view") {
+			t.Errorf("a subscriber over %s was told %q", name, warning)
+		}
+	}
 	awaitRow(t, url, "SHOW VIEWS", `^v\|incomplete\|.*\("busy"\) aside`)
 	awaitRow(t, url, "SHOW PROBLEMS", `^view_incomplete\|v\|`)
+}
+
+func firstChange(t *testing.T, n *process.Node, view string) *client.Change {
+	c, err := client.Dial(t.Context(), []string{n.GRPC})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	next, stop := iter.Pull2(c.Subscribe(t.Context(), view))
+	defer stop()
+	change, err, _ := next()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return change
+}
+
+// firstEvent returns the warning of the first server-sent event.
+func firstEvent(t *testing.T, n *process.Node, path string) string {
+	resp, err := http.Get("http://" + n.HTTP + "/subscribe/" + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	var event struct{ Warning string }
+	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+		if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
+			if err := json.Unmarshal([]byte(data), &event); err != nil {
+				t.Fatal(err)
+			}
+			break
+		}
+	}
+	return event.Warning
+}
+
+func TestPausedViewIsBackedUpAndWidened(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
+	n.SQL(`CREATE STREAM s (k INT, x INT) WITH (retention = '1 second'); CREATE TABLE names (k INT PRIMARY KEY, x INT); INSERT INTO names VALUES (1, 10);
+		CREATE MATERIALIZED VIEW v AS SELECT k, sum(x) AS n FROM s GROUP BY k; CREATE MATERIALIZED VIEW w AS SELECT k, x FROM names;
+		CREATE MATERIALIZED VIEW top AS SELECT n, x FROM v JOIN w USING (k); INSERT INTO s VALUES (1, 1), (1, 2)`)
+	await(t, n.URL(), "SELECT count(*) FROM s", one("0")) // only the state remembers these records now
+	n.SQL("ALTER MATERIALIZED VIEW v PAUSE; ALTER MATERIALIZED VIEW w PAUSE; INSERT INTO s VALUES (1, 100); UPDATE names SET x = 11")
+
+	archive, restored := t.TempDir(), process.New(t)
+	for _, args := range [][]string{{"backup", archive, "--addr", n.GRPC}, {"restore", archive, "--data", restored.Dir}} {
+		if out, err := exec.Command(n.Program, args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	restored.Restart()
+	fails(t, restored.URL(), "SELECT * FROM top", "55000", "paused")
+	for _, n := range []*process.Node{n, restored} {
+		n.SQL("ALTER STREAM s ALTER x TYPE BIGINT")
+		n.SQL("INSERT INTO s VALUES (1, 5000000000); ALTER MATERIALIZED VIEW v RESUME; ALTER MATERIALIZED VIEW w RESUME")
+		await(t, n.URL(), "SELECT * FROM top", one("5000000103", "11"))
+	}
 }
 
 // growingView stores about 150 kB for each record of ev.

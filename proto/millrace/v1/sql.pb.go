@@ -617,6 +617,7 @@ type SubscribeResponse struct {
 	Schema        *RowSchema             `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"` // in the first response only
 	Rows          []*WeightedRow         `protobuf:"bytes,3,rep,name=rows,proto3" json:"rows,omitempty"`
 	Last          bool                   `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	Warning       string                 `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"` // in every response while the rows may be incomplete, because the view or one below it has set keys aside
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -677,6 +678,13 @@ func (x *SubscribeResponse) GetLast() bool {
 		return x.Last
 	}
 	return false
+}
+
+func (x *SubscribeResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type WeightedRow struct {
@@ -776,12 +784,13 @@ const file_millrace_v1_sql_proto_rawDesc = "" +
 	"\x04view\x18\x01 \x01(\tR\x04view\x12\x1d\n" +
 	"\n" +
 	"after_tick\x18\x02 \x01(\x04R\tafterTick\x12\x1b\n" +
-	"\tseen_tick\x18\x03 \x01(\x04R\bseenTick\"\x99\x01\n" +
+	"\tseen_tick\x18\x03 \x01(\x04R\bseenTick\"\xb3\x01\n" +
 	"\x11SubscribeResponse\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12.\n" +
 	"\x06schema\x18\x02 \x01(\v2\x16.millrace.v1.RowSchemaR\x06schema\x12,\n" +
 	"\x04rows\x18\x03 \x03(\v2\x18.millrace.v1.WeightedRowR\x04rows\x12\x12\n" +
-	"\x04last\x18\x04 \x01(\bR\x04last\"I\n" +
+	"\x04last\x18\x04 \x01(\bR\x04last\x12\x18\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\"I\n" +
 	"\vWeightedRow\x12\x16\n" +
 	"\x06weight\x18\x01 \x01(\x03R\x06weight\x12\"\n" +
 	"\x03row\x18\x02 \x01(\v2\x10.millrace.v1.RowR\x03row2\x9b\x01\n" +
