@@ -47,7 +47,7 @@ var plantedMistakes = []plantedMistake{
 	{
 		name: "a renamed topic keeps the sequence numbers of its producers", file: "server/kafka/produce.go",
 		from: "Renames: t.def.Renames,", to: "Renames: map[bool]uint32{false: t.def.Renames}[MISTAKE],",
-		needs: []string{`^produce .*into=(stream\d+)`, `^rename .*of=$1 `, `^produce .*into=$1 `}, caught: []string{"rows", "error"},
+		needs: []string{`^produce .*into=(stream\d+)`, `^rename .*of=$1 `, `^produce .*into=$1 `}, caught: []string{"rows", "error", "availability"},
 	},
 	{
 		name: "a restore deletes the expired rows from a sink's target", file: "service/sinks/snapshot.go",
