@@ -36,9 +36,8 @@ const (
 	accountingSlack  = 2 << 20
 )
 
-// TestOperatorsAccountForMemory measures the heap while each stage of each recipe processes a large tick, and compares it with what the stage has
-// reported. It also fails for a kind of operator that no recipe contains. It is not parallel, because it measures the whole process.
-func TestOperatorsAccountForMemory(t *testing.T) {
+// recipeCatalog returns a catalog with the relations that the recipes read.
+func recipeCatalog(t *testing.T) sql.Catalog {
 	stream, table, _ := strings.Cut(tables, ";")
 	c := sqltest.Catalog{}
 	c.Create(t, table)
@@ -49,7 +48,13 @@ func TestOperatorsAccountForMemory(t *testing.T) {
 	}
 	def.Id = 2
 	c["ev"] = &sql.Object{Kind: syntax.ObjectStream, ID: def.Id, Name: "ev", Columns: create.Schema(), Stream: def}
+	return c
+}
 
+// TestOperatorsAccountForMemory measures the heap while each stage of each recipe processes a large tick, and compares it with what the stage has
+// reported. It also fails for a kind of operator that no recipe contains. It is not parallel, because it measures the whole process.
+func TestOperatorsAccountForMemory(t *testing.T) {
+	c := recipeCatalog(t)
 	covered := map[plan.OpKind]bool{}
 	for _, r := range recipes {
 		p, err := r.plan(t, c)
@@ -63,8 +68,8 @@ func TestOperatorsAccountForMemory(t *testing.T) {
 			for _, op := range p.Stages[i].Ops {
 				kinds, covered[op.Kind] = append(kinds, op.Kind), true
 			}
-			m, err := measureStage(p, i, outputs, r.adHoc)
-			if err != nil {
+			m := &measurement{}
+			if err := m.runStage(p, i, outputs, r.adHoc); err != nil {
 				t.Errorf("%s, stage %v: %v", r.query, kinds, err)
 				break
 			}
@@ -84,6 +89,32 @@ func TestOperatorsAccountForMemory(t *testing.T) {
 	for _, match := range declared {
 		if kind := plan.OpKind(match[1]); covered[kind] == (unmeasured[kind] != "") {
 			t.Errorf("the operator %s must either be in one of recipes, or be listed in unmeasured (in a recipe: %v)", kind, covered[kind])
+		}
+	}
+}
+
+// TestMissingAccountingIsNoticed drops the reports of operators that hold rows, which the measurement above must then reject.
+func TestMissingAccountingIsNoticed(t *testing.T) {
+	for _, query := range []string{
+		"SELECT id, pad FROM ev ORDER BY pad, id",
+		"SELECT pad, id, count(*) FROM ev GROUP BY pad, id",
+		"SELECT e.id, e.pad, d.pad FROM ev e JOIN dim d ON d.id = e.id",
+		"SELECT id, pad, lag(pad) OVER (PARTITION BY k ORDER BY id) FROM ev",
+	} {
+		p, err := recipe{query: query, adHoc: true}.plan(t, recipeCatalog(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		noticed, outputs := false, make([]*record.Delta, len(p.Stages))
+		for i := range p.Stages {
+			m := &measurement{deaf: true}
+			if err := m.runStage(p, i, outputs, true); err != nil {
+				t.Fatal(err)
+			}
+			noticed = noticed || m.excess > accountingSlack
+		}
+		if !noticed {
+			t.Errorf("%s passes without its reports", query)
 		}
 	}
 }
@@ -124,6 +155,7 @@ type measurement struct {
 	base, reported             int64
 	excess, used, reportedThen int64
 	calls                      int
+	deaf                       bool // the operators' reports are dropped
 }
 
 func liveHeap() int64 {
@@ -142,7 +174,9 @@ func (m *measurement) look() {
 
 // watch implements operator.Env.Watch. A collection is slow, so it looks after 1, 2, 4, ... calls.
 func (m *measurement) watch(more int64) error {
-	m.reported += more
+	if !m.deaf {
+		m.reported += more
+	}
 	if m.calls++; m.calls&(m.calls-1) == 0 {
 		m.look()
 	}
@@ -160,8 +194,8 @@ func (s reportingState) Set(key, value []byte) error {
 	return s.State.Set(key, value)
 }
 
-// measureStage runs one tick of a stage, and sets its element of outputs.
-func measureStage(p *plan.Plan, stage int, outputs []*record.Delta, adHoc bool) (*measurement, error) {
+// runStage runs one tick of a stage, and sets its element of outputs.
+func (m *measurement) runStage(p *plan.Plan, stage int, outputs []*record.Delta, adHoc bool) error {
 	ops, now := p.Stages[stage].Ops, time.Now()
 	inputs := map[int]*record.Delta{}
 	for i, op := range ops {
@@ -171,19 +205,18 @@ func measureStage(p *plan.Plan, stage int, outputs []*record.Delta, adHoc bool) 
 			inputs[i] = outputs[op.Input.Stage]
 		}
 	}
-	m := &measurement{}
 	env := operator.Env{Mode: dataflow.AdHoc, Watch: m.watch}
 	if !adHoc {
 		env.Mode, env.State, env.AppendOnly = dataflow.Live, reportingState{&opstate.MemState{}, m}, p.AppendOnly()[stage]
 	}
 	f, err := dataflow.New(ops, env)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	m.base = liveHeap()
 	for i, rows := range inputs {
 		if err := f.Push(i, rows); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	m.look()
@@ -193,7 +226,7 @@ func measureStage(p *plan.Plan, stage int, outputs []*record.Delta, adHoc bool) 
 	m.look()
 	runtime.KeepAlive(f)
 	runtime.KeepAlive(inputs)
-	return m, err
+	return err
 }
 
 // scannedRows returns rows with distinct ids and texts, and eight values of k.

@@ -7,11 +7,14 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -22,7 +25,10 @@ import (
 var (
 	only     = flag.String("only", "", "a pattern for the names of the careless workloads that TestBesideCarelessWorkloads runs")
 	sizes    = flag.String("nodes", "1,3", "the sizes of its clusters")
-	period   = flag.Duration("period", 6*time.Second, "how long it measures beside each workload")
+	period   = flag.Duration("period", 4*time.Second, "how long it measures beside each workload")
+	runs     = flag.Int("runs", 3, "how often it runs each workload; a p99 is the median of the runs, and the other figures are the worst")
+	cgroup   = flag.String("cgroup", "", "a writable memory cgroup, below which each node gets a hard limit of --memory plus 150 MiB")
+	backfill = flag.Bool("backfill", false, "create each careless view after its first rows, not before")
 	restarts = flag.Bool("restart", false, "also restart a node under each workload that has views, and measure its memory then")
 )
 
@@ -64,6 +70,7 @@ var carelessWorkloads = []careless{
 	{name: "4 huge results", sessions: 4, sql: "SELECT repeat(pad, 10000) FROM ev"},
 	{name: "4 doubling aggregates", sessions: 4, sql: "SELECT length(doubled(i)) FROM generate_series(1, 40) i"},
 	{name: "4 regular expressions", sessions: 4, sql: "SELECT count(*) FROM ev WHERE repeat(pad, 300) ~ '(a|b|[0-9])+.{20}z'"},
+	{name: "32 sessions of short queries", sessions: 32, sql: "SELECT max(md5(g::text)) FROM generate_series(1, 20000) g"},
 	{name: "8 endless JavaScript calls", sessions: 8, sql: "SELECT endless(1)"},
 }
 
@@ -79,50 +86,154 @@ func TestBesideCarelessWorkloads(t *testing.T) {
 }
 
 func measureCluster(t *testing.T, count int) {
+	syscall.Sync() // or the files of the build or of the last cluster would delay the nodes' writes
 	nodes := startCluster(t, count, "--memory", fmt.Sprint(benchMemory))
+	if *cgroup != "" {
+		confine(t, nodes)
+	}
 	n := nodes[0]
 	createRoles(n)
 	run(t, as(n, "bob"), functions)
 	good := newTenant(t, n)
 	good.measure(*period / 2) // warms up
-	calm := good.measure(2 * *period)
-	fmt.Printf("\n| %d node(s), beside | append p99 | read p99 | view p99 | slowest alert | errors | peak memory | stops in |\n|---|---|---|---|---|---|---|---|\n", count)
-	fmt.Printf("| nothing | %v | | |\n", calm)
+	calm := summarize(func() result { return good.measure(*period).result() })
+	fmt.Printf("\n| %d node(s), beside | append p99 | read p99 | view p99 | slowest alert | errors | its cores | peak memory | stops in |\n|---|---|---|---|---|---|---|---|---|\n", count)
+	fmt.Printf("| nothing | %v | | | |\n", calm)
 	for _, w := range carelessWorkloads {
 		if !regexp.MustCompile(*only).MatchString(w.name) {
 			continue
 		}
-		var watches []*memoryWatch
-		for _, n := range nodes {
-			watches = append(watches, watchMemory(t, n))
-		}
-		stop := w.start(t, as(n, "bob"))
-		got := good.measure(*period)
-		var peak int64
-		for _, watch := range watches {
-			peak = max(peak, watch.end(benchMemory, w.name))
-		}
-		if *restarts && w.sessions == 0 {
-			last := nodes[count-1]
-			last.Restart()
-			watch := watchMemory(t, last)
-			time.Sleep(*period)
-			peak = max(peak, watch.end(benchMemory, w.name+" after a restart"))
-			good.connect()
-		}
-		took := stop()
-		fmt.Printf("| %s | %v | %d MiB | %d ms |\n", w.name, got, peak>>20, took.Milliseconds())
-		if missed := got.misses(calm); len(missed) > 0 || took > stopDeadline {
-			t.Errorf("beside %s: %s; it stopped in %v", w.name, strings.Join(missed, ", "), took)
+		got := summarize(func() result { return w.measure(t, nodes, good) })
+		fmt.Printf("| %s | %v | %.1f | %d MiB | %d ms |\n", w.name, got, got.cores, got.peak>>20, got.stop.Milliseconds())
+		if missed := got.misses(calm); len(missed) > 0 {
+			t.Errorf("beside %s: %s", w.name, strings.Join(missed, ", "))
 		}
 	}
+}
+
+// confine restarts each node in a cgroup of its own, so that the kernel kills it if it exceeds the limit.
+func confine(t *testing.T, nodes []*process.Node) {
+	for _, n := range nodes {
+		dir, err := os.MkdirTemp(*cgroup, "millrace")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			n.Kill()
+			process.Eventually(t, func() error { return os.Remove(dir) }) // its workers must end first
+		})
+		limit := filepath.Join(dir, "memory.max")
+		if _, err := os.Stat(limit); err != nil {
+			limit = filepath.Join(dir, "memory.limit_in_bytes") // version 1
+		}
+		script := filepath.Join(t.TempDir(), "confined")
+		err = cmp.Or(os.WriteFile(limit, fmt.Append(nil, benchMemory+margin), 0),
+			os.WriteFile(script, []byte("#!/bin/sh\necho $$ > \"$CGROUP/cgroup.procs\" && exec \"$PROGRAM\" \"$@\"\n"), 0o755))
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.Program, n.Env = script, []string{"CGROUP=" + dir, "PROGRAM=" + n.Program}
+		n.Restart()
+		n.AwaitInSync(len(nodes))
+	}
+}
+
+// measure runs the workload once beside the tenant.
+func (w careless) measure(t *testing.T, nodes []*process.Node, good *tenant) result {
+	var watches []*memoryWatch
+	for _, n := range nodes {
+		watches = append(watches, watchMemory(t, n))
+	}
+	before := carelessSeconds(t, nodes[0])
+	stop := w.start(t, as(nodes[0], "bob"))
+	got := good.measure(*period).result()
+	got.cores = (carelessSeconds(t, nodes[0]) - before) / period.Seconds()
+	for _, watch := range watches {
+		got.peak = max(got.peak, watch.end(benchMemory, w.name))
+	}
+	if *restarts && w.sessions == 0 {
+		last := nodes[len(nodes)-1]
+		last.Restart()
+		watch := watchMemory(t, last)
+		time.Sleep(*period)
+		got.peak = max(got.peak, watch.end(benchMemory, w.name+" after a restart"))
+		good.connect()
+	}
+	got.stop = stop()
+	return got
+}
+
+// result is what the tenant has seen, and what the workload beside it has used.
+type result struct {
+	p99         [3]time.Duration // of appends, of reads, and from a record to the view
+	alert, stop time.Duration
+	errors      []error
+	cores       float64
+	peak        int64
+}
+
+// summarize repeats a measurement. One stall of the disk decides the p99 of a few seconds, so it takes the median of those.
+func summarize(measure func() result) (sum result) {
+	var p99 [3][]time.Duration
+	for range *runs {
+		r := measure()
+		for i := range p99 {
+			p99[i] = append(p99[i], r.p99[i])
+			sum.p99[i] = quantile(p99[i], .5)
+		}
+		sum.alert, sum.stop, sum.peak = max(sum.alert, r.alert), max(sum.stop, r.stop), max(sum.peak, r.peak)
+		sum.errors, sum.cores = append(sum.errors, r.errors...), sum.cores+r.cores/float64(*runs)
+	}
+	return sum
+}
+
+func (r result) String() string {
+	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
+	return fmt.Sprintf("%.1f ms | %.1f ms | %.1f ms | %.0f ms | %d", ms(r.p99[0]), ms(r.p99[1]), ms(r.p99[2]), ms(r.alert), len(r.errors))
+}
+
+// misses returns the goals that the result does not meet.
+func (r result) misses(calm result) (out []string) {
+	for i, name := range []string{"appends", "reads", "the view"} {
+		if goal := max(latencyFactor*calm.p99[i], latencyFloor); r.p99[i] > goal {
+			out = append(out, fmt.Sprintf("the p99 of %s is %v, above %v", name, r.p99[i], goal))
+		}
+	}
+	if r.alert > alertDeadline {
+		out = append(out, fmt.Sprintf("an alert took %v", r.alert))
+	}
+	if r.stop > stopDeadline {
+		out = append(out, fmt.Sprintf("it stopped in %v", r.stop))
+	}
+	if len(r.errors) > 0 {
+		out = append(out, fmt.Sprintf("%d errors, such as %v", len(r.errors), r.errors[0]))
+	}
+	return out
+}
+
+// carelessSeconds returns the CPU time that the careless role has used on all nodes.
+func carelessSeconds(t *testing.T, n *process.Node) (seconds float64) {
+	for _, row := range run(t, as(n, "root"), "SHOW USAGE") {
+		if row[0] == "role" && row[1] == "bob" {
+			fmt.Sscan(row[5], &seconds)
+		}
+	}
+	return seconds
 }
 
 // start begins the workload, with 30,000 rows and 100 more ten times a second. The result ends it, and returns how long that took.
 func (w careless) start(t *testing.T, url string) (stop func() time.Duration) {
 	const insert = "INSERT INTO ev SELECT g, g %% 8, md5(g::text) || md5((g + 1)::text), now() FROM generate_series(%d, %d) g"
 	run(t, url, tables)
-	run(t, url, fmt.Sprintf(insert, 1, 30_000))
+	steps := []string{fmt.Sprintf(insert, 1, 30_000)}
+	if w.sessions == 0 {
+		if steps = append(steps, "CREATE MATERIALIZED VIEW bad AS "+w.sql); !*backfill {
+			slices.Reverse(steps)
+		}
+	}
+	for _, sql := range steps {
+		run(t, url, sql)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	var sessions []*connection
@@ -138,7 +249,6 @@ func (w careless) start(t *testing.T, url string) (stop func() time.Duration) {
 		})
 	}
 	if w.sessions == 0 {
-		run(t, url, "CREATE MATERIALIZED VIEW bad AS "+w.sql)
 		all.Go(func() {
 			for from, every := 30_001, time.Tick(100*time.Millisecond); ctx.Err() == nil; from += 100 {
 				<-every
@@ -223,25 +333,8 @@ func quantile(all []time.Duration, q float64) time.Duration {
 	return all[int(q*float64(len(all)-1))]
 }
 
-func (s *samples) String() string {
-	ms := func(all []time.Duration, q float64) float64 { return quantile(all, q).Seconds() * 1000 }
-	return fmt.Sprintf("%.1f ms | %.1f ms | %.1f ms | %.0f ms | %d", ms(s.appends, .99), ms(s.reads, .99), ms(s.views, .99), ms(s.alerts, 1), len(s.errors))
-}
-
-// misses returns the goals that the samples do not meet.
-func (s *samples) misses(calm *samples) (out []string) {
-	for name, pair := range map[string][2][]time.Duration{"appends": {s.appends, calm.appends}, "reads": {s.reads, calm.reads}, "the view": {s.views, calm.views}} {
-		if got, goal := quantile(pair[0], .99), max(latencyFactor*quantile(pair[1], .99), latencyFloor); got > goal {
-			out = append(out, fmt.Sprintf("the p99 of %s is %v, above %v", name, got, goal))
-		}
-	}
-	if slowest := quantile(s.alerts, 1); slowest > alertDeadline {
-		out = append(out, fmt.Sprintf("an alert took %v", slowest))
-	}
-	if len(s.errors) > 0 {
-		out = append(out, fmt.Sprintf("%d errors, such as %v", len(s.errors), s.errors[0]))
-	}
-	return out
+func (s *samples) result() result {
+	return result{p99: [3]time.Duration{quantile(s.appends, .99), quantile(s.reads, .99), quantile(s.views, .99)}, alert: quantile(s.alerts, 1), errors: s.errors}
 }
 
 // measure runs the tenant for a while. It times each record until its acknowledgement, reads by key, an INSERT until the view shows it, and an INSERT

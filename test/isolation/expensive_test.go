@@ -44,6 +44,7 @@ func TestExpensiveWorkloads(t *testing.T) {
 
 // workload is some statements that run at the same time over the same rows.
 type workload struct {
+	seed              uint64
 	rows, width, keys int
 	backfill          bool // the views are created after the rows have been inserted
 	recipes           []recipe
@@ -53,7 +54,7 @@ type workload struct {
 func generate(seed uint64) *workload {
 	r := rand.New(rand.NewPCG(seed, 55))
 	pick := func(values ...int) int { return values[r.IntN(len(values))] }
-	w := &workload{width: pick(1, 2, 30, 1000, 30_000), backfill: r.IntN(2) == 0}
+	w := &workload{seed: seed, width: pick(1, 2, 30, 1000, 30_000), backfill: r.IntN(2) == 0}
 	w.rows = min(pick(100, 3000, 30_000, 100_000), 600_000/w.width)
 	w.keys = pick(1, 8, 1000, w.rows)
 	for range pick(1, 1, 2, 4) {
@@ -118,7 +119,7 @@ func (w *workload) run(t *testing.T, n *process.Node) (outcomes []string) {
 		ended = append(ended, c.start(fmt.Sprintf("SET statement_timeout = %d; %s", workloadPatience.Milliseconds(), query)))
 	}
 	for i, e := range ended {
-		outcomes = append(outcomes, outcomeOf(t, <-e, w.statement(i)))
+		outcomes = append(outcomes, outcomeOf(t, <-e, fmt.Sprintf("statement %d of -seed %d:\n%v", i, w.seed, w)))
 	}
 	for i, r := range slices.Backward(w.recipes) {
 		if !r.adHoc {
