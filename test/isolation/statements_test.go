@@ -168,7 +168,7 @@ func TestBackendsAcrossNodes(t *testing.T) {
 func TestReadsOfSlowViewTimeOut(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t, "--partitions", "1")
-	n.SQL("%s", functions+`; CREATE TABLE b (id BIGINT PRIMARY KEY); CREATE MATERIALIZED VIEW slow AS SELECT id, sum(spin(16000 + g)) AS n FROM b, generate_series(1, id) g GROUP BY id`)
+	n.SQL("%s", functions+`; CREATE TABLE b (id BIGINT PRIMARY KEY); CREATE MATERIALIZED VIEW slow AS SELECT id, spin(16000 + g) AS n FROM b, generate_series(1, id) g`)
 	n.SQL("INSERT INTO b VALUES (1)")
 	await(t, n.URL(), "SELECT count(*) FROM slow", one("1"))
 	var readers []*connection
