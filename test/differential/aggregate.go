@@ -119,7 +119,7 @@ func (g *gen) filtered(a text, in []column) text {
 	if !g.d.chance(18) {
 		return a
 	}
-	if !g.inSub && g.d.chance(12) {
+	if !g.inSub && !g.expiring && g.d.chance(12) {
 		return format("%s FILTER (WHERE %s)", a, g.subCondition(in, 0))
 	}
 	return format("%s FILTER (WHERE %s)", a, g.predicate(in, 1))

@@ -22,7 +22,7 @@ func (g *gen) expiringView() (query, string, bool) {
 		name, lifetimes, ttl, alias)
 	q := query{size: s.size}
 	items := []text{q.output(ofColumn(s.cols[key]))}
-	g.timed = true
+	g.timed, g.expiring = true, true
 	switch g.d.n(5) {
 	case 0:
 		q.text = format("SELECT DISTINCT %s FROM %s", items[0], text{s.ours, alive})

@@ -30,6 +30,7 @@ type gen struct {
 	uses      map[string]bool
 	reached   map[string]int // kinds of subqueries
 	inSub     bool           // a subquery is being drawn
+	expiring  bool           // the view has state_ttl, which does not apply to a grouping over a subquery's result
 	atStart   bool           // the view must be made before there are records
 	// sessionKeys is the keys of the session window drawn last, which a grouping must have.
 	sessionKeys []string
