@@ -175,7 +175,7 @@ func (g *gen) firstAggregate(in []column) result {
 	case 3:
 		r.text = text{"max_by(" + x.ours + ", " + y.ours + ")", "(array_agg(" + x.pg + " ORDER BY " + y.pg + " DESC, " + x.pg + ") FILTER (WHERE " + y.pg + " IS NOT NULL))[1]"}
 	default:
-		r.text = text{"any_value(" + x.ours + ")", "(array_agg(" + x.pg + " ORDER BY " + x.pg + ") FILTER (WHERE " + x.pg + " IS NOT NULL))[1]"}
+		r.text = text{"any_value(" + x.ours + " ORDER BY " + x.ours + ")", "(array_agg(" + x.pg + " ORDER BY " + x.pg + ") FILTER (WHERE " + x.pg + " IS NOT NULL))[1]"}
 	}
 	return r
 }
