@@ -199,10 +199,10 @@ func (q *cpuQueue) dispatch(now int64) {
 	}
 	for len(q.running) < q.gov.cfg.Processors && len(q.waiting) > 0 {
 		next := q.choose(now)
-		m := q.waiting[next]
-		if (q.pace.paid > now || float64(len(q.running)) >= q.pace.processors(m.claim, now)) && !m.claim.hasCredit() {
+		if next < 0 {
 			break
 		}
+		m := q.waiting[next]
 		q.running, q.waiting = append(q.running, m), slices.Delete(q.waiting, next, next+1)
 		m.seen.Store(now)
 		m.hasTurn.Store(true)
@@ -228,14 +228,16 @@ func (q *cpuQueue) wakeAfter(delay time.Duration, now int64) {
 	}
 }
 
-// choose returns the index of the waiting task that runs next. The caller holds mu.
+// choose returns the index of the waiting task that runs next, or -1 if all must rest. The caller holds mu.
 func (q *cpuQueue) choose(now int64) (next int) {
-	if q.pace.paid <= now && now-q.waiting[0].queued >= int64(maxWait) && now-q.overdue >= int64(overdueInterval) {
-		q.overdue = now
-		return 0
-	}
+	next = -1
 	for i, m := range q.waiting {
-		if m.claim.Compare(q.waiting[next].claim) < 0 {
+		switch {
+		case !q.pace.admits(m.claim, len(q.running), now):
+		case i == 0 && now-m.queued >= int64(maxWait) && now-q.overdue >= int64(overdueInterval):
+			q.overdue = now
+			return 0
+		case next < 0 || m.claim.Compare(q.waiting[next].claim) < 0:
 			next = i
 		}
 	}

@@ -86,22 +86,29 @@ func (p *pace) lift() {
 	p.paid = 0
 }
 
-// processors returns how many processors a claim may use.
-func (p *pace) processors(a Claim, now int64) float64 {
-	part, all, t := p.part(), float64(a.Consumer.gov.cfg.Processors), a.Consumer.tenant.Load()
-	if part == 0 {
-		return all
+// processors returns how many processors a claim may use. limited is false if it is exempt. A table is, because writes to it wait for its ticks.
+func (p *pace) processors(a Claim, now int64) (n float64, limited bool) {
+	part, t := p.part(), a.Consumer.tenant.Load()
+	if part == 0 || a.Consumer.spec.Protected {
+		return 0, false
 	}
 	if a.Class == Live && t.lightViews.steady(now) {
 		part = max(part, leastOwnPace)
 	}
-	return all * min(1, max(part, leastPace*float64(t.group.limits.Load().CPUWeight)/DefaultWeight))
+	part = max(part, leastPace*float64(t.group.limits.Load().CPUWeight)/DefaultWeight)
+	return part * float64(a.Consumer.gov.cfg.Processors), part < 1
+}
+
+// admits reports whether a claim's task may start a turn beside a number of running ones.
+func (p *pace) admits(a Claim, running int, now int64) bool {
+	n, limited := p.processors(a, now)
+	return !limited || p.paid <= now && float64(running) < n || a.hasCredit()
 }
 
 // charge counts CPU time of a busy consumer. It needs no lock.
 func (p *pace) charge(a Claim, spent, now int64) {
-	if p.part() > 0 {
-		p.owed.Add(int64(float64(spent) / p.processors(a, now)))
+	if n, limited := p.processors(a, now); limited {
+		p.owed.Add(int64(float64(spent) / n))
 	}
 }
 

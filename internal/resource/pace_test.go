@@ -14,6 +14,7 @@ type pacedRun struct {
 	class     Class
 	lightRole uint64        // 0: there is no light view
 	statement time.Duration // the length of each of the heavy statements; 0: they are endless
+	table     bool          // the heavy work is that of tables
 	calm      bool          // the light view is not delayed
 }
 
@@ -26,7 +27,7 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 		for range 8 {
 			go func() {
 				for ctx.Err() == nil {
-					c := g.Start(ctx, Spec{Kind: Statement, Role: r.role})
+					c := g.Start(ctx, Spec{Kind: Statement, Role: r.role, Protected: r.table})
 					m := c.NewMeter(c)
 					m.Begin(r.class)
 					for c.Err() == nil && m.Check() == nil && (r.statement == 0 || c.Usage().CPU < r.statement) {
@@ -68,6 +69,7 @@ func TestPace(t *testing.T) {
 		"light work is delayed":       {pacedRun{role: bob, class: AdHoc, lightRole: ann}, 0.4},
 		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.4},
 		"the same role's live views":  {pacedRun{role: ann, class: Live, lightRole: ann}, 2},
+		"tables":                      {pacedRun{role: bob, class: Live, lightRole: ann, table: true}, 4},
 		"a higher weight":             {pacedRun{role: cy, class: AdHoc, lightRole: ann}, 1.2},
 		"short statements alone":      {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond}, 8},
 		"a flood of short statements": {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond, lightRole: ann}, 0.4},
