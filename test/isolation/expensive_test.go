@@ -134,7 +134,8 @@ func outcomeOf(t *testing.T, err error, statement string) string {
 	if err == nil {
 		return "finished"
 	}
-	for text, outcome := range map[string]string{"is paused": "paused", "53200": "rejected", "54000": "rejected", "57014": "timed out", "0A000": "unsupported"} {
+	for text, outcome := range map[string]string{"is paused": "paused", "53200": "rejected", "54000": "rejected", "57014": "timed out", "0A000": "unsupported",
+		"max_staleness": "lagging"} {
 		if strings.Contains(err.Error(), text) && (text == "is paused" || !strings.Contains(err.Error(), "is paused")) {
 			return outcome
 		}
