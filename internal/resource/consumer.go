@@ -48,6 +48,7 @@ type Consumer struct {
 	cpu        atomic.Int64 // nanoseconds
 	debt       debt         // see Busy
 	wasBusy    atomic.Int64 // when it last was; 0: never
+	catchesUp  atomic.Int64 // until when; see CatchUp
 }
 
 // Start returns a new consumer in its role's group. The caller must call Close.

@@ -52,6 +52,12 @@ const (
 	leastOwnPace = 0.5
 )
 
+// catchUpTime is how long CatchUp lasts.
+const catchUpTime = 20 * time.Second
+
+// CatchUp exempts a view from the pace for a while. A light view is busy while it replays the input since its last checkpoint, and its readers wait.
+func (c *Consumer) CatchUp() { c.catchesUp.Store(c.gov.now() + int64(catchUpTime)) }
+
 // pace limits the CPU time that busy consumers use together on a shared node. It follows the delay that light work sees, by additive increase and
 // multiplicative decrease. That delay includes what the CPU queue cannot see: garbage collection, page faults and other processes.
 type pace struct {
@@ -89,7 +95,7 @@ func (p *pace) lift() {
 // processors returns how many processors a claim may use. limited is false if it is exempt. A table is, because writes to it wait for its ticks.
 func (p *pace) processors(a Claim, now int64) (n float64, limited bool) {
 	part, t := p.part(), a.Consumer.tenant.Load()
-	if part == 0 || a.Consumer.spec.Protected {
+	if part == 0 || a.Consumer.spec.Protected || now < a.Consumer.catchesUp.Load() {
 		return 0, false
 	}
 	if a.Class == Live && t.lightViews.steady(now) {

@@ -15,6 +15,7 @@ type pacedRun struct {
 	lightRole uint64        // 0: there is no light view
 	statement time.Duration // the length of each of the heavy statements; 0: they are endless
 	table     bool          // the heavy work is that of tables
+	catchUp   bool          // it is that of views that have just been loaded
 	calm      bool          // the light view is not delayed
 }
 
@@ -28,6 +29,9 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 			go func() {
 				for ctx.Err() == nil {
 					c := g.Start(ctx, Spec{Kind: Statement, Role: r.role, Protected: r.table})
+					if r.catchUp {
+						c.CatchUp()
+					}
 					m := c.NewMeter(c)
 					m.Begin(r.class)
 					for c.Err() == nil && m.Check() == nil && (r.statement == 0 || c.Usage().CPU < r.statement) {
@@ -70,6 +74,7 @@ func TestPace(t *testing.T) {
 		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.4},
 		"the same role's live views":  {pacedRun{role: ann, class: Live, lightRole: ann}, 2},
 		"tables":                      {pacedRun{role: bob, class: Live, lightRole: ann, table: true}, 4},
+		"views that catch up":         {pacedRun{role: bob, class: Live, lightRole: ann, catchUp: true}, 4},
 		"a higher weight":             {pacedRun{role: cy, class: AdHoc, lightRole: ann}, 1.2},
 		"short statements alone":      {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond}, 8},
 		"a flood of short statements": {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond, lightRole: ann}, 0.4},
