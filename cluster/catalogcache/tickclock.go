@@ -83,8 +83,8 @@ func (c *tickClock) Change(index uint64) (before, first ids.Tick, ok bool) {
 	return c.last, 0, false
 }
 
-// at returns the Raft index of the state that is in effect at a tick; not ok: this node hasn't heard of the tick yet. Of a tick
-// from before what it remembers it is a later one.
+// at returns the Raft index of the state that is in effect at a tick. ok is false until this node has received the tick or a later one. For a tick
+// that the node has missed or forgotten, it returns the index of the next one that it knows, because any change in between may precede the tick.
 func (c *tickClock) at(t ids.Tick) (index uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +92,7 @@ func (c *tickClock) at(t ids.Tick) (index uint64, ok bool) {
 		return 0, false
 	}
 	for _, m := range slices.Backward(c.marks) {
-		if m.first <= t {
+		if m.before < t {
 			return m.index, true
 		}
 	}

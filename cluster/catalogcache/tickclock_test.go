@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 )
 
-// TestTickClock asks which state is in effect at ticks, of a node that came late and hasn't heard the last one.
+// TestTickClock asks which state is in effect at ticks, of a node that started late, missed some, and has not received the last one.
 func TestTickClock(t *testing.T) {
 	var c tickClock
 	if _, ok := c.at(1); ok {
@@ -23,7 +23,7 @@ func TestTickClock(t *testing.T) {
 		tick  ids.Tick
 		index uint64
 		ok    bool
-	}{{50, 7, true}, {100, 7, true}, {119, 7, true}, {120, 9, true}, {129, 9, true}, {130, 12, true}, {131, 0, false}} {
+	}{{50, 7, true}, {100, 7, true}, {105, 7, true}, {110, 7, true}, {111, 9, true}, {120, 9, true}, {129, 12, true}, {130, 12, true}, {131, 0, false}} {
 		if index, ok := c.at(want.tick); index != want.index || ok != want.ok {
 			t.Errorf("at %d: %d, %v; want %d, %v", want.tick, index, ok, want.index, want.ok)
 		}
