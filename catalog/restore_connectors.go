@@ -13,7 +13,7 @@ import (
 // named after it. With a new identity, a sink would write a stream's records again and leave deleted rows behind.
 type RestoredIdentity struct {
 	ID string // "<cluster ID>/<object ID>" in the cluster that created it
-	// Epochs is added to a sink's epochs, which fences writers of the old cluster.
+	// Epochs exceeds the epochs of the sink's writers in the cluster that took the backup; see FirstEpoch.
 	Epochs int64
 	// Tick is the tick of the backup. A target may have received later changes that this cluster lacks.
 	Tick ids.Tick
@@ -34,6 +34,16 @@ func RestoredIdentityOf(c *internalv1.Connector) RestoredIdentity {
 	epochs, _ := strconv.ParseInt(c.GetOptions()[restoredEpochs], 10, 64) // a missing option yields 0
 	tick, _ := strconv.ParseUint(c.GetOptions()[restoredTick], 10, 64)
 	return RestoredIdentity{ID: c.GetOptions()[restoredID], Epochs: epochs, Tick: ids.Tick(tick)}
+}
+
+// FirstEpoch returns the number that is added to the epochs of a sink's writers, so that they fence those of all earlier clusters. The backup
+// cannot know which clusters were restored since, so the number rises with the time of the restore. It is final once AwaitsFirstTick is false.
+func FirstEpoch(st *internalv1.ClusterState, c *internalv1.Connector) int64 {
+	was := RestoredIdentityOf(c)
+	if was.ID == "" || len(st.LostTicks) == 0 {
+		return was.Epochs
+	}
+	return max(was.Epochs, int64(st.LostTicks[len(st.LostTicks)-1].Through))
 }
 
 // ConnectorID returns the permanent identifier of a source or sink in other systems.

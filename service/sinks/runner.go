@@ -207,6 +207,9 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 	if err := r.Applied.Sync(ctx); err != nil { // an isolated node must not take over
 		return nil, err
 	}
+	if err := r.Applied.AwaitState(ctx, func(c *catalogcache.Snapshot) bool { return !catalog.AwaitsFirstTick(c.State) }); err != nil {
+		return nil, err
+	}
 	c := r.Applied.Snapshot()
 	if !c.Owns(r.Self, sinkKey(def.Id)) {
 		return nil, fault.New(fault.Unavailable, "another node writes to this sink's target")
@@ -222,8 +225,10 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 	if err != nil {
 		return nil, err
 	}
-	was := catalog.RestoredIdentityOf(def.Connector)
-	w := &Work{Connector: connector, Created: ids.Tick(def.CreatedTick), Restored: was.Tick, Epochs: was.Epochs, Round: def.Connector.Round, Start: def.Connector.Start}
+	w := &Work{
+		Connector: connector, Created: ids.Tick(def.CreatedTick), Round: def.Connector.Round, Start: def.Connector.Start,
+		Restored: catalog.RestoredIdentityOf(def.Connector).Tick, Epochs: catalog.FirstEpoch(c.State, def.Connector),
+	}
 	if w.Sink, err = r.Binder.SinkSpec(c, def, reads, options); err != nil {
 		return nil, err
 	}
