@@ -26,6 +26,7 @@ type Meter struct {
 	claim Claim
 	yield yield.Turn
 	skip  uint8 // calls of Step until the next Check
+	queue bool  // the next Check waits for a turn, however soon it comes
 
 	last      int64 // up to when the time has been charged; 0 outside Begin and End
 	spent     int64 // in this piece of work, at least
@@ -78,8 +79,15 @@ func (m *Meter) End() (running bool) {
 	return true
 }
 
-// Resume continues a piece of work that End has interrupted.
-func (m *Meter) Resume() { m.last = m.claim.Consumer.gov.now() }
+// Resume continues a piece of work that End has interrupted. Work that reports only before it computes, and then hands its result on, would never
+// be seen running. So beside light work, a busy consumer waits for a turn at its first report.
+func (m *Meter) Resume() {
+	c := m.claim.Consumer
+	m.last = c.gov.now()
+	if m.queue = c.gov.light.steady(m.last) && c.busyAt(m.last); m.queue {
+		m.skip = 0
+	}
+}
 
 // Step is Check for work that comes in many steps. While they take only microseconds, it skips most of them.
 func (m *Meter) Step() error {
@@ -100,10 +108,10 @@ func (m *Meter) Check() error {
 	c := m.claim.Consumer
 	g := c.gov
 	now := g.now()
-	if now-m.last < int64(checkInterval) {
+	if now-m.last < int64(checkInterval) && !m.queue {
 		return nil
 	}
-	if now-m.last > int64(4*checkInterval) {
+	if m.queue = false; now-m.last > int64(4*checkInterval) {
 		m.skip = 0
 	}
 	c.charge(m.claim.Class, now-m.last, now)

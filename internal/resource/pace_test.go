@@ -16,6 +16,7 @@ type pacedRun struct {
 	statement time.Duration // the length of each of the heavy statements; 0: they are endless
 	table     bool          // the heavy work is that of tables
 	catchUp   bool          // it is that of views that have just been loaded
+	handsOn   bool          // it reports only before each step, and is interrupted after it
 	calm      bool          // the light view is not delayed
 }
 
@@ -35,7 +36,10 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 					m := c.NewMeter(c)
 					m.Begin(r.class)
 					for c.Err() == nil && m.Check() == nil && (r.statement == 0 || c.Usage().CPU < r.statement) {
-						time.Sleep(time.Millisecond)
+						if time.Sleep(time.Millisecond); r.handsOn {
+							m.End()
+							m.Resume()
+						}
 					}
 					m.End()
 					c.Close()
@@ -71,6 +75,7 @@ func TestPace(t *testing.T) {
 		"alone":                       {pacedRun{role: bob, class: AdHoc}, 4},
 		"light work is not delayed":   {pacedRun{role: bob, class: AdHoc, lightRole: ann, calm: true}, 4},
 		"light work is delayed":       {pacedRun{role: bob, class: AdHoc, lightRole: ann}, 0.4},
+		"steps that hand on results":  {pacedRun{role: bob, class: AdHoc, lightRole: ann, handsOn: true}, 0.4},
 		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.4},
 		"the same role's live views":  {pacedRun{role: ann, class: Live, lightRole: ann}, 2},
 		"tables":                      {pacedRun{role: bob, class: Live, lightRole: ann, table: true}, 4},

@@ -40,6 +40,8 @@ const (
 	latencyFactor = 3
 	alertDeadline = time.Second
 	stopDeadline  = time.Second
+	// benchSampling keeps the memory watch from delaying the tenant. At the usual interval, it takes a tenth of a core for each node.
+	benchSampling = 250 * time.Millisecond
 )
 
 // careless is a workload of another role: a view, or a statement that several sessions repeat.
@@ -142,7 +144,7 @@ func confine(t *testing.T, nodes []*process.Node) {
 func (w careless) measure(t *testing.T, nodes []*process.Node, good *tenant) result {
 	var watches []*memoryWatch
 	for _, n := range nodes {
-		watches = append(watches, watchMemory(t, n))
+		watches = append(watches, watchMemory(t, n, benchSampling))
 	}
 	before := carelessSeconds(t, nodes[0])
 	stop := w.start(t, as(nodes[0], "bob"))
@@ -154,7 +156,7 @@ func (w careless) measure(t *testing.T, nodes []*process.Node, good *tenant) res
 	if *restarts && w.sessions == 0 {
 		last := nodes[len(nodes)-1]
 		last.Restart()
-		watch := watchMemory(t, last)
+		watch := watchMemory(t, last, sampling)
 		time.Sleep(*period)
 		got.peak = max(got.peak, watch.end(benchMemory, w.name+" after a restart"))
 		good.connect()

@@ -30,7 +30,7 @@ func TestExpensiveWorkloads(t *testing.T) {
 	count, outcomes := uint64(0), map[string]int{}
 	for began := time.Now(); count == 0 || *duration == 0 && count < 3 || time.Since(began) < *duration; count++ {
 		w := generate(*seed + count)
-		watch := watchMemory(t, n)
+		watch := watchMemory(t, n, sampling)
 		for _, outcome := range w.run(t, n) {
 			outcomes[outcome]++
 		}

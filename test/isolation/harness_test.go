@@ -145,8 +145,11 @@ type memoryWatch struct {
 	stop func()
 }
 
-// watchMemory begins to measure. It adds up the processes every few milliseconds, and takes the node's own peak from the kernel.
-func watchMemory(t testing.TB, n *process.Node) *memoryWatch {
+// sampling is the usual interval of a memoryWatch.
+const sampling = 20 * time.Millisecond
+
+// watchMemory begins to measure. It adds up the processes at an interval, and takes the node's own peak from the kernel.
+func watchMemory(t testing.TB, n *process.Node, interval time.Duration) *memoryWatch {
 	w := &memoryWatch{t: t, pid: n.PID()}
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", w.pid), []byte("5"), 0); err != nil { // resets VmHWM
 		t.Fatal(err)
@@ -156,7 +159,7 @@ func watchMemory(t testing.TB, n *process.Node) *memoryWatch {
 	w.stop = func() { cancel(); <-done }
 	go func() {
 		defer close(done)
-		for every := time.Tick(20 * time.Millisecond); ctx.Err() == nil; <-every {
+		for every := time.Tick(interval); ctx.Err() == nil; <-every {
 			sum := statusBytes(w.pid, "VmRSS")
 			for _, child := range children(w.pid) {
 				sum += statusBytes(child, "RssAnon") // the code is shared with the node

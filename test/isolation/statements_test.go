@@ -17,7 +17,7 @@ func TestFunctionResultsCountAsMemory(t *testing.T) {
 	n.SQL("%s", functions+"; CREATE STREAM s (id BIGINT); INSERT INTO s SELECT g FROM generate_series(1, 60) g; GRANT SELECT ON s TO PUBLIC")
 	createRoles(n)
 	run(t, as(n, "root"), "ALTER ROLE ann SET query_memory = '10MB'")
-	watch := watchMemory(t, n)
+	watch := watchMemory(t, n, sampling)
 	fails(t, as(n, "ann"), "SELECT length(doubled(i)) FROM generate_series(1, 40) i", "53200", "query_memory")
 	await(t, as(n, "ann"), "SELECT length(doubled(i)) FROM generate_series(1, 10) i", one("1024"))
 	// Rows that are passed on, or reduced at once, need not fit together.

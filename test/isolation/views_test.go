@@ -96,7 +96,7 @@ func TestPausedViewCanBeReplaced(t *testing.T) {
 	n := process.Start(t, "--memory", "256MiB")
 	n.SQL("%s", `CREATE STREAM ev (id BIGINT, k BIGINT, pad TEXT);
 		CREATE MATERIALIZED VIEW bad AS SELECT id, string_agg(pad, ',') OVER (PARTITION BY k ORDER BY id) AS path FROM ev`)
-	watch := watchMemory(t, n)
+	watch := watchMemory(t, n, sampling)
 	n.SQL("%s", "INSERT INTO ev SELECT g, g % 8, md5(g::text) || md5((g+1)::text) FROM generate_series(1, 30000) g")
 	awaitRow(t, n.URL(), "SHOW PROBLEMS", `^view_failed\|bad\|.*is paused.*CREATE OR REPLACE`)
 	watch.end(256<<20, "a running string_agg")
