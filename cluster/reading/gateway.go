@@ -423,6 +423,9 @@ type gathering struct {
 func (g *gathering) take(from int, d *record.Delta) error {
 	g.task.Begin(resource.AdHoc)
 	defer g.task.End()
+	if d.N >= longStepRows {
+		g.task.AwaitTurn()
+	}
 	for i := range g.stage.Ops {
 		if in := g.stage.Ops[i].Input; in != nil && in.Stage == from {
 			if err := g.frag.Push(i, d); err != nil {

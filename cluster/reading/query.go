@@ -326,6 +326,9 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 	s.task.Begin(resource.AdHoc)
 	defer s.task.End()
 	defer s.task.release()
+	if s.task.scansAll = readsAll(first.Ops[leaf].Scan); s.task.scansAll {
+		s.task.AwaitTurn()
+	}
 	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream}
 	if s.stream {
 		env.Pass = s.emit
@@ -346,6 +349,11 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 		l.Measure.add(number, s.frag.OpRows(nil))
 	}
 	return err
+}
+
+// readsAll reports whether a scan selects no keys.
+func readsAll(s *plan.Scan) bool {
+	return len(s.KeyPrefix)+len(s.KeyAmong)+len(s.Keys) == 0 && s.Index == nil
 }
 
 // Spared turns the word that this node's copy of a partition is damaged into one that is retried, where another node has the

@@ -11,6 +11,12 @@ import (
 // streamedBytes is the memory that a fragment may use without being counted if it passes its rows on as they come.
 const streamedBytes = 16 << 20
 
+// A step with this much growth or input is assumed to take long.
+const (
+	longStepBytes = 256 << 10
+	longStepRows  = 256
+)
+
 // task accounts for the CPU time and the memory of one fragment of a statement. Its methods may not run at once.
 type task struct {
 	*resource.Meter
@@ -18,6 +24,8 @@ type task struct {
 	free    int64 // bytes that are not counted
 	held    int64
 	counted int64
+
+	scansAll bool // it reads a whole partition, so each step may decode many rows before it reports
 }
 
 // newTask returns a task that ends with ctx. streams says that the fragment passes its rows on as they come.
@@ -43,7 +51,11 @@ func (t *task) watch(more int64) error {
 		}
 		t.counted = t.held - t.free
 	}
-	if err := t.Step(); err != nil {
+	report := t.Step
+	if more >= longStepBytes {
+		report = t.Check
+	}
+	if err := report(); err != nil {
 		return err
 	}
 	return t.Context().Err()
@@ -60,9 +72,13 @@ func (t *task) release() {
 // outside returns a function that calls emit, whose time is not the task's: it may wait for a client or for another task.
 func (t *task) outside(emit func(*record.Delta) error) func(*record.Delta) error {
 	return func(d *record.Delta) error {
-		if d != nil && d.N > 0 && t.End() {
-			defer t.Resume()
+		if d == nil || d.N == 0 || !t.End() {
+			return emit(d)
 		}
-		return emit(d)
+		err := emit(d)
+		if t.Resume(); err == nil && t.scansAll {
+			t.AwaitTurn()
+		}
+		return err
 	}
 }

@@ -40,6 +40,8 @@ const (
 	debtFactor = 4
 	busyDebt   = 80 * time.Millisecond
 	maxDebt    = 400 * time.Millisecond
+	// doubtfulStep is the most that one step counts for in a role that has light work. The process may have been stalled, so it takes two such steps.
+	doubtfulStep = 15 * time.Millisecond
 )
 
 // share is the weighted CPU time of a group, or of one class of a tenant, as in start-time fair queuing. Its siblings have a common floor, which is
@@ -65,18 +67,24 @@ func (c *Consumer) busyAt(now int64) bool { return c.debt.high(now) || c.floods(
 
 // floods reports whether c is one of many short statements of a role that together delay the light work of other roles.
 func (c *Consumer) floods(now int64) bool {
-	if c.spec.Kind != Statement || c.cpu.Load() < int64(lightStatement) {
-		return false
-	}
+	return c.spec.Kind == Statement && c.cpu.Load() >= int64(lightStatement) && c.roleFloods(now)
+}
+
+func (c *Consumer) roleFloods(now int64) bool {
 	t := c.tenant.Load()
-	return t.statements.high(now) && c.gov.light.steady(now) && !t.lightViews.steady(now) && !t.lightStatements.steady(now)
+	return t.statements.high(now) && c.gov.light.steady(now) && !t.hasLightWork(now)
+}
+
+func (t *tenant) hasLightWork(now int64) bool {
+	return t.lightViews.steady(now) || t.lightStatements.steady(now)
 }
 
 // debt measures recent CPU time. It is the time until which its owner would have to rest to be even.
 type debt struct{ atomic.Int64 }
 
-func (d *debt) add(spent, now int64) {
-	d.Store(min(max(d.Load(), now-spent)+debtFactor*spent, now+int64(maxDebt)))
+// add counts a step, of which at most limit may have been CPU time.
+func (d *debt) add(spent, limit, now int64) {
+	d.Store(min(max(d.Load(), now-spent)+spent+(debtFactor-1)*min(spent, limit), now+int64(maxDebt)))
 }
 
 func (d *debt) high(now int64) bool { return d.Load()-now > int64(busyDebt) }
@@ -89,8 +97,12 @@ func (c *Consumer) charge(class Class, spent, now int64) {
 	t := c.tenant.Load()
 	c.cpu.Add(spent)
 	t.cpu.Add(spent)
-	if c.debt.add(spent, now); c.spec.Kind == Statement && c.cpu.Load() >= int64(lightStatement) {
-		t.statements.add(spent, now)
+	limit := spent
+	if spent > int64(doubtfulStep) && t.hasLightWork(now) {
+		limit = int64(doubtfulStep)
+	}
+	if c.debt.add(spent, limit, now); c.spec.Kind == Statement && c.cpu.Load() >= int64(lightStatement) {
+		t.statements.add(spent, spent, now)
 	}
 	if !c.busyAt(now) {
 		return

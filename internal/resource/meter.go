@@ -27,6 +27,7 @@ type Meter struct {
 	yield yield.Turn
 	skip  uint8 // calls of Step until the next Check
 	queue bool  // the next Check waits for a turn, however soon it comes
+	heavy bool  // the piece began as heavy work beside light work, so Step skips nothing
 
 	last      int64 // up to when the time has been charged; 0 outside Begin and End
 	spent     int64 // in this piece of work, at least
@@ -84,14 +85,13 @@ func (m *Meter) End() (running bool) {
 func (m *Meter) Resume() {
 	c := m.claim.Consumer
 	m.last = c.gov.now()
-	if m.queue = c.gov.light.steady(m.last) && c.busyAt(m.last); m.queue {
-		m.skip = 0
-	}
+	m.queue = c.gov.light.steady(m.last) && c.busyAt(m.last)
+	m.heavy = m.queue || c.spec.Kind == Statement && c.roleFloods(m.last)
 }
 
 // Step is Check for work that comes in many steps. While they take only microseconds, it skips most of them.
 func (m *Meter) Step() error {
-	if m.skip > 0 {
+	if m.skip > 0 && !m.heavy {
 		m.skip--
 		return nil
 	}
@@ -118,13 +118,7 @@ func (m *Meter) Check() error {
 	m.spent += min(now-m.last, int64(turnLength)) // a longer gap may have been a stall of the whole process
 	m.seen.Store(now)
 	if g.cfg.Processors > 0 && c.busyAt(now) && (!m.hasTurn.Load() || now > m.turnEnds) {
-		all := &c.tenant.Load().statements
-		own, ofRole := c.debt.Load(), all.Load()
-		g.cpu.acquire(m, now)
-		granted := g.now()
-		m.turnEnds = granted + int64(turnLength)
-		c.debt.keep(own, granted-now)
-		all.keep(ofRole, granted-now)
+		m.takeTurn(now)
 	}
 	m.yield.Check()
 	m.last = g.now()
@@ -139,4 +133,25 @@ func (m *Meter) Check() error {
 		return g.checkHeap(c, 0, 0)
 	}
 	return g.checkHeap(c, 0, m.baseline)
+}
+
+// AwaitTurn comes right after Begin or Resume, before a step of a statement that may take milliseconds. Beside light work, it waits if the
+// consumer is busy, or if its role floods the node. Otherwise a burst of statements would run all their first steps at once.
+func (m *Meter) AwaitTurn() {
+	c := m.claim.Consumer
+	if c.gov.cfg.Processors > 0 && m.heavy {
+		m.takeTurn(m.last)
+		m.queue, m.last = false, c.gov.now()
+	}
+}
+
+func (m *Meter) takeTurn(now int64) {
+	c := m.claim.Consumer
+	all := &c.tenant.Load().statements
+	own, ofRole := c.debt.Load(), all.Load()
+	c.gov.cpu.acquire(m, now)
+	granted := c.gov.now()
+	m.turnEnds = granted + int64(turnLength)
+	c.debt.keep(own, granted-now)
+	all.keep(ofRole, granted-now)
 }

@@ -3,6 +3,8 @@ package resource
 import (
 	"context"
 	"math"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -65,6 +67,57 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 		used = (g.CPUByRole()[r.role] - before).Seconds() / 10
 	})
 	return used
+}
+
+// A burst of statements must not run all their first steps at once.
+func TestFloodWaitsBeforeItsFirstStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGovernor(Config{Processors: 2}, Limits{})
+		keepLight(g, ann)
+		g.Start(t.Context(), Spec{Kind: Statement, Role: bob}).charge(AdHoc, int64(50*time.Millisecond), g.now())
+		var running atomic.Int64
+		var all sync.WaitGroup
+		for range 16 {
+			all.Go(func() {
+				m := g.Start(t.Context(), Spec{Kind: Statement, Role: bob}).NewMeter(t.Context())
+				m.Begin(AdHoc)
+				defer m.End()
+				m.AwaitTurn()
+				if n := running.Add(1); n > 2 {
+					t.Errorf("%d first steps run at once on two processors", n)
+				}
+				time.Sleep(5 * time.Millisecond)
+				running.Add(-1)
+			})
+		}
+		all.Wait()
+	})
+}
+
+func TestOneStallDoesNotMakeLightWorkBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGovernor(Config{Processors: 2}, Limits{})
+		keepLight(g, ann)
+		c := g.Start(t.Context(), Spec{Role: ann})
+		m := c.NewMeter(c)
+		for _, want := range []bool{false, true} {
+			m.Begin(Live)
+			time.Sleep(100 * time.Millisecond)
+			if m.End(); c.Busy() != want {
+				t.Errorf("busy: %v, want %v", c.Busy(), want)
+			}
+		}
+	})
+}
+
+// keepLight gives a role light work that counts as steady for the next half second.
+func keepLight(g *Governor, role uint64) {
+	m := g.Start(context.Background(), Spec{Role: role}).NewMeter(context.Background())
+	for range 20 {
+		m.Begin(Live)
+		m.End()
+		time.Sleep(lightSpacing)
+	}
 }
 
 func TestPace(t *testing.T) {
