@@ -118,9 +118,7 @@ func (c *Consumer) Explain(err error) error {
 func (c *Consumer) Close() {
 	c.cancel(nil)
 	if used := c.cpu.Load(); c.spec.Kind == Statement && used > 0 && used < int64(lightStatement) {
-		now := c.gov.now()
-		c.gov.light.note(now)
-		c.tenant.Load().lightStatements.note(now)
+		c.noteLight(c.gov.now())
 	}
 	if c.closed.Store(true); c.listed.Load() {
 		c.gov.mu.Lock()

@@ -48,7 +48,7 @@ type Governor struct {
 	heap    heapGuard
 	floor   atomic.Int64 // see share
 	busyAt  atomic.Int64 // see Contended
-	light   lightWork
+	light   nodeLightWork
 
 	byRole atomic.Pointer[map[uint64]*tenant] // each role in its own group; immutable
 

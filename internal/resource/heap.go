@@ -88,7 +88,7 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 // the collection ends. The consumer therefore starts it earlier than Go would, and waits for it.
 func (g *Governor) needsCollection(c *Consumer, headroom int64) bool {
 	h, now := readHeap(), g.now()
-	if c.busyAt(now) && g.light.steady(now) && h.objects-h.live > max((h.goal-h.live)*3/5, minGarbage) {
+	if c.busyAt(now) && c.sharedAt(now) && h.objects-h.live > max((h.goal-h.live)*3/5, minGarbage) {
 		return true
 	}
 	return h.objects+headroom > max(g.cfg.HeapBytes+heapSlack, g.heap.settled.Load()+g.cfg.HeapBytes/16)

@@ -72,8 +72,7 @@ func (m *Meter) End() (running bool) {
 	}
 	// On an overloaded machine, a light view can look busy, but it still uses much less than the others.
 	if at := c.wasBusy.Load(); c.spec.Kind == View && (at == 0 || now-at > int64(time.Second) || m.claim.hasCredit()) {
-		c.gov.light.note(now)
-		c.tenant.Load().lightViews.note(now)
+		c.noteLight(now)
 	}
 	m.last = 0
 	m.yield.End()
@@ -85,7 +84,7 @@ func (m *Meter) End() (running bool) {
 func (m *Meter) Resume() {
 	c := m.claim.Consumer
 	m.last = c.gov.now()
-	m.queue = c.gov.light.steady(m.last) && c.busyAt(m.last)
+	m.queue = c.sharedAt(m.last) && c.busyAt(m.last)
 	m.heavy = m.queue || c.spec.Kind == Statement && c.roleFloods(m.last)
 }
 

@@ -30,8 +30,35 @@ func (w *lightWork) note(now int64) {
 
 func (w *lightWork) steady(now int64) bool { return w.until.Load()-now > int64(steadyCredit) }
 
-// Shared reports whether light work runs steadily on the consumer's node, so that heavy work must not delay it.
-func (c *Consumer) Shared() bool { return c.gov.light.steady(c.gov.now()) }
+// nodeLightWork is the light work of all roles.
+type nodeLightWork struct {
+	lightWork
+	reader atomic.Pointer[tenant] // of the last light statement
+	mixed  lightWork              // the pieces that did not continue the statements of one role
+}
+
+// noteLight records that a piece of the consumer's work was light.
+func (c *Consumer) noteLight(now int64) {
+	all, t := &c.gov.light, c.tenant.Load()
+	if all.note(now); c.spec.Kind == View {
+		t.lightViews.note(now)
+		all.mixed.note(now)
+		return
+	}
+	if t.lightStatements.note(now); all.reader.Load() != t {
+		all.reader.Store(t)
+		all.mixed.note(now)
+	}
+}
+
+// Shared reports whether light work that the consumer must not delay runs steadily on its node.
+func (c *Consumer) Shared() bool { return c.sharedAt(c.gov.now()) }
+
+// sharedAt is false for a view if the only light work is statements of its own role. They probably read the view or wait for it.
+func (c *Consumer) sharedAt(now int64) bool {
+	all := &c.gov.light
+	return all.steady(now) && (c.spec.Kind != View || all.mixed.steady(now) || all.reader.Load() != c.tenant.Load())
+}
 
 const (
 	// probeInterval is how often a shared node measures how late a goroutine wakes, while busy consumers run.
@@ -95,7 +122,7 @@ func (p *pace) lift() {
 // processors returns how many processors a claim may use. limited is false if it is exempt. A table is, because writes to it wait for its ticks.
 func (p *pace) processors(a Claim, now int64) (n float64, limited bool) {
 	part, t := p.part(), a.Consumer.tenant.Load()
-	if part == 0 || a.Consumer.spec.Protected || now < a.Consumer.catchesUp.Load() {
+	if part == 0 || a.Consumer.spec.Protected || now < a.Consumer.catchesUp.Load() || !a.Consumer.sharedAt(now) {
 		return 0, false
 	}
 	if a.Class == Live && t.lightViews.steady(now) {

@@ -18,6 +18,8 @@ type pacedRun struct {
 	statement time.Duration // the length of each of the heavy statements; 0: they are endless
 	table     bool          // the heavy work is that of tables
 	catchUp   bool          // it is that of views that have just been loaded
+	view      bool          // it is that of views
+	reads     bool          // the light work is statements
 	handsOn   bool          // it reports only before each step, and is interrupted after it
 	calm      bool          // the light view is not delayed
 }
@@ -31,7 +33,11 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 		for range 8 {
 			go func() {
 				for ctx.Err() == nil {
-					c := g.Start(ctx, Spec{Kind: Statement, Role: r.role, Protected: r.table})
+					spec := Spec{Kind: Statement, Role: r.role, Protected: r.table}
+					if r.view {
+						spec.Kind = View
+					}
+					c := g.Start(ctx, spec)
 					if r.catchUp {
 						c.CatchUp()
 					}
@@ -51,8 +57,14 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 		go func() {
 			m := g.Start(ctx, Spec{Role: r.lightRole}).NewMeter(ctx)
 			for r.lightRole != 0 && ctx.Err() == nil {
-				m.Begin(Live)
-				m.End()
+				if r.reads {
+					c := g.Start(ctx, Spec{Kind: Statement, Role: r.lightRole})
+					c.charge(AdHoc, 1, g.now())
+					c.Close()
+				} else {
+					m.Begin(Live)
+					m.End()
+				}
 				g.cpu.mu.Lock()
 				if !r.calm { // a simulated timer is never late
 					g.cpu.pace.observe(g.now(), 2*toleratedDelay)
@@ -131,6 +143,9 @@ func TestPace(t *testing.T) {
 		"steps that hand on results":  {pacedRun{role: bob, class: AdHoc, lightRole: ann, handsOn: true}, 0.4},
 		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.4},
 		"the same role's live views":  {pacedRun{role: ann, class: Live, lightRole: ann}, 2},
+		"views and their own reads":   {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann, reads: true}, 4},
+		"views and others' reads":     {pacedRun{role: bob, class: Live, view: true, lightRole: ann, reads: true}, 0.4},
+		"queries and their own reads": {pacedRun{role: ann, class: AdHoc, lightRole: ann, reads: true}, 0.4},
 		"tables":                      {pacedRun{role: bob, class: Live, lightRole: ann, table: true}, 4},
 		"views that catch up":         {pacedRun{role: bob, class: Live, lightRole: ann, catchUp: true}, 4},
 		"a higher weight":             {pacedRun{role: cy, class: AdHoc, lightRole: ann}, 1.2},
