@@ -48,7 +48,9 @@ type Governor struct {
 	heap    heapGuard
 	floor   atomic.Int64 // see share
 	busyAt  atomic.Int64 // see Contended
-	light   nodeLightWork
+
+	light                  lightWork
+	lightViews, lightRoles lightSource // the light work by view, and the light statements by role
 
 	byRole atomic.Pointer[map[uint64]*tenant] // each role in its own group; immutable
 

@@ -30,34 +30,46 @@ func (w *lightWork) note(now int64) {
 
 func (w *lightWork) steady(now int64) bool { return w.until.Load()-now > int64(steadyCredit) }
 
-// nodeLightWork is the light work of all roles.
-type nodeLightWork struct {
-	lightWork
-	reader atomic.Pointer[tenant] // of the last light statement
-	mixed  lightWork              // the pieces that did not continue the statements of one role
+// lightSource detects steady light work of one kind, and whether it all comes from one view or one role. It is safe for concurrent use.
+type lightSource struct {
+	all, mixed lightWork
+	last       atomic.Uint64
+}
+
+func (s *lightSource) note(source uint64, now int64) {
+	if s.all.note(now); s.last.Load() != source {
+		s.last.Store(source)
+		s.mixed.note(now)
+	}
+}
+
+// steadyBesides reports whether there is steady work from others than source.
+func (s *lightSource) steadyBesides(source uint64, now int64) bool {
+	return s.mixed.steady(now) || s.all.steady(now) && s.last.Load() != source
 }
 
 // noteLight records that a piece of the consumer's work was light.
 func (c *Consumer) noteLight(now int64) {
-	all, t := &c.gov.light, c.tenant.Load()
-	if all.note(now); c.spec.Kind == View {
+	g, t := c.gov, c.tenant.Load()
+	if g.light.note(now); c.spec.Kind == View {
 		t.lightViews.note(now)
-		all.mixed.note(now)
-		return
-	}
-	if t.lightStatements.note(now); all.reader.Load() != t {
-		all.reader.Store(t)
-		all.mixed.note(now)
+		g.lightViews.note(c.spec.ID, now)
+	} else {
+		t.lightStatements.note(now)
+		g.lightRoles.note(t.role, now)
 	}
 }
 
 // Shared reports whether light work that the consumer must not delay runs steadily on its node.
 func (c *Consumer) Shared() bool { return c.sharedAt(c.gov.now()) }
 
-// sharedAt is false for a view if the only light work is statements of its own role. They probably read the view or wait for it.
+// sharedAt disregards, for a view, its own light pieces and the statements of its role, which probably read it or wait for it.
 func (c *Consumer) sharedAt(now int64) bool {
-	all := &c.gov.light
-	return all.steady(now) && (c.spec.Kind != View || all.mixed.steady(now) || all.reader.Load() != c.tenant.Load())
+	g := c.gov
+	if steady := g.light.steady(now); !steady || c.spec.Kind != View {
+		return steady
+	}
+	return g.lightViews.steadyBesides(c.spec.ID, now) || g.lightRoles.steadyBesides(c.Role(), now)
 }
 
 const (

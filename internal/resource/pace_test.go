@@ -10,6 +10,8 @@ import (
 	"time"
 )
 
+const heavyID = 7
+
 // pacedRun describes heavy work on four processors, beside a light view that is always delayed.
 type pacedRun struct {
 	role      uint64
@@ -20,6 +22,7 @@ type pacedRun struct {
 	catchUp   bool          // it is that of views that have just been loaded
 	view      bool          // it is that of views
 	reads     bool          // the light work is statements
+	lightID   uint64        // of the light view
 	handsOn   bool          // it reports only before each step, and is interrupted after it
 	calm      bool          // the light view is not delayed
 }
@@ -33,7 +36,7 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 		for range 8 {
 			go func() {
 				for ctx.Err() == nil {
-					spec := Spec{Kind: Statement, Role: r.role, Protected: r.table}
+					spec := Spec{Kind: Statement, ID: heavyID, Role: r.role, Protected: r.table}
 					if r.view {
 						spec.Kind = View
 					}
@@ -55,7 +58,7 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 			}()
 		}
 		go func() {
-			m := g.Start(ctx, Spec{Role: r.lightRole}).NewMeter(ctx)
+			m := g.Start(ctx, Spec{ID: r.lightID, Role: r.lightRole}).NewMeter(ctx)
 			for r.lightRole != 0 && ctx.Err() == nil {
 				if r.reads {
 					c := g.Start(ctx, Spec{Kind: Statement, Role: r.lightRole})
@@ -146,6 +149,8 @@ func TestPace(t *testing.T) {
 		"views and their own reads":   {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann, reads: true}, 4},
 		"views and others' reads":     {pacedRun{role: bob, class: Live, view: true, lightRole: ann, reads: true}, 0.4},
 		"queries and their own reads": {pacedRun{role: ann, class: AdHoc, lightRole: ann, reads: true}, 0.4},
+		"a view and its light pieces": {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann, lightID: heavyID}, 4},
+		"a view and another one":      {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann}, 0.4},
 		"tables":                      {pacedRun{role: bob, class: Live, lightRole: ann, table: true}, 4},
 		"views that catch up":         {pacedRun{role: bob, class: Live, lightRole: ann, catchUp: true}, 4},
 		"a higher weight":             {pacedRun{role: cy, class: AdHoc, lightRole: ann}, 1.2},
