@@ -38,6 +38,7 @@ const (
 	// The tenant's 99th percentiles may rise to the larger of this floor and this multiple of the undisturbed value.
 	latencyFloor  = 25 * time.Millisecond
 	latencyFactor = 3
+	leadTime      = 300 * time.Millisecond // of the tenant before each measurement
 	alertDeadline = time.Second
 	stopDeadline  = time.Second
 	// benchSampling keeps the memory watch from delaying the tenant. At the usual interval, it takes a tenth of a core for each node.
@@ -97,8 +98,8 @@ func measureCluster(t *testing.T, count int) {
 	createRoles(n)
 	run(t, as(n, "bob"), functions)
 	good := newTenant(t, n)
-	good.measure(*period / 2) // warms up
-	calm := summarize(func() result { return good.measure(*period).result() })
+	good.measure(*period/2, func() {}) // warms up
+	calm := summarize(func() result { return good.measure(*period, func() {}).result() })
 	fmt.Printf("\n| %d node(s), beside | append p99 | read p99 | view p99 | slowest alert | errors | its cores | peak memory | stops in |\n|---|---|---|---|---|---|---|---|---|\n", count)
 	fmt.Printf("| nothing | %v | | | |\n", calm)
 	for _, w := range carelessWorkloads {
@@ -147,8 +148,8 @@ func (w careless) measure(t *testing.T, nodes []*process.Node, good *tenant) res
 		watches = append(watches, watchMemory(t, n, benchSampling))
 	}
 	before := carelessSeconds(t, nodes[0])
-	stop := w.start(t, as(nodes[0], "bob"))
-	got := good.measure(*period).result()
+	var stop func() time.Duration
+	got := good.measure(*period, func() { stop = w.start(t, as(nodes[0], "bob")) }).result()
 	got.cores = (carelessSeconds(t, nodes[0]) - before) / period.Seconds()
 	for _, watch := range watches {
 		got.peak = max(got.peak, watch.end(benchMemory, w.name))
@@ -313,6 +314,7 @@ func (g *tenant) connect() {
 
 // samples collects latencies and errors from several goroutines.
 type samples struct {
+	from                          time.Time // earlier latencies are dropped
 	mu                            sync.Mutex
 	appends, reads, views, alerts []time.Duration
 	errors                        []error
@@ -322,7 +324,10 @@ func (s *samples) add(to *[]time.Duration, began time.Time, err error) {
 	took := time.Since(began)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if *to = append(*to, took); err != nil {
+	if began.After(s.from) {
+		*to = append(*to, took)
+	}
+	if err != nil {
 		s.errors = append(s.errors, err)
 	}
 }
@@ -340,11 +345,14 @@ func (s *samples) result() result {
 }
 
 // measure runs the tenant for a while. It times each record until its acknowledgement, reads by key, an INSERT until the view shows it, and an INSERT
-// until a subscriber sees the alert change.
-func (g *tenant) measure(length time.Duration) *samples {
-	s, ctx, end := &samples{}, g.t.Context(), time.Now().Add(length)
+// until a subscriber sees the alert change. The tenant is already running when disturb is called, and is measured from then until length after its
+// return.
+func (g *tenant) measure(length time.Duration, disturb func()) *samples {
+	s, ctx := &samples{from: time.Now().Add(leadTime)}, g.t.Context()
+	running, stop := context.WithCancel(ctx)
+	defer stop()
 	repeat := func(interval time.Duration, do func(i int)) {
-		for i, every := 0, time.Tick(interval); time.Now().Before(end); i++ {
+		for i, every := 0, time.Tick(interval); running.Err() == nil; i++ {
 			do(i)
 			<-every
 		}
@@ -377,14 +385,14 @@ func (g *tenant) measure(length time.Duration) *samples {
 		})
 	})
 	all.Go(func() {
-		ctx, cancel := context.WithDeadline(ctx, end.Add(10*alertDeadline))
+		ctx, cancel := context.WithTimeout(ctx, length+time.Minute)
 		defer cancel()
 		var began time.Time
 		for _, err := range g.client.Subscribe(ctx, "high") { // the first change is the snapshot
 			if !began.IsZero() || err != nil {
 				s.add(&s.alerts, began, err)
 			}
-			if time.Sleep(200 * time.Millisecond); err != nil || time.Now().After(end) {
+			if time.Sleep(200 * time.Millisecond); err != nil || running.Err() != nil {
 				return
 			}
 			g.level++
@@ -394,6 +402,10 @@ func (g *tenant) measure(length time.Duration) *samples {
 			}
 		}
 	})
+	time.Sleep(time.Until(s.from))
+	disturb()
+	time.Sleep(length)
+	stop()
 	all.Wait()
 	return s
 }
