@@ -84,9 +84,11 @@ const (
 // These are parts of all processors.
 const (
 	firstPace    = 0.5
-	paceDecrease = 0.7 // a factor, for each late probe
-	paceIncrease = 0.1 // per second
-	leastPace    = 0.1 // for a group with the default weight
+	paceDecrease = 0.7  // a factor, for each late probe
+	paceIncrease = 0.1  // per second
+	leastPace    = 0.04 // for a group with the default weight
+	// leastSharingPace is for a role that has light work too, as in a cluster with only one role.
+	leastSharingPace = 0.1
 	// leastOwnPace is for the live views of a role that has light views too. They are one pipeline, in which a view that falls behind is the greater harm.
 	leastOwnPace = 0.5
 )
@@ -139,6 +141,8 @@ func (p *pace) processors(a Claim, now int64) (n float64, limited bool) {
 	}
 	if a.Class == Live && t.lightViews.steady(now) {
 		part = max(part, leastOwnPace)
+	} else if t.hasLightWork(now) {
+		part = max(part, leastSharingPace)
 	}
 	part = max(part, leastPace*float64(t.group.limits.Load().CPUWeight)/DefaultWeight)
 	return part * float64(a.Consumer.gov.cfg.Processors), part < 1

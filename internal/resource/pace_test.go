@@ -142,20 +142,20 @@ func TestPace(t *testing.T) {
 	}{
 		"alone":                       {pacedRun{role: bob, class: AdHoc}, 4},
 		"light work is not delayed":   {pacedRun{role: bob, class: AdHoc, lightRole: ann, calm: true}, 4},
-		"light work is delayed":       {pacedRun{role: bob, class: AdHoc, lightRole: ann}, 0.4},
-		"steps that hand on results":  {pacedRun{role: bob, class: AdHoc, lightRole: ann, handsOn: true}, 0.4},
-		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.4},
+		"light work is delayed":       {pacedRun{role: bob, class: AdHoc, lightRole: ann}, 0.16},
+		"steps that hand on results":  {pacedRun{role: bob, class: AdHoc, lightRole: ann, handsOn: true}, 0.16},
+		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.16},
 		"the same role's live views":  {pacedRun{role: ann, class: Live, lightRole: ann}, 2},
 		"views and their own reads":   {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann, reads: true}, 4},
-		"views and others' reads":     {pacedRun{role: bob, class: Live, view: true, lightRole: ann, reads: true}, 0.4},
+		"views and others' reads":     {pacedRun{role: bob, class: Live, view: true, lightRole: ann, reads: true}, 0.16},
 		"queries and their own reads": {pacedRun{role: ann, class: AdHoc, lightRole: ann, reads: true}, 0.4},
 		"a view and its light pieces": {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann, lightID: heavyID}, 4},
 		"a view and another one":      {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann}, 0.4},
 		"tables":                      {pacedRun{role: bob, class: Live, lightRole: ann, table: true}, 4},
 		"views that catch up":         {pacedRun{role: bob, class: Live, lightRole: ann, catchUp: true}, 4},
-		"a higher weight":             {pacedRun{role: cy, class: AdHoc, lightRole: ann}, 1.2},
+		"a higher weight":             {pacedRun{role: cy, class: AdHoc, lightRole: ann}, 0.48},
 		"short statements alone":      {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond}, 8},
-		"a flood of short statements": {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond, lightRole: ann}, 0.4},
+		"a flood of short statements": {pacedRun{role: bob, class: AdHoc, statement: 10 * time.Millisecond, lightRole: ann}, 0.16},
 	} {
 		if got := c.run.processors(t); math.Abs(got-c.want) > 0.15*c.want {
 			t.Errorf("%s: the heavy work used %.2f processors, want %.2f", name, got, c.want)
