@@ -237,6 +237,10 @@ func (a *application) editSink(at int) *internalv1.SinkDef {
 // alterConnector pauses, resumes or reconfigures the connector of a sink, stream or table.
 func (a *application) alterConnector(c *internalv1.AlterConnector) error {
 	o, err := a.toAlter(c.Name, c.Kind, c.IfExists)
+	// A source rebuilds its table's rows whenever the upstream columns change. The connector belongs to the log, which the rebuild keeps.
+	if fault.HasReason(err, ReasonBeingReplaced) && a.cmd.Version >= release04 {
+		err = nil
+	}
 	if err != nil || o.id == 0 {
 		return err
 	}
