@@ -44,11 +44,8 @@ type Restored struct {
 	StaleNumbers bool
 }
 
-// Broker and producer IDs skip ahead by these amounts, past any that the old cluster assigned after the backup.
-const (
-	brokerGap   = 1 << 10
-	producerGap = 1 << 20
-)
+// Broker IDs skip ahead by this amount, past any that the old cluster assigned after the backup.
+const brokerGap = 1 << 10
 
 // Restore computes the initial state of a cluster from a backup's catalog. The result depends only on the options, so the nodes can be restored
 // independently.
@@ -78,9 +75,6 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	st.NextObjectId += objectGap
 	if st.LastBroker > 0 {
 		st.LastBroker = int32(min(int64(st.LastBroker)+brokerGap, math.MaxInt32/2))
-	}
-	if st.NextProducerId > 0 {
-		st.NextProducerId += producerGap
 	}
 	loseTicksAfter(st, r.At)
 	if st.Access != nil {

@@ -62,7 +62,7 @@ func TestRestoredState(t *testing.T) {
 		}
 		st := got.State
 		if st.ClusterId != "new" || len(st.Members) != 2 || st.Index <= old.Index || st.NextObjectId <= old.NextObjectId || st.LastBroker <= old.LastBroker ||
-			st.NextProducerId <= old.NextProducerId || st.TickCeiling != 2000 {
+			st.TickCeiling != 2000 {
 			t.Fatalf("ids and numbers don't leap: %v", st)
 		}
 		if st.RestoredTick != 2000 {
@@ -95,6 +95,31 @@ func TestRestoredState(t *testing.T) {
 		if want := []string{"loud"}; !live && !slices.Equal(silenced, want) || live && silenced != nil {
 			t.Errorf("live %v: silenced are %q", live, silenced)
 		}
+	}
+}
+
+func TestRestoresDoNotReuseProducerIDs(t *testing.T) {
+	take := &internalv1.Command{Version: CurrentVersion, Op: &internalv1.Command_TakeProducerIds{TakeProducerIds: &internalv1.TakeProducerIds{Count: 1000}}}
+	r, old := restoring(t, 1, true)
+	assigned := old.NextProducerId + 1000 // by the old cluster, after the backup
+	for _, firstTick := range []uint64{1_000_000, 2_000_000} {
+		restored, err := Restore(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		st := restored.State
+		if _, _, err := Apply(st, st.Index+1, take); fault.KindOf(err) != fault.Unavailable {
+			t.Errorf("before the first tick, taking IDs returned %v", err)
+		}
+		st, _, err = Apply(st, st.Index+1, &internalv1.Command{Version: CurrentVersion, Op: &internalv1.Command_ReserveTicks{ReserveTicks: &internalv1.ReserveTicks{Ceiling: firstTick}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		st, res, err := Apply(st, st.Index+1, take)
+		if err != nil || res.FirstNumber < assigned {
+			t.Fatalf("got IDs from %d (%v), but those below %d are in use", res.GetFirstNumber(), err, assigned)
+		}
+		assigned = st.NextProducerId
 	}
 }
 

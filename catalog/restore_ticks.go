@@ -39,6 +39,9 @@ func (a *application) endLostTicks(ceiling uint64) {
 	a.st.LostTicks = slices.Clone(a.st.LostTicks)
 	last := &a.st.LostTicks[len(a.st.LostTicks)-1]
 	*last = &internalv1.LostTicks{After: (*last).After, Through: ceiling}
+	// A Kafka producer may have outlived the old cluster, or an earlier restore of this backup. If another producer got its ID, the batches of one
+	// would be dropped as duplicates of the other's. No cluster assigns an ID per microsecond, so the tick exceeds all earlier IDs.
+	a.st.NextProducerId = max(a.st.NextProducerId, int64(ceiling))
 	a.st.Index = a.index // unlike other reservations, this one must reach every node before the next tick
 }
 
@@ -58,11 +61,15 @@ func CheckNotLost(st *internalv1.ClusterState, tick ids.Tick) error {
 		case uint64(tick) <= lost.After:
 			return nil
 		case lost.Through == 0:
-			return fault.New(fault.Unavailable, "the restored cluster has not issued a tick yet; retry").WithRetryAfter(retry.Soon)
+			return errNoTickYet()
 		case uint64(tick) <= lost.Through:
 			return fault.SQL(fault.NotFound, "72000", "tick %d was lost when the cluster was restored from a backup of tick %d (%s); read the current rows instead",
 				tick, lost.After, time.UnixMicro(int64(lost.After)).UTC().Format(time.RFC3339)).WithReason("TICK_NOT_RETAINED")
 		}
 	}
 	return nil
+}
+
+func errNoTickYet() error {
+	return fault.New(fault.Unavailable, "the restored cluster has not issued a tick yet; retry").WithRetryAfter(retry.Soon)
 }

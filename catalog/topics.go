@@ -341,6 +341,9 @@ func (a *application) registerBroker(r *internalv1.RegisterBroker) error {
 
 // takeProducerIDs allocates the next Kafka producer IDs, starting at 1.
 func (a *application) takeProducerIDs(c *internalv1.TakeProducerIds) error {
+	if AwaitsFirstTick(a.st) { // see endLostTicks
+		return errNoTickYet()
+	}
 	first := max(a.st.NextProducerId, 1)
 	if c.Count == 0 || first > math.MaxInt64-int64(c.Count) {
 		return fault.New(fault.Exhausted, "cannot allocate %d producer IDs after %d", c.Count, first)
