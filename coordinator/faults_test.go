@@ -144,17 +144,14 @@ var deliberateFaults = []mistakes.Mistake{
 		if !ifNotExists {`,
 	), Caught: []string{"names"}},
 	{Name: "a view over what was dropped", Edits: mistakes.In(
-		"../catalog/views.go", "	for _, dep := range dependsOn {\n", `	for _, dep := range dependsOn {
-		if mistake("a view over what was dropped") {
-			break
-		}
-`,
+		"../catalog/dependencies.go", "if !n.IsRelation() || n.Class == depgraph.Sink {",
+		`if (!n.IsRelation() || n.Class == depgraph.Sink) && !mistake("a view over what was dropped") {`,
 	), Caught: []string{"depends"}},
 	{Name: "dropped with users", Edits: mistakes.In(
-		"../catalog/objects.go", "		if u := users[tables[o.id]]; len(u) > 0 {", `		if u := users[tables[o.id]]; len(u) > 0 && !mistake("dropped with users") {`,
+		"../catalog/drop.go", "if len(users) == 0 {", `if len(users) == 0 || mistake("dropped with users") {`,
 	), Caught: []string{"depends", "lanes"}},
 	{Name: "a table's log left behind", Edits: mistakes.In(
-		"../catalog/objects.go", "		if drop[o.id] && o.log != 0 {", `		if drop[o.id] && o.log != 0 && !mistake("a table's log left behind") {`,
+		"../catalog/drop.go", "{ return drop[s.Stream.Id] }", `{ return drop[s.Stream.Id] && !(mistake("a table's log left behind") && len(s.Stream.PrimaryKey) > 0) }`,
 	), Caught: []string{"tables"}},
 	{Name: "an entry that can't be decoded skipped", Edits: mistakes.In(
 		"fsm.go", "	cmd, err := catalog.DecodeCommand(l.Data)\n	if err != nil {\n",
@@ -194,6 +191,8 @@ var deliberateFaults = []mistakes.Mistake{
 		"oracle.go", "if o.holds > 0 {", `if o.holds > 0 && !mistake("widening that does not hold ticks back") {`,
 	), Caught: []string{"one-width"}},
 }
+
+func TestMistakesMatchTheCode(t *testing.T) { mistakes.Verify(t, deliberateFaults) }
 
 // TestDeliberateFaults runs the simulation with each mistake until a check catches it. DESIGN.md has the list.
 func TestDeliberateFaults(t *testing.T) {

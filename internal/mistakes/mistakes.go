@@ -47,11 +47,16 @@ func Planted(name string) bool { return os.Getenv(variable) == name }
 // Setting returns the entry of a process's environment that gives it a mistake.
 func Setting(name string) string { return variable + "=" + name }
 
-// Build builds the tests of the package in the current folder with all mistakes, each off, and returns the program.
-func Build(t testing.TB, pkg string, all []Mistake) (bin string) {
+// Verify fails the test if an edit no longer matches the code. Unlike Build, it is quick enough to run with every change.
+func Verify(t testing.TB, all []Mistake) {
 	t.Helper()
-	dir := t.TempDir()
-	files := map[string]string{"mistakes.go": fmt.Sprintf(switches, pkg)}
+	edited(t, all)
+}
+
+// edited returns the contents of the files that the mistakes change or add, by path.
+func edited(t testing.TB, all []Mistake) map[string]string {
+	t.Helper()
+	files := map[string]string{}
 	for _, m := range all {
 		for _, e := range m.Edits {
 			if files[e.File] == "" {
@@ -70,6 +75,14 @@ func Build(t testing.TB, pkg string, all []Mistake) (bin string) {
 			files[e.File] = strings.Replace(files[e.File], e.From, e.To, 1)
 		}
 	}
+	return files
+}
+
+// Build builds the tests of the package in the current folder with all mistakes, each off, and returns the program.
+func Build(t testing.TB, pkg string, all []Mistake) (bin string) {
+	t.Helper()
+	dir, files := t.TempDir(), edited(t, all)
+	files["mistakes.go"] = fmt.Sprintf(switches, pkg)
 	replace := map[string]string{}
 	for name, text := range files {
 		patched := filepath.Join(dir, strings.ReplaceAll(name, "/", "_"))

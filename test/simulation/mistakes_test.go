@@ -89,16 +89,22 @@ var plantedMistakes = []plantedMistake{
 // maxTries bounds the workloads that may run until one catches a mistake, and maxSeeds the seeds among which they are chosen.
 const maxTries, maxSeeds = 40, 200_000
 
+func allMistakes() (all []mistakes.Mistake) {
+	for _, m := range plantedMistakes {
+		edits := mistakes.In("../../"+m.file, m.from, strings.ReplaceAll(m.to, "MISTAKE", fmt.Sprintf("mistake(%q)", m.name)))
+		all = append(all, mistakes.Mistake{Name: m.name, Edits: edits, Caught: m.caught})
+	}
+	return all
+}
+
+func TestMistakesMatchTheCode(t *testing.T) { mistakes.Verify(t, allMistakes()) }
+
 // TestDeliberateFaults runs workloads with each mistake until a check catches it. The same workload must pass without the mistake.
 func TestDeliberateFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("rebuilds the server; run make faults")
 	}
-	var all []mistakes.Mistake
-	for _, m := range plantedMistakes {
-		edits := mistakes.In("../../"+m.file, m.from, strings.ReplaceAll(m.to, "MISTAKE", fmt.Sprintf("mistake(%q)", m.name)))
-		all = append(all, mistakes.Mistake{Name: m.name, Edits: edits, Caught: m.caught})
-	}
+	all := allMistakes()
 	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -vet=off -tags=invariants,pebblegozstd") // as make test, so that the build reuses its packages
 	binary := mistakes.Build(t, "simulation", all)
 	for i, m := range plantedMistakes {

@@ -82,6 +82,8 @@ var deliberateFaults = []mistakes.Mistake{
 	), Caught: []string{"stalled"}},
 }
 
+func TestMistakesMatchTheCode(t *testing.T) { mistakes.Verify(t, deliberateFaults) }
+
 // TestDeliberateFaults runs the simulation with each fault until a check catches it.
 func TestDeliberateFaults(t *testing.T) {
 	if testing.Short() {
