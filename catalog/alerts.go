@@ -156,7 +156,7 @@ func (a *application) dropReceiver(c *internalv1.DropReceiver) error {
 		if n.ReplacedBy == 0 && !slices.Contains(users, quote(n.Name)) {
 			users = append(users, quote(n.Name))
 		}
-		if c.Cascade {
+		if c.Cascade || n.ReplacedBy != 0 && a.cmd.Version >= release04 { // a replaced alert is invisible, so it must not block the DROP
 			def := a.editView(a.view(n.ID)).Alert
 			def.Notify = without(def.Notify, c.Name)
 		}
