@@ -190,7 +190,7 @@ func (n *Node) copyLimit(maxBatch int) *rate.Limiter {
 func (n *Node) newResources() *resource.Governor {
 	cfg := resource.Config{ViewBytes: n.budget.Heap / 2, QueryBytes: n.cfg.QueriesBytes}
 	if n.cfg.Env.OwnsProcess {
-		cfg.Processors, cfg.HeapBytes = runtime.GOMAXPROCS(0), n.budget.Heap
+		cfg.Processors, cfg.HeapBytes, cfg.ProcessBytes = runtime.GOMAXPROCS(0), n.budget.Heap, n.budget.Total
 	}
 	return resource.NewGovernor(cfg)
 }

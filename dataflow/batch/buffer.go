@@ -61,7 +61,9 @@ func (g *Buffer) makeRoom(c, more int) error {
 	if n > g.sizes[c]/8 {
 		n = max(n, g.sizes[c]+g.sizes[c]/16)
 	}
-	to.Bytes = g.pool.Room(to.Bytes, max(n, 2*len(to.Bytes))-len(to.Bytes))
+	// Doubling a large column would waste as much heap as the tick needs, and the heap guard cannot tell that from rows.
+	growth := max(min(len(to.Bytes), 1<<20), len(to.Bytes)/4)
+	to.Bytes = g.pool.Room(to.Bytes, max(n-len(to.Bytes), growth))
 	return nil
 }
 

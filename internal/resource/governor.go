@@ -21,8 +21,9 @@ type Config struct {
 	QueryBytes int64 // working memory of all statements
 
 	// The following settings concern the whole process. They must be 0 if it runs several nodes or has a simulated clock.
-	Processors int   // goroutines of busy consumers that may run at once; 0: no limit
-	HeapBytes  int64 // the Go runtime's memory limit; 0: the heap is not measured
+	Processors   int   // goroutines of busy consumers that may run at once; 0: no limit
+	HeapBytes    int64 // the Go runtime's memory limit; 0: the heap is not measured
+	ProcessBytes int64 // the budget for the heap and the stores together
 }
 
 // Limits are the settings of a resource group on each node. A zero means the default weight, or no limit.

@@ -1,8 +1,11 @@
 package resource
 
 import (
+	"bytes"
+	"os"
 	"runtime"
 	"runtime/metrics"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,6 +43,28 @@ func readHeap() heapSize {
 	return heapSize{int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64()), int64(samples[2].Value.Uint64())}
 }
 
+// ResidentBytes returns the process's resident memory, if the operating system reports it.
+func ResidentBytes() (int64, bool) {
+	text, _ := os.ReadFile("/proc/self/statm") // in pages: total, resident, ...
+	fields := bytes.Fields(text)
+	if len(fields) < 2 {
+		return 0, false
+	}
+	pages, err := strconv.ParseInt(string(fields[1]), 10, 64)
+	return pages * int64(os.Getpagesize()), err == nil
+}
+
+// fits reports whether a heap of some size may grow by headroom. The heap gets twice the slack while the process as a whole has room, because the
+// stores are not using their part. On a small node, that decides whether a view can process the largest transaction that the node accepts.
+func (g *Governor) fits(heap, headroom int64) bool {
+	over := heap + headroom - g.cfg.HeapBytes
+	if over <= heapSlack || over > 2*heapSlack {
+		return over <= heapSlack
+	}
+	resident, known := ResidentBytes()
+	return known && resident+headroom <= g.cfg.ProcessBytes+2*heapSlack
+}
+
 // checkHeap stops the largest consumer unless the heap has room for headroom more bytes. baseline, if not 0, is the live heap when c's task began,
 // which reveals memory that the task has not reported.
 func (g *Governor) checkHeap(c *Consumer, headroom, baseline int64) error {
@@ -65,7 +90,7 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 	}
 	runtime.GC()
 	live := readHeap().live
-	if live+headroom <= g.cfg.HeapBytes+heapSlack {
+	if g.fits(live, headroom) {
 		g.heap.settled.Store(0)
 		return nil
 	}
@@ -91,7 +116,7 @@ func (g *Governor) needsCollection(c *Consumer, headroom int64) bool {
 	if c.busyAt(now) && c.sharedAt(now) && h.objects-h.live > max((h.goal-h.live)*3/5, minGarbage) {
 		return true
 	}
-	return h.objects+headroom > max(g.cfg.HeapBytes+heapSlack, g.heap.settled.Load()+g.cfg.HeapBytes/16)
+	return h.objects+headroom > g.heap.settled.Load()+g.cfg.HeapBytes/16 && !g.fits(h.objects, headroom)
 }
 
 // largestOnHeap returns the consumer whose end would free the most memory, and its error. It returns nil if none is large.

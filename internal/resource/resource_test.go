@@ -102,7 +102,7 @@ func TestLargestRoleGivesWay(t *testing.T) {
 
 func TestHeapGuardStopsLargestConsumer(t *testing.T) {
 	runtime.GC()
-	g := newGovernor(Config{ViewBytes: 1 << 40, QueryBytes: 1 << 40, HeapBytes: readHeap().live + 16*mib}, Limits{})
+	g := newGovernor(Config{ViewBytes: 1 << 40, QueryBytes: 1 << 40, HeapBytes: readHeap().live + 16*mib, ProcessBytes: -2 * heapSlack}, Limits{})
 	c := start(t, g, Spec{Kind: Statement}, 0)
 	runtime.KeepAlive(make([]byte, 64*mib))
 	if err := c.Grow(8*mib, 8*mib); err != nil {
@@ -111,6 +111,20 @@ func TestHeapGuardStopsLargestConsumer(t *testing.T) {
 	live := make([]byte, 64*mib)
 	wantError(t, c.Grow(8*mib, 16*mib), ReasonQueryMemory, "--memory")
 	runtime.KeepAlive(live)
+}
+
+func TestHeapBorrowsWhatTheProcessDoesNotUse(t *testing.T) {
+	_, known := ResidentBytes()
+	roomy, full := newGovernor(Config{HeapBytes: 100 * mib, ProcessBytes: 1 << 40}, Limits{}), newGovernor(Config{HeapBytes: 100 * mib, ProcessBytes: -2 * heapSlack}, Limits{})
+	for _, c := range []struct {
+		g              *Governor
+		heap, headroom int64
+		want           bool
+	}{{full, 100 * mib, 32 * mib, true}, {full, 100 * mib, 33 * mib, false}, {roomy, 100 * mib, 64 * mib, known}, {roomy, 101 * mib, 64 * mib, false}} {
+		if got := c.g.fits(c.heap, c.headroom); got != c.want {
+			t.Errorf("fits(%d, %d) with a budget of %d is %v", c.heap, c.headroom, c.g.cfg.ProcessBytes, got)
+		}
+	}
 }
 
 func TestGroupLimitsSessions(t *testing.T) {

@@ -1,19 +1,17 @@
 package monitor
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"os"
 	gometrics "runtime/metrics"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/health"
@@ -180,12 +178,8 @@ func (r *recentTotals) start() totals {
 // residentBytes returns the process's resident memory. If the operating system does not report it, the result is the Go runtime's, which
 // excludes the stores.
 func residentBytes() uint64 {
-	if text, err := os.ReadFile("/proc/self/statm"); err == nil {
-		if fields := bytes.Fields(text); len(fields) > 1 { // in pages: total, resident, ...
-			if pages, err := strconv.ParseUint(string(fields[1]), 10, 64); err == nil {
-				return pages * uint64(os.Getpagesize())
-			}
-		}
+	if n, ok := resource.ResidentBytes(); ok {
+		return uint64(n)
 	}
 	s := []gometrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	gometrics.Read(s)

@@ -18,6 +18,9 @@ const ViewLabel = "view"
 // abortPoll is how often a tick that waits for its turn checks whether it was aborted.
 const abortPoll = 50 * time.Millisecond
 
+// tickGrowth is the factor by which the memory of a tick may grow while it ends, through its result, its state and the batch that stores both.
+const tickGrowth = 8
+
 // leastHeld is from how many bytes on a tick counts: for small ones the workers would contend for the sum all the time.
 const leastHeld = 4 << 10
 
@@ -92,7 +95,7 @@ func (a *Account) End() { a.meter.End() }
 func (a *Account) AwaitTurn(abort *atomic.Bool) {
 	b := a.view.budget
 	most := b.governor.Limit(resource.View)
-	if !a.ending || a.alone || a.held <= most/32 || b.TickBytes() <= most/2 {
+	if !a.ending || a.alone || a.held <= most/32 || b.TickBytes() <= most/tickGrowth {
 		return
 	}
 	if a.meter.End() {
@@ -100,7 +103,7 @@ func (a *Account) AwaitTurn(abort *atomic.Bool) {
 	}
 	poll := time.NewTicker(abortPoll)
 	defer poll.Stop()
-	for !a.alone && !abort.Load() && a.view.Err() == nil && b.TickBytes() > most/2 {
+	for !a.alone && !abort.Load() && a.view.Err() == nil && b.TickBytes() > most/tickGrowth {
 		select {
 		case b.largeTick <- struct{}{}:
 			a.alone = true
