@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/ids"
@@ -26,11 +27,12 @@ import (
 )
 
 // alertStates are the states in SHOW ALERTS, the worst first.
-var alertStates = []string{alertFiring, alertFailed, alertStale, alertPending, alertOK}
+var alertStates = []string{alertFiring, alertFailed, alertPaused, alertStale, alertPending, alertOK}
 
 const (
 	alertFiring  = plan.AlertFiring
 	alertFailed  = "failed" // the view makes no progress
+	alertPaused  = "paused" // by ALTER ALERT
 	alertStale   = "stale"  // the view lags, so the instances are out of date
 	alertPending = plan.AlertPending
 	alertOK      = "ok"
@@ -102,6 +104,8 @@ func (a *alertStatus) judgeView(v stats.ViewStatus) {
 	behind := time.Duration(lag) * time.Millisecond
 	a.state = alertOK
 	switch {
+	case catalog.PausedByStatement(a.def.Pause): // any other pause is a failure, because nobody has chosen to go without the alert
+		a.state, a.why = alertPaused, a.def.Pause.Reason
 	case v.Stalled():
 		a.state, a.why = alertFailed, result.OrNull(v.LastError)
 	case a.def.Replaces != 0:

@@ -43,6 +43,18 @@ func TestPauseKeepsStateAndInput(t *testing.T) {
 	await(t, url, "SHOW PROBLEMS")
 }
 
+func TestPausedAlertFiresWhenItResumes(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t)
+	n.SQL(`CREATE STREAM s (level INT); CREATE MATERIALIZED VIEW v AS SELECT max(level) AS level FROM s; CREATE ALERT high AS SELECT level FROM v WHERE level > 5;
+		ALTER ALERT high PAUSE; INSERT INTO s VALUES (9)`)
+	awaitRow(t, n.URL(), "SHOW ALERTS", `^high\|paused\|`)
+	n.SQL("ALTER MATERIALIZED VIEW v PAUSE; ALTER ALERT high RESUME")
+	awaitRow(t, n.URL(), "SHOW ALERTS", `^high\|failed\|.*view "v", which is paused`)
+	n.SQL("ALTER MATERIALIZED VIEW v RESUME")
+	awaitRow(t, n.URL(), "SHOW ALERTS", `^high\|firing\|`)
+}
+
 func TestPausedViewMovesWithItsPartitions(t *testing.T) {
 	t.Parallel()
 	first := process.StartWithShortIntervals(t, "--replicas", "1")
