@@ -81,22 +81,12 @@ func kafkaSource(t *testing.T, nodes []*server, upstream string) {
 		t.Errorf("records that aren't behind the one before of their key: %s", got)
 	}
 
-	pause := func() { // its node may still read for a moment
-		t.Helper()
-		sql(t, nodes[0].grpc, "ALTER STREAM copied PAUSE")
-		eventually(t, func() string {
-			if got := ask("SHOW SOURCES"); !strings.Contains(got, "state:paused") {
-				return got
-			}
-			return ""
-		})
-	}
-	pause()
+	sql(t, nodes[0].grpc, "ALTER STREAM copied PAUSE")
 	send(total + 100)
 	sql(t, nodes[0].grpc, "ALTER STREAM copied RESUME")
 	arrived(total+100, 0)
 	// A new round begins where it is told to: these aren't read.
-	pause()
+	sql(t, nodes[0].grpc, "ALTER STREAM copied PAUSE")
 	send(total + 200)
 	sql(t, nodes[0].grpc, "ALTER STREAM copied RESUME WITH (start = 'latest')")
 	readerOf(t, nodes, "copied")

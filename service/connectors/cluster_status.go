@@ -56,6 +56,7 @@ func withStatus(c *catalogcache.Snapshot, all []*Connected, reports []*internalv
 					continue
 				}
 				held, tick = held+s.HeldBytes, max(tick, s.Tick)
+				x.Pausing = x.Pausing || x.By.Paused && s.State != "" && s.State != connect.Paused
 				// A node that only retains changes for a sink reports no state. Two nodes may report one while the task moves.
 				if s.State != "" && (from == "" || m.Id == string(runner)) {
 					x.Status, x.Node, from = s, m.Name, m.Id

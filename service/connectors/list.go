@@ -18,6 +18,8 @@ type Connected struct {
 	Reads  string // the object that a sink reads
 	Node   string // the name of the node that runs it, if any reports it
 	Status *internalv1.ConnectorStatus
+
+	Pausing bool // it is paused, but a node has not stopped it yet
 }
 
 // Kind returns "source" or "sink", as in metrics and problems.

@@ -163,6 +163,9 @@ func (s *status) report(state string, last notice, retries uint64) []*internalv1
 		default:
 			status.Behind, status.BehindUs, shown = records, micros, t.latest(last)
 		}
+		if t.def.Connector.GetPaused() {
+			status.State = connect.Paused
+		}
 		if status.Error = shown.text; shown.text != "" {
 			status.ErrorUs = shown.at.UnixMicro()
 		}

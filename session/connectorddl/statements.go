@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/connectors"
@@ -321,7 +323,9 @@ func (ex *Executor) AlterConnector(ctx context.Context, st *syntax.AlterConnecto
 	if res.Notice != "" {
 		return what, out.Notice("42P01", res.Notice)
 	}
-	if !st.Paused {
+	if st.Paused {
+		ex.awaitPause(ctx, st.Name)
+	} else {
 		object := res.ObjectId
 		if v := ex.catalog.Snapshot().Views[ids.StreamID(object)]; v != nil && v.Table != 0 {
 			object = v.Table
@@ -329,6 +333,20 @@ func (ex *Executor) AlterConnector(ctx context.Context, st *syntax.AlterConnecto
 		ex.cluster.RetryConnector(ctx, object)
 	}
 	return what, ex.tx.EndDDL(what, out)
+}
+
+// pauseWait bounds how long PAUSE waits for the node that runs the connector.
+const pauseWait = 5 * time.Second
+
+// awaitPause waits until no reachable node runs a paused connector. A node learns of the pause after the statement has committed, and would
+// otherwise still copy what the user writes next. The pause has succeeded even if the wait does not.
+func (ex *Executor) awaitPause(ctx context.Context, name string) {
+	ctx, cancel := retry.WithinDeadline(ctx, pauseWait)
+	defer cancel()
+	_ = retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
+		sources, sinks, err := connectors.ClusterStatus(ctx, ex.catalog, ex.stats)
+		return slices.ContainsFunc(append(sources, sinks...), func(x *connectors.Connected) bool { return x.Name == name && x.Pausing }), err
+	})
 }
 
 // checkStart rejects a start position that the connector does not support.
