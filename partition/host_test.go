@@ -201,8 +201,14 @@ func TestHandover(t *testing.T) {
 	}()
 	for _, to := range []string{"n2", "n3", "n1"} {
 		begin := time.Now()
-		c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.HandoverTo = to })
-		eventually(t, "handed over", func() bool { return c.config(0).Primary == to })
+		eventually(t, "handed over", func() bool {
+			// On a busy machine the successor may leave the in-sync set, which cancels the handover.
+			cfg := c.config(0)
+			if cfg.Primary != to && cfg.HandoverTo == "" && slices.Contains(cfg.InSync, to) {
+				c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.HandoverTo = to })
+			}
+			return cfg.Primary == to
+		})
 		c.must(0, 2, batchtest.Native(0, 0, "after"))
 		t.Logf("handover to %s: %v", to, time.Since(begin))
 	}
