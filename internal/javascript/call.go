@@ -41,7 +41,7 @@ func Call(task *resource.Meter, f *Function, calls [][]byte, reply func(call int
 			return err
 		}
 		skipped := done
-		status, err := l.run(f, calls[skipped:], func(i int, result []byte, exception error) {
+		status, err := l.run(task, f, calls[skipped:], func(i int, result []byte, exception error) {
 			done++
 			reply(skipped+i, result, exception)
 		})
@@ -61,10 +61,17 @@ func Call(task *resource.Meter, f *Function, calls [][]byte, reply func(call int
 }
 
 // run sends a request to the lease's worker, which it starts if necessary. With errBroken, it returns the worker's exit status.
-func (l *lease) run(f *Function, calls [][]byte, reply func(int, []byte, error)) (status int, err error) {
+func (l *lease) run(task *resource.Meter, f *Function, calls [][]byte, reply func(int, []byte, error)) (status int, err error) {
 	request := Request{Function: *f, Calls: len(calls), Memory: usualMemory}
 	if l.large {
 		request.Memory = MaxMemory
+	}
+	if l.large && task != nil {
+		release, err := task.Reserve(MaxMemory)
+		defer release()
+		if err != nil {
+			return 0, err
+		}
 	}
 	for {
 		reused, patience := l.worker != nil, slowRequest

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"strconv"
 	"sync"
@@ -16,6 +17,9 @@ import (
 const (
 	// heapSlack is how far live data may exceed Config.HeapBytes. It is a part of the margin that the manual asks for above --memory.
 	heapSlack = 32 << 20
+	// processSlack is how far the node and a large JavaScript worker together may exceed Config.ProcessBytes. The rest of the margin is for the other
+	// workers, and for what is allocated between two checks.
+	processSlack = 96 << 20
 	// heapCheckBytes is the size of a task's buffers from which their growth is checked against the heap.
 	heapCheckBytes = 2 << 20
 	// minGarbage is the least growth of the heap that is worth an early collection.
@@ -28,6 +32,13 @@ const (
 type heapGuard struct {
 	mu      sync.Mutex   // held during a forced collection, which thereby also holds up the other large tasks
 	settled atomic.Int64 // bytes that the heap needed, with the caller's headroom, when a forced collection last found nobody to stop
+	outside atomic.Pointer[reservation]
+}
+
+// reservation is memory that another process may use for a consumer.
+type reservation struct {
+	owner *Consumer
+	bytes int64
 }
 
 // heapSize is the state of the Go heap, in bytes.
@@ -57,12 +68,26 @@ func ResidentBytes() (int64, bool) {
 // fits reports whether a heap of some size may grow by headroom. The heap gets twice the slack while the process as a whole has room, because the
 // stores are not using their part. On a small node, that decides whether a view can process the largest transaction that the node accepts.
 func (g *Governor) fits(heap, headroom int64) bool {
-	over := heap + headroom - g.cfg.HeapBytes
-	if over <= heapSlack || over > 2*heapSlack {
+	over, outside := heap+headroom-g.cfg.HeapBytes, g.heap.outside.Load()
+	if over <= heapSlack && outside == nil || over > 2*heapSlack {
 		return over <= heapSlack
 	}
 	resident, known := ResidentBytes()
-	return known && resident+headroom <= g.cfg.ProcessBytes+2*heapSlack
+	switch {
+	case !known:
+		return over <= heapSlack
+	case outside != nil:
+		return resident+headroom+outside.bytes <= g.cfg.ProcessBytes+processSlack
+	}
+	return resident+headroom <= g.cfg.ProcessBytes+2*heapSlack
+}
+
+// Reserve makes room for the memory of another process that works for the task, until release is called. It may stop the largest consumer, and
+// fails if that is the task's own. There must be at most one reservation at a time.
+func (m *Meter) Reserve(bytes int64) (release func(), err error) {
+	c := m.claim.Consumer
+	c.gov.heap.outside.Store(&reservation{c, bytes})
+	return func() { c.gov.heap.outside.Store(nil) }, c.gov.checkHeap(c, 0, 0)
 }
 
 // checkHeap stops the largest consumer unless the heap has room for headroom more bytes. baseline, if not 0, is the live heap when c's task began,
@@ -88,7 +113,12 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 	if c.Err() != nil || !g.needsCollection(c, headroom) {
 		return nil
 	}
-	runtime.GC()
+	outside := g.heap.outside.Load()
+	if outside != nil {
+		debug.FreeOSMemory() // another process cannot use the heap's free pages
+	} else {
+		runtime.GC()
+	}
 	live := readHeap().live
 	if g.fits(live, headroom) {
 		g.heap.settled.Store(0)
@@ -98,7 +128,10 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 	if baseline > 0 {
 		unreported = live - baseline
 	}
-	victim, err := g.largestOnHeap(c, unreported)
+	if live+headroom > g.cfg.HeapBytes+heapSlack { // the heap is too large even without the other process
+		outside = nil
+	}
+	victim, err := g.largestOnHeap(c, unreported, outside)
 	if victim == nil { // the node needs the memory for something else, such as thousands of views
 		g.heap.settled.Store(live + headroom)
 		return nil
@@ -120,7 +153,7 @@ func (g *Governor) needsCollection(c *Consumer, headroom int64) bool {
 }
 
 // largestOnHeap returns the consumer whose end would free the most memory, and its error. It returns nil if none is large.
-func (g *Governor) largestOnHeap(c *Consumer, unreported int64) (*Consumer, error) {
+func (g *Governor) largestOnHeap(c *Consumer, unreported int64, outside *reservation) (*Consumer, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var victim *Consumer
@@ -129,6 +162,9 @@ func (g *Governor) largestOnHeap(c *Consumer, unreported int64) (*Consumer, erro
 		if held := o.held.Load(); held > most && !o.spec.Protected {
 			victim, most = o, held
 		}
+	}
+	if victim != nil && outside != nil && outside.bytes > most && !outside.owner.spec.Protected {
+		victim = outside.owner
 	}
 	if victim == nil && unreported > g.cfg.HeapBytes/4 && !c.spec.Protected && g.Held(View)+g.Held(Statement) < unreported/4 {
 		victim = c

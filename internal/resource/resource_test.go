@@ -127,6 +127,27 @@ func TestHeapBorrowsWhatTheProcessDoesNotUse(t *testing.T) {
 	}
 }
 
+func TestReserveMakesRoomForAnotherProcess(t *testing.T) {
+	resident, known := ResidentBytes()
+	if !known {
+		t.Skip("the system does not report resident memory")
+	}
+	g := newGovernor(Config{ViewBytes: 1 << 40, QueryBytes: 1 << 40, HeapBytes: 16*mib + readHeap().objects, ProcessBytes: resident + 256*mib}, Limits{})
+	other, caller := start(t, g, Spec{Kind: Statement}, 0), start(t, g, Spec{Kind: Statement}, 0)
+	if err := other.Grow(64*mib, 0); err != nil {
+		t.Fatal(err)
+	}
+	release, err := caller.NewMeter(t.Context()).Reserve(128 * mib)
+	if release(); err != nil {
+		t.Fatalf("with enough room: %v", err)
+	}
+	release, err = caller.NewMeter(t.Context()).Reserve(1 << 40)
+	release()
+	if wantError(t, err, ReasonQueryMemory, "--memory"); other.Err() != nil {
+		t.Error("a smaller consumer was stopped for the other process")
+	}
+}
+
 func TestGroupLimitsSessions(t *testing.T) {
 	g := newGovernor(Config{}, LimitsOf(map[string]int64{OptionCursors: 1}))
 	first, second := start(t, g, Spec{Role: cy}, 0), start(t, g, Spec{Role: cy}, 0)

@@ -45,6 +45,10 @@ func (w *watchdog) guard(memory uint64, request func()) {
 	if !w.timer.Stop() {
 		w.done <- struct{}{}
 	}
+	// The node leaves room for a large request only until it has the last reply.
+	if memory == javascript.MaxMemory && memoryHeld() > javascript.MaxMemory/4 {
+		debug.FreeOSMemory()
+	}
 }
 
 func (w *watchdog) watch() {
@@ -78,4 +82,11 @@ func memoryInUse() uint64 {
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(samples)
 	return samples[0].Value.Uint64() + samples[1].Value.Uint64()
+}
+
+// memoryHeld includes garbage and free pages.
+func memoryHeld() uint64 {
+	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64() - samples[1].Value.Uint64()
 }
