@@ -178,7 +178,9 @@ var deliberateFaults = []mistakes.Mistake{
 	), Caught: []string{"logs-agree", "own-check"}},
 }
 
-func TestMistakesMatchTheCode(t *testing.T) { mistakes.Verify(t, slices.Concat(deliberateFaults, tieringFaults)) }
+func TestMistakesMatchTheCode(t *testing.T) {
+	mistakes.Verify(t, slices.Concat(deliberateFaults, tieringFaults))
+}
 
 // TestDeliberateFaults runs the simulation with each fault until a check catches it. ../DESIGN.md has the list.
 func TestDeliberateFaults(t *testing.T) {
