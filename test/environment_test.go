@@ -42,7 +42,6 @@ var mayBypassEnv = map[string]string{
 
 	"node/diskfull.go":             "measures the real machine",
 	"storage/space.go":             "measures the real machine",
-	"service/monitor/history.go":   "measures the real machine",
 	"service/monitor/resources.go": "measures the real machine",
 }
 
