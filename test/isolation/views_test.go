@@ -46,7 +46,8 @@ func TestPauseKeepsStateAndInput(t *testing.T) {
 func TestPausedAlertFiresWhenItResumes(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t)
-	n.SQL(`CREATE STREAM s (level INT); CREATE MATERIALIZED VIEW v AS SELECT max(level) AS level FROM s; CREATE ALERT high AS SELECT level FROM v WHERE level > 5;
+	n.SQL(`CREATE STREAM s (level INT); CREATE MATERIALIZED VIEW v AS SELECT max(level) AS level FROM s;
+		CREATE ALERT high AS SELECT max(level) AS level FROM v HAVING max(level) > 5;
 		ALTER ALERT high PAUSE; INSERT INTO s VALUES (9)`)
 	awaitRow(t, n.URL(), "SHOW ALERTS", `^high\|paused\|`)
 	n.SQL("ALTER MATERIALIZED VIEW v PAUSE; ALTER ALERT high RESUME")
