@@ -56,6 +56,8 @@ func TestCaptureIsAtomicAndExact(t *testing.T) {
 		capture(t, n, name, "n BIGINT, doc TEXT NOT NULL")
 		awaitRows(t, n, "SELECT count(*) FROM "+name, fmt.Sprintf("[%d]", accounts))
 	}
+	// Each query is a new session, so one that reads both tables may get an earlier tick than the last one over b alone.
+	awaitRows(t, n, "SELECT (SELECT count(*) FROM a) + (SELECT count(*) FROM b)", fmt.Sprintf("[%d]", 2*accounts))
 	rng, nextID := rand.New(rand.NewPCG(1, 2)), accounts
 	transfer := func(table string, amount int) upstreamChange {
 		rows, _ := u.snapshot(table)
