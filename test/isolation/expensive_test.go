@@ -35,7 +35,11 @@ func TestExpensiveWorkloads(t *testing.T) {
 			outcomes[outcome]++
 		}
 		peak := watch.end(*memory<<20, fmt.Sprintf("the workload of -seed %d:\n%v", *seed+count, w))
-		if highest = max(highest, peak); peak > *memory<<20+margin {
+		if peak > highest {
+			highest = peak
+			t.Logf("seed %d: %d MiB", w.seed, peak>>20)
+		}
+		if peak > *memory<<20+margin {
 			n.Restart() // so that the next workload is not blamed
 		}
 	}

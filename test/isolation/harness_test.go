@@ -17,6 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/internal/javascript"
 	"github.com/millrace/millrace/test/process"
 )
 
@@ -162,7 +163,9 @@ func watchMemory(t testing.TB, n *process.Node, interval time.Duration) *memoryW
 		for every := time.Tick(interval); ctx.Err() == nil; <-every {
 			sum := statusBytes(w.pid, "VmRSS")
 			for _, child := range children(w.pid) {
-				sum += statusBytes(child, "RssAnon") // the code is shared with the node
+				if isWorker(child) {
+					sum += statusBytes(child, "RssAnon") // the code is shared with the node
+				}
 			}
 			w.peak.Store(max(w.peak.Load(), sum))
 		}
@@ -204,6 +207,12 @@ func children(pid int) (out []int) {
 		}
 	}
 	return out
+}
+
+// isWorker reports whether a child has begun to run its own program. Until then it shares the node's memory, and reports all of it as its own.
+func isWorker(pid int) bool {
+	args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	return strings.Contains(string(args), javascript.WorkerFlag)
 }
 
 // runningChildren counts the children of a process that have a runnable thread.
