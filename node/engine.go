@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/internal/javascript"
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/partition"
@@ -191,6 +192,7 @@ func (n *Node) newResources() *resource.Governor {
 	cfg := resource.Config{ViewBytes: n.budget.Heap / 2, QueryBytes: n.cfg.QueriesBytes}
 	if n.cfg.Env.OwnsProcess {
 		cfg.Processors, cfg.HeapBytes, cfg.ProcessBytes = runtime.GOMAXPROCS(0), n.budget.Heap, n.budget.Total
+		cfg.WorkerBytes = javascript.WorkerBytes
 	}
 	return resource.NewGovernor(cfg)
 }

@@ -66,13 +66,6 @@ func (l *lease) run(task *resource.Meter, f *Function, calls [][]byte, reply fun
 	if l.large {
 		request.Memory = MaxMemory
 	}
-	if l.large && task != nil {
-		release, err := task.Reserve(MaxMemory)
-		defer release()
-		if err != nil {
-			return 0, err
-		}
-	}
 	for {
 		reused, patience := l.worker != nil, slowRequest
 		if !reused {
@@ -90,7 +83,12 @@ func (l *lease) run(task *resource.Meter, f *Function, calls [][]byte, reply fun
 				lowerPriority(p.cmd.Process.Pid)
 			}
 		})
+		unwatch := func() {}
+		if l.large && task != nil {
+			unwatch = task.WatchWorker(p.cmd.Process.Pid, MaxMemory)
+		}
 		started, err := p.exchange(request, calls, reply)
+		unwatch()
 		slow.Stop()
 		if spare() && !errors.Is(err, errBroken) {
 			return 0, err
@@ -154,8 +152,10 @@ func start() (*process, error) {
 		replies.Close()
 		return nil, err
 	}
+	live.add(p.cmd.Process.Pid)
 	go func() { // ends with the worker, so that one that exits when idle does not remain as a zombie
 		p.cmd.Wait()
+		live.remove(p.cmd.Process.Pid)
 		close(p.exited)
 	}()
 	return p, nil

@@ -24,6 +24,8 @@ type Config struct {
 	Processors   int   // goroutines of busy consumers that may run at once; 0: no limit
 	HeapBytes    int64 // the Go runtime's memory limit; 0: the heap is not measured
 	ProcessBytes int64 // the budget for the heap and the stores together
+	// WorkerBytes, if not nil, returns the memory of the node's worker processes. It is called often.
+	WorkerBytes func() int64
 }
 
 // Limits are the settings of a resource group on each node. A zero means the default weight, or no limit.

@@ -1,12 +1,9 @@
 package resource
 
 import (
-	"bytes"
-	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,9 +14,6 @@ import (
 const (
 	// heapSlack is how far live data may exceed Config.HeapBytes. It is a part of the margin that the manual asks for above --memory.
 	heapSlack = 32 << 20
-	// processSlack is how far the node and a large JavaScript worker together may exceed Config.ProcessBytes. The rest of the margin is for the other
-	// workers, and for what is allocated between two checks.
-	processSlack = 96 << 20
 	// heapCheckBytes is the size of a task's buffers from which their growth is checked against the heap.
 	heapCheckBytes = 2 << 20
 	// minGarbage is the least growth of the heap that is worth an early collection.
@@ -32,13 +26,7 @@ const (
 type heapGuard struct {
 	mu      sync.Mutex   // held during a forced collection, which thereby also holds up the other large tasks
 	settled atomic.Int64 // bytes that the heap needed, with the caller's headroom, when a forced collection last found nobody to stop
-	outside atomic.Pointer[reservation]
-}
-
-// reservation is memory that another process may use for a consumer.
-type reservation struct {
-	owner *Consumer
-	bytes int64
+	watched atomic.Pointer[workerSize]
 }
 
 // heapSize is the state of the Go heap, in bytes.
@@ -54,40 +42,19 @@ func readHeap() heapSize {
 	return heapSize{int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64()), int64(samples[2].Value.Uint64())}
 }
 
-// ResidentBytes returns the process's resident memory, if the operating system reports it.
-func ResidentBytes() (int64, bool) {
-	text, _ := os.ReadFile("/proc/self/statm") // in pages: total, resident, ...
-	fields := bytes.Fields(text)
-	if len(fields) < 2 {
-		return 0, false
-	}
-	pages, err := strconv.ParseInt(string(fields[1]), 10, 64)
-	return pages * int64(os.Getpagesize()), err == nil
-}
-
-// fits reports whether a heap of some size may grow by headroom. The heap gets twice the slack while the process as a whole has room, because the
-// stores are not using their part. On a small node, that decides whether a view can process the largest transaction that the node accepts.
+// fits reports whether a heap of some size may grow by headroom. The workers have a slack of their own, and beyond it count as part of the heap. The
+// heap gets twice the slack while the node as a whole has room, because the stores are not using their part. On a small node, that decides whether a
+// view can process the largest transaction that the node accepts.
 func (g *Governor) fits(heap, headroom int64) bool {
-	over, outside := heap+headroom-g.cfg.HeapBytes, g.heap.outside.Load()
-	if over <= heapSlack && outside == nil || over > 2*heapSlack {
-		return over <= heapSlack
+	over, workers := heap+headroom-g.cfg.HeapBytes, g.workerBytes()
+	if over+max(workers-heapSlack, 0) <= heapSlack {
+		return true
+	}
+	if over > 2*heapSlack {
+		return false
 	}
 	resident, known := ResidentBytes()
-	switch {
-	case !known:
-		return over <= heapSlack
-	case outside != nil:
-		return resident+headroom+outside.bytes <= g.cfg.ProcessBytes+processSlack
-	}
-	return resident+headroom <= g.cfg.ProcessBytes+2*heapSlack
-}
-
-// Reserve makes room for the memory of another process that works for the task, until release is called. It may stop the largest consumer, and
-// fails if that is the task's own. There must be at most one reservation at a time.
-func (m *Meter) Reserve(bytes int64) (release func(), err error) {
-	c := m.claim.Consumer
-	c.gov.heap.outside.Store(&reservation{c, bytes})
-	return func() { c.gov.heap.outside.Store(nil) }, c.gov.checkHeap(c, 0, 0)
+	return known && resident+workers+headroom <= g.cfg.ProcessBytes+2*heapSlack
 }
 
 // checkHeap stops the largest consumer unless the heap has room for headroom more bytes. baseline, if not 0, is the live heap when c's task began,
@@ -113,9 +80,8 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 	if c.Err() != nil || !g.needsCollection(c, headroom) {
 		return nil
 	}
-	outside := g.heap.outside.Load()
-	if outside != nil {
-		debug.FreeOSMemory() // another process cannot use the heap's free pages
+	if g.workerBytes() > heapSlack {
+		debug.FreeOSMemory() // other processes cannot use the heap's free pages
 	} else {
 		runtime.GC()
 	}
@@ -128,10 +94,11 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 	if baseline > 0 {
 		unreported = live - baseline
 	}
-	if live+headroom > g.cfg.HeapBytes+heapSlack { // the heap is too large even without the other process
-		outside = nil
+	watched := g.heap.watched.Load()
+	if live+headroom > g.cfg.HeapBytes+heapSlack { // the heap is too large even without that worker
+		watched = nil
 	}
-	victim, err := g.largestOnHeap(c, unreported, outside)
+	victim, err := g.largestOnHeap(c, unreported, watched)
 	if victim == nil { // the node needs the memory for something else, such as thousands of views
 		g.heap.settled.Store(live + headroom)
 		return nil
@@ -153,7 +120,7 @@ func (g *Governor) needsCollection(c *Consumer, headroom int64) bool {
 }
 
 // largestOnHeap returns the consumer whose end would free the most memory, and its error. It returns nil if none is large.
-func (g *Governor) largestOnHeap(c *Consumer, unreported int64, outside *reservation) (*Consumer, error) {
+func (g *Governor) largestOnHeap(c *Consumer, unreported int64, watched *workerSize) (*Consumer, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var victim *Consumer
@@ -163,18 +130,23 @@ func (g *Governor) largestOnHeap(c *Consumer, unreported int64, outside *reserva
 			victim, most = o, held
 		}
 	}
-	if victim != nil && outside != nil && outside.bytes > most && !outside.owner.spec.Protected {
-		victim = outside.owner
+	if watched != nil && watched.bytes > most {
+		victim = watched.owner
 	}
 	if victim == nil && unreported > g.cfg.HeapBytes/4 && !c.spec.Protected && g.Held(View)+g.Held(Statement) < unreported/4 {
 		victim = c
 	}
-	switch {
-	case victim == nil:
+	if victim == nil {
 		return nil, nil
-	case victim.spec.Kind == View:
-		return victim, viewTooLarge(victim, "it was the largest consumer when the node's memory ran out (--memory)")
 	}
-	return victim, fault.SQL(fault.Exhausted, "53200", "the statement was the largest consumer when the node's memory ran out (--memory); filter or aggregate more").
+	return victim, outOfMemory(victim)
+}
+
+// outOfMemory returns the error of a consumer that the guard stops. The caller holds the governor's lock.
+func outOfMemory(c *Consumer) error {
+	if c.spec.Kind == View {
+		return viewTooLarge(c, "it was the largest consumer when the node's memory ran out (--memory)")
+	}
+	return fault.SQL(fault.Exhausted, "53200", "the statement was the largest consumer when the node's memory ran out (--memory); filter or aggregate more").
 		WithReason(ReasonQueryMemory).WithRetryAfter(RetryAfter)
 }

@@ -1,10 +1,13 @@
 package resource
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"os"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -127,25 +130,32 @@ func TestHeapBorrowsWhatTheProcessDoesNotUse(t *testing.T) {
 	}
 }
 
-func TestReserveMakesRoomForAnotherProcess(t *testing.T) {
+// The test's own process stands in for the worker, and the memory of the workers is made up.
+func TestWorkersCountAsMemoryOfTheNode(t *testing.T) {
 	resident, known := ResidentBytes()
 	if !known {
 		t.Skip("the system does not report resident memory")
 	}
-	g := newGovernor(Config{ViewBytes: 1 << 40, QueryBytes: 1 << 40, HeapBytes: 16*mib + readHeap().objects, ProcessBytes: resident + 256*mib}, Limits{})
+	touched := bytes.Repeat([]byte{1}, 2*heapSlack)
+	defer runtime.KeepAlive(touched)
+	var workers atomic.Int64
+	g := newGovernor(Config{ViewBytes: 1 << 40, QueryBytes: 1 << 40, HeapBytes: 64*mib + readHeap().objects, ProcessBytes: resident + 512*mib,
+		WorkerBytes: workers.Load}, Limits{})
 	other, caller := start(t, g, Spec{Kind: Statement}, 0), start(t, g, Spec{Kind: Statement}, 0)
-	if err := other.Grow(64*mib, 0); err != nil {
-		t.Fatal(err)
-	}
-	release, err := caller.NewMeter(t.Context()).Reserve(128 * mib)
-	if release(); err != nil {
+	workers.Store(128 * mib)
+	if err := other.Grow(32*mib, 32*mib); err != nil {
 		t.Fatalf("with enough room: %v", err)
 	}
-	release, err = caller.NewMeter(t.Context()).Reserve(1 << 40)
-	release()
-	if wantError(t, err, ReasonQueryMemory, "--memory"); other.Err() != nil {
-		t.Error("a smaller consumer was stopped for the other process")
+
+	stop := caller.NewMeter(t.Context()).WatchWorker(os.Getpid(), 128*mib)
+	workers.Store(1 << 40)
+	<-caller.Done()
+	stop()
+	if wantError(t, caller.Stopped(), ReasonQueryMemory, "--memory"); other.Err() != nil {
+		t.Error("a smaller consumer was stopped for the worker")
 	}
+
+	wantError(t, other.Grow(0, 32*mib), ReasonQueryMemory, "--memory")
 }
 
 func TestGroupLimitsSessions(t *testing.T) {

@@ -45,7 +45,7 @@ func (w *watchdog) guard(memory uint64, request func()) {
 	if !w.timer.Stop() {
 		w.done <- struct{}{}
 	}
-	// The node leaves room for a large request only until it has the last reply.
+	// The node watches the memory of a large request only until it has the last reply.
 	if memory == javascript.MaxMemory && memoryHeld() > javascript.MaxMemory/4 {
 		debug.FreeOSMemory()
 	}
