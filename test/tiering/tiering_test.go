@@ -175,6 +175,7 @@ func TestArchiveDown(t *testing.T) {
 	r := coldRig(t, 6)
 	cold := r.records
 	r.SQL("CREATE STREAM other (id BIGINT); CREATE MATERIALIZED VIEW others AS SELECT count(*) AS n FROM other")
+	r.Stop() // a kill could undo the last evictions
 	r.s3.Set(fakes3.Faults{Hangs: true})
 	r.Restart()
 	r.produce(4 * perMiB)
@@ -207,6 +208,7 @@ func TestArchiveDown(t *testing.T) {
 func TestDamagedSegment(t *testing.T) {
 	t.Parallel()
 	r := coldRig(t, 6)
+	r.Stop() // a kill could undo the last evictions, and the node would then repair the segment
 	name := r.s3.Segments()[0]
 	original := r.s3.Replace(name, nil)
 	changed := slices.Clone(original)
