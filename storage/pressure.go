@@ -3,6 +3,7 @@ package storage
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -39,12 +40,21 @@ func (p *pressure) notify() {
 func (p *pressure) start(db *pebble.DB, d *disk) {
 	go func() {
 		defer close(p.ended)
+		var again <-chan time.Time
 		for {
 			select {
 			case <-p.done:
 				return
 			case <-p.wake:
-				p.set(db.Metrics().Levels[0].Sublevels >= stopSublevels)
+			case <-again:
+			}
+			// Pebble compacts by the number of files that contain one key, which can be far below that of the sublevels.
+			// Without a running compaction, commits would wait for nothing.
+			m := db.Metrics()
+			behind := m.Levels[0].Sublevels >= stopSublevels && m.Compact.NumInProgress > 0
+			p.set(behind)
+			if again = nil; behind { // a compaction still counts as running when it reports its end
+				again = time.After(lookEvery)
 			}
 		}
 	}()

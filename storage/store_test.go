@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -532,6 +533,29 @@ func TestPressure(t *testing.T) {
 		}
 	}
 	wantFault(t, s.Healthy(), fault.Unavailable, ReasonIOError)
+}
+
+// TestNoPressureWithoutCompaction flushes files that each overlap only the one before, as creating and dropping views does. They form many
+// sublevels, but Pebble does not compact them.
+func TestNoPressureWithoutCompaction(t *testing.T) {
+	s := openTestState(t)
+	var committed atomic.Int64
+	go func() {
+		for i := range 2 * stopSublevels {
+			b := s.NewBatch()
+			b.Set([]byte{'k', byte(i)}, nil)
+			b.Set([]byte{'k', byte(i + 1)}, nil)
+			err := s.Commit(b, true)
+			if b.Close(); err != nil {
+				t.Error(err)
+			}
+			committed.Add(1)
+		}
+	}()
+	waitFor(t, func() bool { return committed.Load() == 2*stopSublevels })
+	if n := s.db.Metrics().Levels[0].Sublevels; n < stopSublevels {
+		t.Errorf("level 0 has only %d sublevels", n)
+	}
 }
 
 // TestRangeDeleteFrees cuts the old end of logs, as retention does: the space comes back without values being rewritten.
