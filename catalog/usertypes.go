@@ -96,7 +96,7 @@ func (a *application) alterType(c *internalv1.AlterType) error {
 		if err != nil {
 			return err
 		}
-		if users := typeUsers(a.graph(), was.Id); len(users) > 0 {
+		if users := a.typeUsers(a.graph(), was.Id); len(users) > 0 {
 			return fault.SQL(fault.Unsupported, "0A000", "cannot rename a label of %q because %s stores its values; use ADD VALUE, and UPDATE the rows", c.Name, users[0])
 		}
 		labels[i] = c.AddLabel
@@ -142,9 +142,14 @@ func (a *application) ordersBy(t *internalv1.TypeDef) string {
 }
 
 // typeUsers describes the columns that have a type, one per relation.
-func typeUsers(g *depgraph.Graph, id uint64) (out []string) {
+func (a *application) typeUsers(g *depgraph.Graph, id uint64) (out []string) {
 	for _, e := range slices.CompactFunc(g.To(id, depgraph.ColumnType), func(a, b depgraph.Edge) bool { return a.Dependent == b.Dependent }) {
-		if n := g.Node(e.Dependent); n.Class != depgraph.TableLog { // its rows have the same columns
+		n := g.Node(e.Dependent)
+		// Replaced rows remain for a moment after DROP COLUMN, and do not need the type. Nodes of earlier releases count them.
+		if n.ReplacedBy != 0 && a.st.Version > release03 {
+			continue
+		}
+		if n.Class != depgraph.TableLog { // its rows have the same columns
 			out = append(out, "column "+quote(e.From.Name)+" of "+n.String())
 		}
 	}
@@ -194,7 +199,7 @@ func (a *application) removeTypes(drop dropSet) error {
 		if !drop[t.Id] {
 			continue
 		}
-		if users := typeUsers(g, t.Id); len(users) > 0 {
+		if users := a.typeUsers(g, t.Id); len(users) > 0 {
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop type %q because other objects depend on it: %s", t.Name, strings.Join(users, ", ")).WithReason(ReasonDependents)
 		}
 		if !slices.Contains(a.res.Dropped, t.Name) {
