@@ -173,7 +173,7 @@ func (s *Store) liesApart(key []byte, length int) bool {
 	if s.kind == kindState {
 		return isBlockKey(key)
 	}
-	return isLogKey(key)
+	return isLogKey(key) || isColumnFileKey(key)
 }
 
 // Delete removes key, which needn't be there.
@@ -199,6 +199,12 @@ func (b *Batch) DeleteRange(lo, hi []byte) {
 	} else if bytes.Compare(lo, hi) < 0 {
 		b.ranges = append(b.ranges, keyRange{bytes.Clone(lo), bytes.Clone(hi)})
 	}
+}
+
+// Reclaim has a log store free the space of values that were replaced in a range, as it does for deleted ranges. It writes nothing.
+func (b *Batch) Reclaim(lo, hi []byte) {
+	b.ranges = append(b.ranges, keyRange{bytes.Clone(lo), bytes.Clone(hi)})
+	b.s.values.replaced.Store(true)
 }
 
 // Len is the size of the batch as it will be written, in bytes.

@@ -17,6 +17,7 @@ import (
 //	  03 partition:4 02 stream:8 producer:8          what a producer appended last
 //	  03 partition:4 03 epoch:8                      the start of an epoch
 //	  03 partition:4 04 name                         facts about the replica
+//	  03 partition:4 05 stream:8 end offset:8        a column file
 //	  04 file:8 offset:8                             whose value lies there: see values.go
 //	state store
 //	  00 name                                        meta
@@ -37,6 +38,7 @@ const (
 	partitionProducer = 0x02
 	partitionEpoch    = 0x03
 	partitionReplica  = 0x04
+	partitionColumns  = 0x05
 )
 
 // Lengths of the keys of fixed length, in bytes, for Batch.SetDeferred.
@@ -90,6 +92,29 @@ func ParseLogKey(key []byte) (p ids.PartitionID, s ids.StreamID, base ids.Offset
 
 func isLogKey(key []byte) bool {
 	return len(key) == LogKeyLen && key[0] == prefixPartition && key[5] == partitionLog
+}
+
+// ColumnFileKey is the key of a stream's column file whose range ends at an offset.
+func ColumnFileKey(p ids.PartitionID, s ids.StreamID, end ids.Offset) []byte {
+	key := appendPartition(make([]byte, 0, LogKeyLen), p, partitionColumns)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(key, uint64(s)), uint64(end))
+}
+
+// ParseColumnFileKey is the inverse of ColumnFileKey; ok is false for any other key.
+func ParseColumnFileKey(key []byte) (s ids.StreamID, end ids.Offset, ok bool) {
+	if !isColumnFileKey(key) {
+		return 0, 0, false
+	}
+	return ids.StreamID(binary.BigEndian.Uint64(key[6:])), ids.Offset(binary.BigEndian.Uint64(key[14:])), true
+}
+
+func isColumnFileKey(key []byte) bool {
+	return len(key) == LogKeyLen && key[0] == prefixPartition && key[5] == partitionColumns
+}
+
+// ColumnFileRange holds the column files of all streams in one partition.
+func ColumnFileRange(p ids.PartitionID) (lo, hi []byte) {
+	return PrefixRange(appendPartition(nil, p, partitionColumns))
 }
 
 // appendPlaceKey appends the key of what lies at an offset of a value file.

@@ -155,8 +155,9 @@ func (s *Store) sweep(ctx context.Context, all bool) (again bool, err error) {
 		return false, err
 	}
 	files := s.values.sweepable()
-	again, err = s.sweepFiles(ctx, files, s.values.due(files, all), all)
-	return again || s.values.spared() > minSpares, err
+	count, more := s.values.due(files, all)
+	again, err = s.sweepFiles(ctx, files, count, all)
+	return again || more || s.values.spared() > minSpares, err
 }
 
 // sweepWhole frees files of which nothing is in use, where others are being filled: they can take their place.
@@ -251,9 +252,13 @@ func (v *values) sweepable() []*sweepFile {
 	return out
 }
 
-// due chooses the files that are counted this time: all, or some in turn.
-func (v *values) due(files []*sweepFile, all bool) map[uint64]bool {
-	out := map[uint64]bool{}
+// due chooses the files that are counted this time: all, or some in turn. more reports that some have had no turn since values were last replaced.
+func (v *values) due(files []*sweepFile, all bool) (out map[uint64]bool, more bool) {
+	out = map[uint64]bool{}
+	if v.replaced.Swap(false) {
+		v.uncounted = len(files)
+	}
+	v.uncounted = max(v.uncounted-sweepCounts, 0)
 	for range min(len(files), sweepCounts) {
 		i := slices.IndexFunc(files, func(f *sweepFile) bool { return f.number > v.turn })
 		v.turn = files[max(i, 0)].number
@@ -264,7 +269,7 @@ func (v *values) due(files []*sweepFile, all bool) map[uint64]bool {
 			out[files[i].number] = true
 		}
 	}
-	return out
+	return out, v.uncounted > 0
 }
 
 // look finds the values of a file that are in use: only the first one, unless all are to be counted.
@@ -330,7 +335,8 @@ func (v *values) note(f *sweepFile, counted bool) bool {
 	if counted {
 		f.valueFile.live = f.size
 	}
-	if !counted || f.size >= f.bytes/2 || len(v.idle) > 0 && v.idle[len(v.idle)-1] == f.valueFile { // the last one will be filled
+	willBeFilled := len(v.idle) > 0 && v.idle[len(v.idle)-1] == f.valueFile && f.bytes-f.size < v.size/8
+	if !counted || f.size >= f.bytes/2 || willBeFilled {
 		return false
 	}
 	v.retire(f.valueFile)

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/errors/oserror"
@@ -114,7 +115,7 @@ func (v *values) referenceOf(key, stored []byte) (r reference, is bool, err erro
 }
 
 // mayLieApart tells the keys whose values may lie in value files.
-func mayLieApart(key []byte) bool { return isLogKey(key) || isBlockKey(key) }
+func mayLieApart(key []byte) bool { return isLogKey(key) || isColumnFileKey(key) || isBlockKey(key) }
 
 // values are the value files of a store.
 type values struct {
@@ -133,6 +134,9 @@ type values struct {
 	open   int          // files open for reading
 	uses   int64        // of them
 	turn   uint64       // see sweep.go
+
+	replaced  atomic.Bool // Batch.Reclaim has been called since the last sweep
+	uncounted int         // files whose turn is still due for that; only sweeps use it
 
 	replicas pageCache
 	led      pageCache // values that are read here
