@@ -24,7 +24,8 @@ type Column struct {
 	Offsets   []int32 // N+1 positions in Bytes, for varlen types
 	Bytes     []byte
 
-	spare Bitmap // memory of a Validity that Reset took away
+	spare  Bitmap // memory of a Validity that Reset took away
+	coding *Coding
 }
 
 // Null tells whether value i is NULL.
@@ -80,7 +81,7 @@ func (c *Column) Reset() {
 	if c.Validity != nil {
 		c.spare, c.Validity = c.Validity[:0], nil
 	}
-	c.N = 0
+	c.N, c.coding = 0, nil
 	c.Bools, c.Ints, c.Floats, c.Intervals, c.Bytes = c.Bools[:0], c.Ints[:0], c.Floats[:0], c.Intervals[:0], c.Bytes[:0]
 	if c.Type.Varlen() {
 		c.Offsets = append(c.Offsets[:0], 0)
@@ -268,7 +269,7 @@ func (c *Column) appendValidity(src Bitmap, n int) {
 
 // Resize gives c n values, none of them NULL, whose contents are undefined; a varlen column has no bytes yet.
 func (c *Column) Resize(n int) {
-	c.N, c.Validity = n, nil
+	c.N, c.Validity, c.coding = n, nil, nil
 	switch c.Type.Layout() {
 	case LayoutBools:
 		c.Bools = buffer.Resize(c.Bools, n)

@@ -80,6 +80,62 @@ func DecodeRow(src []byte, d *Delta, cols []int) error {
 	return nil
 }
 
+// DecodeSome is DecodeRow that leaves out the columns of d that are marked in skipped. After an error, the columns may have different lengths.
+func DecodeSome(src []byte, d *Delta, cols []int, skipped []bool) error {
+	nulls := (len(cols) + 7) >> 3
+	if len(src) < nulls {
+		return badRow(0, len(cols))
+	}
+	rest := src[nulls:]
+	for k, col := range cols {
+		c, n := &d.Cols[col], 0
+		switch null := src[k>>3]&(1<<(k&7)) != 0; {
+		case null && skipped[col]:
+		case null:
+			c.AppendNull()
+		case skipped[col]:
+			n = storedSize(c.Type.Layout(), rest)
+		default:
+			n = c.appendStored(rest)
+		}
+		if n < 0 || n > len(rest) {
+			return badRow(k, len(cols))
+		}
+		rest = rest[n:]
+	}
+	if len(rest) > 0 {
+		return badRow(len(cols), len(cols))
+	}
+	return nil
+}
+
+// storedSize returns the size of the value at the beginning of src, which may exceed src, or -1.
+func storedSize(layout Layout, src []byte) int {
+	varints := 1
+	switch layout {
+	case LayoutBools:
+		return 1
+	case LayoutFloats:
+		return 8
+	case LayoutBytes:
+		size, n := binary.Uvarint(src)
+		if n <= 0 || size > uint64(len(src)) {
+			return -1
+		}
+		return n + int(size)
+	case LayoutIntervals:
+		varints = 3
+	}
+	for i, b := range src {
+		if b < 0x80 {
+			if varints--; varints == 0 {
+				return i + 1
+			}
+		}
+	}
+	return -1
+}
+
 func takeBack(d *Delta, cols []int) {
 	for _, col := range cols {
 		d.Cols[col].Truncate(d.Cols[col].N - 1)

@@ -87,11 +87,24 @@ func (c *Column) gatherBytes(src *Column, rows []int32) {
 	if c.Bytes == nil {
 		c.Bytes = make([]byte, 0, src.BytesOf(rows))
 	}
-	for _, i := range rows {
-		c.Bytes = append(c.Bytes, src.Bytes[src.Offsets[i]:src.Offsets[i+1]]...)
-		c.Offsets = append(c.Offsets, int32(len(c.Bytes)))
+	c.Offsets = c.Offsets[:len(rows)+1]
+	out, ends, in, offsets := c.Bytes, c.Offsets[1:], src.Bytes, src.Offsets
+	for j, i := range rows {
+		from, to, at := int(offsets[i]), int(offsets[i+1]), len(out)
+		if to-from <= shortValue && from+shortValue <= len(in) && at+shortValue <= cap(out) {
+			value := [shortValue]byte(in[from:])
+			*(*[shortValue]byte)(out[at : at+shortValue]) = value
+			out = out[:at+to-from]
+		} else {
+			out = append(out, in[from:to]...)
+		}
+		ends[j] = int32(len(out))
 	}
+	c.Bytes = out
 }
+
+// shortValue is the size of the fixed copy that replaces a call of memmove, in bytes. It may write beyond the value.
+const shortValue = 32
 
 // BytesOf is how many bytes the values of a varlen column have at rows.
 func (c *Column) BytesOf(rows []int32) (n int) {

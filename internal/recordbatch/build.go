@@ -124,3 +124,23 @@ func Behind(body []byte, delta int32) ([]byte, error) {
 	}
 	return b.Body()
 }
+
+// AppendUncompressed appends a body without its compression. buf is as for Open, and so are the errors.
+func AppendUncompressed(dst, body []byte, buf *[]byte) ([]byte, error) {
+	it, err := Open(body, buf)
+	if err != nil {
+		return dst, err
+	}
+	it.head.Attributes &^= codecBits
+	return append(it.head.append(dst), it.rest...), nil
+}
+
+// AppendCompressed is the inverse of AppendUncompressed, apart from the compressor's choices. Errors: Corrupted, Unsupported.
+func AppendCompressed(dst, body []byte, c Codec) ([]byte, error) {
+	h, err := ParseHead(body)
+	if err != nil || c == None {
+		return append(dst, body...), err
+	}
+	h.Attributes |= int16(c)
+	return c.pack(h.append(dst), body[HeadLen:])
+}

@@ -1,8 +1,6 @@
 package formats
 
 import (
-	"slices"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -142,31 +140,22 @@ func (d *Decoder) otherSchema(schema uint32) (*otherSchema, error) {
 	if int(schema) >= max(len(s.Schemas), 1) {
 		return nil, fault.New(fault.Unavailable, "the schema of stream %q has changed, and this node has not received the new schema yet; retry", s.Name).WithReason(ReasonNewSchema)
 	}
-	then := SchemaAt(s, schema)
+	sources, err := d.Sources(schema)
+	if err != nil {
+		return nil, err
+	}
 	o := &otherSchema{}
 	var names []string
-	for k, c := range d.out {
-		name, fill := d.schema[k].Name, record.Value{Type: d.schema[k].Type, Null: true}
-		if c.declared >= 0 {
-			col := s.Columns[c.declared]
-			at := slices.IndexFunc(then.Columns, func(t *millracev1.Column) bool { return t.Number == col.Number })
-			if at >= 0 {
-				name = then.Columns[at].Name
-			} else if v, err := fillOf(s, col, fill.Type); err != nil {
-				return nil, err
-			} else if name = ""; v != nil && schema < s.Schema { // a later schema without the column has dropped it
-				fill = *v
-			}
-		}
-		o.fill = append(o.fill, fill)
-		if name == "" {
+	for _, source := range sources {
+		o.fill = append(o.fill, source.Fill)
+		if source.Name == "" {
 			o.at = append(o.at, -1)
 			continue
 		}
 		o.at = append(o.at, len(names))
-		names = append(names, name)
+		names = append(names, source.Name)
 	}
-	var err error
+	then := SchemaAt(s, schema)
 	if o.dec, err = newDecoder(then, names, schemas{stream: then, checks: d.others.checks, computes: d.others.computes}); err != nil {
 		return nil, err
 	}

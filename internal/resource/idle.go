@@ -1,0 +1,37 @@
+package resource
+
+import (
+	"os"
+	"time"
+
+	"github.com/shirou/gopsutil/v4/cpu"
+	"github.com/shirou/gopsutil/v4/process"
+)
+
+// IdleMeter measures how much processor time neither this process nor any other uses. It is not safe for concurrent use.
+type IdleMeter struct {
+	// Processors is how many the process may use, which in a container is less than the machine has.
+	Processors int
+
+	at        time.Time
+	idle, own float64 // seconds
+}
+
+// Idle returns the average number of idle processors since the last call. It returns 0 at first, and if the system does not report it.
+func (m *IdleMeter) Idle() float64 {
+	machine, err := cpu.Times(false)
+	if err != nil || len(machine) == 0 {
+		return 0
+	}
+	own, err := (&process.Process{Pid: int32(os.Getpid())}).Times()
+	if err != nil {
+		return 0
+	}
+	before := *m
+	m.at, m.idle, m.own = time.Now(), machine[0].Idle+machine[0].Iowait, own.User+own.System
+	if before.at.IsZero() {
+		return 0
+	}
+	seconds := m.at.Sub(before.at).Seconds()
+	return max(0, min((m.idle-before.idle)/seconds, float64(m.Processors)-(m.own-before.own)/seconds))
+}

@@ -1,0 +1,49 @@
+package columnar
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/millrace/millrace/record"
+)
+
+// Ordered reports whether columns of a type have a minimum and a maximum.
+func Ordered(t record.Type) bool {
+	return t.Layout() == record.LayoutInts || t == record.Double || t == record.Text || t == record.Bytea || t == record.UUID
+}
+
+// OrderKey maps a value of an Ordered type, which must not be NULL, to an integer. A greater value never has a lower key, but
+// different values may have the same one.
+func OrderKey(v record.Value) int64 {
+	switch {
+	case v.Type.Varlen():
+		var prefix [8]byte
+		copy(prefix[:], v.Bytes)
+		return int64(binary.BigEndian.Uint64(prefix[:]) ^ 1<<63)
+	case v.Type != record.Double:
+		return v.Int
+	case math.IsNaN(v.Float):
+		return math.MaxInt64
+	case v.Float < 0:
+		return -int64(math.Float64bits(-v.Float))
+	}
+	return int64(math.Float64bits(math.Abs(v.Float))) // -0 equals 0
+}
+
+// keyRange returns the least and the greatest OrderKey of a column. Without values, the least is above the greatest.
+func keyRange(c *record.Column) (least, greatest int64) {
+	least, greatest = math.MaxInt64, math.MinInt64
+	for i := range c.N {
+		var key int64
+		switch {
+		case c.Null(i):
+			continue
+		case c.Type.Layout() == record.LayoutInts:
+			key = c.Ints[i]
+		default:
+			key = OrderKey(c.Value(i))
+		}
+		least, greatest = min(least, key), max(greatest, key)
+	}
+	return least, greatest
+}
