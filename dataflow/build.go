@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/dataflow/pattern"
 	"github.com/millrace/millrace/dataflow/sorting"
+	"github.com/millrace/millrace/dataflow/spill"
 	"github.com/millrace/millrace/dataflow/ttl"
 	"github.com/millrace/millrace/dataflow/window"
 	"github.com/millrace/millrace/internal/fault"
@@ -61,7 +62,7 @@ func (f *Fragment) add(b *operator.Builder) error {
 		b.Inputs = append(b.Inputs, &f.links[in])
 		b.In = b.Inputs[0]
 	}
-	op, err := newOperator(b)
+	op, err := f.spilling.Wrap(b, newOperator)
 	if err != nil {
 		return err
 	}
@@ -91,7 +92,7 @@ func (f *Fragment) add(b *operator.Builder) error {
 func (f *Fragment) watchMemory(ops []plan.Op, env *operator.Env) {
 	for i := range ops {
 		f.links[i].SetWatch(env.Watch)
-		if !ops[i].Gathers() {
+		if !ops[i].Gathers() || spill.Spills(f.ops[i]) {
 			continue
 		}
 		clause := ""

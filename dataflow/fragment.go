@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/spill"
 	"github.com/millrace/millrace/dataflow/ttl"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -39,6 +40,9 @@ type Fragment struct {
 	chunk record.Delta
 	due   []operator.WatermarkDriven
 	times []operator.ClockDriven
+
+	spilling spill.Pool
+	ended    []bool // by operator, whether EndEarly has ended its tick; may be nil
 
 	clocks  []opClock      // by operator
 	retain  *ttl.Retain    // the last operator, if it is one
@@ -119,6 +123,9 @@ func (f *Fragment) EndTick(tick ids.Tick, marks operator.Marks) (*record.Delta, 
 		return nil, f.err
 	}
 	for i, op := range f.ops {
+		if f.ended != nil && f.ended[i] {
+			continue
+		}
 		if err := op.EndTick(tick, f.marksOf(i, tick, marks)); err != nil {
 			f.err = err
 			return nil, err
@@ -130,6 +137,35 @@ func (f *Fragment) EndTick(tick ids.Tick, marks operator.Marks) (*record.Delta, 
 	}
 	f.host.EndTick()
 	return f.sink.Take(), nil
+}
+
+// EndEarly ends the only tick of an ad hoc fragment for one operator, whose inputs have ended. Its rows then reach its readers.
+func (f *Fragment) EndEarly(op int, tick ids.Tick) error {
+	if f.err != nil {
+		return f.err
+	}
+	if f.ended == nil {
+		f.ended = make([]bool, len(f.ops))
+	}
+	f.sink.Begin()
+	f.ended[op] = true
+	if f.err = f.ops[op].EndTick(tick, f.marksOf(op, tick, operator.NoMarks)); f.err == nil {
+		f.err = f.errs.Failed()
+	}
+	return f.err
+}
+
+// Cutoff returns a row if the last operator is a sort that discards the rows behind it, and otherwise nil. Later rows may move it forward.
+func (f *Fragment) Cutoff() *record.Delta {
+	if s, ok := f.ops[len(f.ops)-1].(interface{ Cutoff() *record.Delta }); ok {
+		return s.Cutoff()
+	}
+	return nil
+}
+
+// Watch passes the rows that an operator sends to a join to fn, which must not keep them.
+func (f *Fragment) Watch(op int, fn func(*record.Delta)) {
+	f.links[op].Connect(operator.PortFunc(func(d *record.Delta) error { fn(d); return nil }))
 }
 
 // Detach transfers ownership of the last result of EndTick to the caller.

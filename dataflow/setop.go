@@ -72,6 +72,31 @@ func (p *setPort) Push(in *record.Delta) error {
 	return nil
 }
 
+// Buffered implements operator.Evictable.
+func (s *setOp) Buffered() int64 { return s.table.Memory() + 16*int64(s.table.Len()) }
+
+// Evict implements operator.Evictable.
+func (s *setOp) Evict(to func(input int, rows *record.Delta) error) error {
+	for side, weights := range s.weights {
+		for lo := 0; lo < len(weights); lo += batch.ChunkRows {
+			hi := min(lo+batch.ChunkRows, len(weights))
+			s.rows.Reset()
+			s.table.AppendKeys(s.rows.Cols, lo, hi)
+			var present []int32
+			for i, w := range weights[lo:hi] {
+				if w != 0 {
+					present = append(present, int32(i))
+				}
+			}
+			rows := record.Delta{N: hi - lo, Cols: s.rows.Cols, Weights: weights[lo:hi]}
+			if err := to(side, rows.Gathered(present)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // result returns how many of a row there are.
 func (s *setOp) result(left, right int64) int64 {
 	left, right = max(0, left), max(0, right)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/millrace/millrace/access"
@@ -18,6 +19,7 @@ import (
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/audit"
 	"github.com/millrace/millrace/service/auth"
@@ -69,16 +71,22 @@ func (n *Node) composeReads() error {
 	}
 	n.queries = &reading.Memory{Each: n.cfg.QueryMemoryBytes, Governor: n.resources}
 	readers := reading.NewReaders(n.cfg.MaxReaders)
+	var idle func() float64
+	if n.cfg.Env.OwnsProcess {
+		idle = (&resource.IdleMeter{Processors: runtime.GOMAXPROCS(0)}).Idle
+	}
 	n.gateway, n.reads, n.follower = reading.New(reading.Deps{
 		Self: n.id, Applied: &n.applied, Views: n.runtime, Logs: n.host, Peers: n.peers, Memory: n.queries, Spill: spill, Readers: readers, Log: n.log,
 		Limits: reading.Limits{
 			MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout, SubscribeProgress: n.cfg.SubscribeProgress,
 			MaxMessageBytes: n.cfg.MaxMessageBytes, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
+			ColumnFile: n.columnFileLimits(), JoinFilterRows: n.cfg.JoinFilterRows, SpreadRows: n.cfg.SpreadRows,
 		},
-		AvroSource: n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
+		IdleProcessors: idle,
+		AvroSource:     n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
 		Serving: n.scope.Serving(), WhileServing: n.scope.WhileServing, Guarded: n.scope.Guarded,
 	})
-	n.loops = append(n.loops, func(ctx context.Context) error { return n.reads.RunSummarizer(ctx, &n.chores) })
+	n.loops = append(n.loops, func(ctx context.Context) error { return n.reads.RunBackground(ctx, &n.chores) })
 	n.records = &logreader.Reader{Self: n.id, Applied: &n.applied, Scope: n.scope, Peers: n.peers, Logs: n.host, Reads: n.reads, Readers: readers, Governor: n.resources, Avro: n.avro}
 	n.fanout = fanout.New(fanout.Config{
 		Catalog: &n.applied, Scope: n.scope, Gateway: n.gateway, Follower: n.follower, Logs: n.records, Memory: n.queries, Readers: readers, Written: n.written.Newest,

@@ -88,6 +88,9 @@ type Config struct {
 	CopyRate          int64         // bytes per second for copying replicas to other nodes; 0: no limit
 	CopiesPerNode     int           // partitions that a node copies concurrently; up to eight if they are small
 	CompactBytes      int64         // size at which a table's log in one partition is compacted; 0: never
+	JoinFilterRows    int64         // from which a relation is scanned after those whose join keys can filter it; tests lower it
+	SpreadRows        int64         // scanned rows from which joins and groupings use all nodes; tests lower it
+	ColumnFileRows    int           // records in a full column file; tests lower it
 	ShipRate          int64         // bytes per second for shipping view state to other replicas
 	InFlightBytes     int64         // appends that wait for the disk or for replicas; 0: from Budget
 	IngestBytes       int64         // clients' appends in this node's memory, whatever their primary; 0: from Budget
@@ -119,9 +122,12 @@ func DefaultConfig() Config {
 		Listen: "127.0.0.1:7070", Gossip: "127.0.0.1:7071", HTTP: "127.0.0.1:7080", TraceShare: 0.01,
 		Partitions: 8, Replicas: 3,
 		MaxRecordBytes: 8 << 20, MaxMessageBytes: 16 << 20, MaxConnections: 10_000, MaxPGConnections: 10_000, MaxKafkaConnections: 10_000,
-		CompactBytes: partition.DefaultConfig().CompactBytes,
-		ShipRate:     shipping.DefaultConfig().BytesPerSecond,
-		MaxStaleness: 10 * time.Second, StatementTimeout: 30 * time.Second,
+		CompactBytes:   partition.DefaultConfig().CompactBytes,
+		ColumnFileRows: 16384,
+		JoinFilterRows: 10_000,
+		SpreadRows:     250_000,
+		ShipRate:       shipping.DefaultConfig().BytesPerSecond,
+		MaxStaleness:   10 * time.Second, StatementTimeout: 30 * time.Second,
 		OpenArchive: objstore.Open, ArchiveGrace: time.Minute,
 		CopyRate: 64 << 20, CopiesPerNode: 1,
 		MaxReaders: 1000, MaxSubscribers: 20_000, DiskReserve: 512 << 20, MaxStatementBytes: syntax.MaxTextBytes,
@@ -193,6 +199,9 @@ func (c Config) Validate() error {
 	}
 	if c.CompactBytes < 0 {
 		return fault.New(fault.Invalid, "--compact %d: use a number of bytes, or 0 to disable compaction", c.CompactBytes)
+	}
+	if c.ColumnFileRows < 1 {
+		return fault.New(fault.Invalid, "ColumnFileRows is %d, but must be positive", c.ColumnFileRows)
 	}
 	if c.ShipRate <= 0 {
 		return fault.New(fault.Invalid, "--ship-rate %d: use a positive number of bytes per second", c.ShipRate)

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
@@ -150,11 +151,16 @@ func (n *Node) name() string {
 	return fmt.Sprintf("%.50s-%s", host, port)
 }
 
+func (n *Node) columnFileLimits() columnscan.Limits {
+	return columnscan.Limits{Rows: n.cfg.ColumnFileRows, Bytes: min(n.budget.Total/128, 4<<20)}
+}
+
 func (n *Node) newHost() (*partition.Host, error) {
 	cfg := partition.DefaultConfig()
 	cfg.Node, cfg.Coordinator, cfg.Now = n.id, n.coord, n.cfg.Env.now
 	cfg.InFlightBytes, cfg.PartitionBytes = n.cfg.InFlightBytes, min(cfg.PartitionBytes, n.cfg.InFlightBytes)
 	cfg.CacheBytes, cfg.CompactMemory = n.budget.Batches, min(cfg.CompactMemory, n.budget.Batches)
+	cfg.RebuiltBytes, cfg.Tiering.SealRecords = min(cfg.RebuiltBytes, n.budget.Batches/2), n.columnFileLimits().Shortest()
 	cfg.GroupBytes, cfg.CopyWindow = int(min(int64(cfg.GroupBytes), n.budget.InFlight)), min(cfg.CopyWindow, n.budget.Backlog)
 	cfg.CopyLimit = n.copyLimit(cfg.MaxBatchBytes)
 	cfg.MuchAppended = n.coord.ReportSoon

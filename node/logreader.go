@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
@@ -39,6 +40,16 @@ func (r logReader) Stable(p ids.PartitionID, stream ids.StreamID) (ids.Offset, e
 // Start implements views.LogReader.
 func (r logReader) Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offset, since ids.StreamID, err error) {
 	return r.host.Start(p, stream)
+}
+
+var _ source.SealedLogs = logReader{}
+
+// ColumnFiles implements source.SealedLogs.
+func (r logReader) ColumnFiles(p ids.PartitionID, stream ids.StreamID) columnscan.Files {
+	if files := r.host.ColumnFiles(p, stream); files != nil {
+		return files
+	}
+	return nil
 }
 
 var _ source.TieredLogs = logReader{}

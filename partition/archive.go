@@ -261,7 +261,7 @@ func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logforma
 	return nil
 }
 
-func (a *Archive) entries(ctx context.Context, r storage.Reader, p *archived, from, last logformat.LSN,
+func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived, from, last logformat.LSN,
 	fn func(lsn logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error) (err error) {
 	it, err := r.Iter(logformat.IndexKey(p.id, from), logformat.IndexKey(p.id, last+1))
 	if err != nil {
@@ -280,11 +280,11 @@ func (a *Archive) entries(ctx context.Context, r storage.Reader, p *archived, fr
 		if h.LSN != from && from > p.known { // sweeps pause during a backup, so only older entries can have gaps
 			return fault.New(fault.Corrupted, "partition %d: the index has batch %d where batch %d is expected", p.id, h.LSN, from)
 		}
-		e := &internalv1.LogEntry{Header: bytes.Clone(it.Value()[:logformat.HeaderLen]), Skipped: uint64(h.LSN - from)}
-		if e.Payload, e.Header, err = logformat.ReadPayload(r, &h, e.Header); err != nil {
+		e, err := a.h.exportEntry(r, &h)
+		if err != nil {
 			return err
 		}
-		e.Gone = e.Payload == nil
+		e.Skipped = uint64(h.LSN - from)
 		if err := a.h.awaitCopy(ctx, len(e.Payload)+logformat.HeaderLen); err != nil {
 			return err
 		}
@@ -428,6 +428,9 @@ func skipEntries(it *storage.Iter, ok bool, p ids.PartitionID) (bool, error) {
 			ok = it.SeekGE(logformat.IndexKey(p, ^logformat.LSN(0)))
 		} else if s, _, isSummary := logformat.ParseSummaryKey(it.Key()); isSummary {
 			ok = it.SeekGE(logformat.SummaryKey(p, s+1, 0, 0))
+		} else if _, _, isColumnFile := storage.ParseColumnFileKey(it.Key()); isColumnFile {
+			_, hi := storage.ColumnFileRange(p)
+			ok = it.SeekGE(hi)
 		} else if describesCopy(p, it.Key()) {
 			ok = it.Next()
 		} else {

@@ -35,6 +35,7 @@ func (s *scan) cold(x replica.Extent) error {
 		if err != nil {
 			return s.h.unlessExpired(s.Partition, s.Stream, s.Next, err)
 		}
+		s.rebuilt = b.Rebuilt
 		for j := b.Search(func(h *logformat.Header) bool { return h.End() > s.Next }); j < b.Len() && !s.finished; j++ {
 			head, payload := b.Batch(j)
 			if err := s.give(&head, payload); err != nil {
@@ -132,7 +133,7 @@ func (h *Host) searchCold(p ids.PartitionID, stream ids.StreamID, start ids.Offs
 	if g.Name == "" {
 		return at, false, h.notArchived(p, stream, max(start, g.Base), x, g)
 	}
-	b, _, err := h.tier.Block(h.stopCtx, g, i, nil)
+	b, err := h.tier.Headers(h.stopCtx, g, i)
 	if err != nil {
 		return at, false, h.unlessExpired(p, stream, g.End-1, err)
 	}

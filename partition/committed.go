@@ -13,7 +13,7 @@ func (h *Host) ReadRecords(p ids.PartitionID, stream ids.StreamID, maxTick ids.T
 }
 
 // ReadRecordsFrom is ReadRecords from the batch at an offset on, and returns where to go on. A transaction comes whole: where fn doesn't want more, it ends
-// behind it. If retention has removed what is at the offset the error has ReasonRemoved.
+// behind it. If retention has removed what is at the offset the error has ReasonRemoved. A sealed batch may lack its payload until fn calls Raw.
 func (h *Host) ReadRecordsFrom(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) (next ids.Offset, err error) {
 	return h.readRecords(p, stream, from, maxTick, true, fn)
 }
@@ -23,7 +23,8 @@ func (h *Host) readRecords(p ids.PartitionID, stream ids.StreamID, from ids.Offs
 	if maxTick == 0 {
 		return next, nil
 	}
-	err = h.read(p, stream, from, 0, maxTick, all, func(b *logformat.Batch) (more bool, err error) {
+	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, lazy: all}
+	s.fn = func(b *logformat.Batch) (more bool, err error) {
 		end := b.BaseOffset + ids.Offset(b.Count) // a transaction's batches come in b's memory
 		switch {
 		case b.Committed:
@@ -43,7 +44,8 @@ func (h *Host) readRecords(p ids.PartitionID, stream ids.StreamID, from ids.Offs
 			next = end
 		}
 		return more, err
-	})
+	}
+	err = s.run(all)
 	return next, err
 }
 

@@ -46,6 +46,18 @@ func (h compactionHost) LowWater(p ids.PartitionID, s ids.StreamID) ids.Offset {
 	return low
 }
 
+func (h compactionHost) Unseal(ctx context.Context, hd replica.Handle, s ids.StreamID) (found bool, err error) {
+	l, err := hd.Log(s)
+	files := &ColumnFiles{h: h.Host, hd: hd.(*hosted), stream: s, log: s, version: l.Version}
+	for end := ids.Offset(0); err == nil; found = true {
+		if end, err = logformat.LastColumnFile(h.store, hd.ID(), s, l.Next); end == 0 {
+			break
+		}
+		err = files.Discard(ctx, end)
+	}
+	return found, err
+}
+
 func (h compactionHost) Trim(r *replica.Replica, s ids.StreamID, to replica.TrimPoint) bool {
 	return h.trim(r, s, to)
 }

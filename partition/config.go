@@ -91,6 +91,8 @@ type Config struct {
 	ProducerCache int
 	// CacheBytes bounds the recent batches that are kept in memory for readers, in bytes. 0: none.
 	CacheBytes int64
+	// RebuiltBytes bounds the batches that are kept in memory after they were rebuilt from column files. The last ones are kept in any case.
+	RebuiltBytes int64
 
 	Tiering tiering.Config
 }
@@ -117,6 +119,7 @@ func DefaultConfig() Config {
 		ProducerRetention: 7 * 24 * time.Hour,
 		ProducerCache:     4096,
 		CacheBytes:        64 << 20,
+		RebuiltBytes:      32 << 20,
 		Tiering:           tiering.DefaultConfig(),
 	}
 }

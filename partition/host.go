@@ -62,6 +62,7 @@ type Host struct {
 	tier      *tiering.Tier
 	compactor *compaction.Compactor
 	cuts      openCuts
+	rebuilt   rebuiltCache
 
 	counts counts
 }
@@ -122,6 +123,7 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	h.closed.notify = make(chan struct{}, 1)
 	h.caller.notify = make(chan struct{}, 1)
 	h.watch.init()
+	h.rebuilt.init(cfg.RebuiltBytes)
 	h.tier = tiering.New(h.stopCtx, cfg.Tiering, driver{h}, tieringHost{h}, store, log)
 	h.compactor = h.newCompactor()
 	h.trims.notify = make(chan struct{}, 1)

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/sealing"
 	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/storage"
 )
@@ -36,15 +37,15 @@ func (h *Host) extent(p ids.PartitionID, s ids.StreamID, from ids.Offset) (x rep
 // or missing: then this replica serves no more reads. Archived batches are waited for, and can fail with ReasonArchiveUnavailable or
 // ReasonArchiveDamaged, which leave the replica as it is.
 func (h *Host) Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (more bool, err error)) error {
-	return h.read(p, stream, from, maxBytes, 0, false, fn)
+	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, left: maxBytes, fn: fn}).run(false)
 }
 
-// ReadTicks is Read without a bound on bytes, up to the last batch with a tick <= maxTick.
+// ReadTicks is Read without a bound on bytes, up to the last batch with a tick <= maxTick. It rebuilds a sealed batch only if fn calls Raw.
 func (h *Host) ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) error {
 	if maxTick == 0 {
 		return nil
 	}
-	return h.read(p, stream, from, 0, maxTick, false, fn)
+	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, fn: fn, lazy: true}).run(false)
 }
 
 // scan is a read under way.
@@ -59,17 +60,15 @@ type scan struct {
 	finished bool
 	kept     bool // the batches come from memory
 
+	rebuilt *sealing.Rebuilt // the last batches that were rebuilt
+	lazy    bool             // sealed batches are rebuilt by Batch.Raw
+
 	ctx  context.Context // ends a wait for the archive; nil: only the host's stop does
 	to   ids.Offset      // no batch from here on is delivered or prefetched; 0: no bound
 	wake func()          // if set, the read does not wait for the archive; see ReadReady
 }
 
-// read is Read and ReadTicks; all says that what retention has removed is an error instead of being passed over.
-func (h *Host) read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, maxTick ids.Tick, all bool, fn func(*logformat.Batch) (bool, error)) error {
-	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, left: maxBytes, maxTick: maxTick, fn: fn}).run(all)
-}
-
-// run reads from memory, the disk and the archive, whichever has the next offset.
+// run reads from memory, the disk and the archive, whichever has the next offset. With all, records that retention has removed are an error.
 func (s *scan) run(all bool) error {
 	h, p, stream := s.h, s.Partition, s.Stream
 	if s.left <= 0 {
@@ -108,18 +107,41 @@ func (s *scan) run(all bool) error {
 	}
 }
 
-// give hands one batch out.
+// give hands out one batch, whose stored payload it receives.
 func (s *scan) give(h *logformat.Header, payload []byte) error {
 	if s.maxTick != 0 && h.Tick > s.maxTick || s.to != 0 && h.Base >= s.to {
 		s.finished = true
 		return nil
 	}
 	h.FillBatch(&s.batch, payload)
+	if h.Form == logformat.Sealed {
+		if err := s.rebuild(h); err != nil {
+			return err
+		}
+	}
 	s.Next = h.End()
-	s.left -= len(payload)
+	s.left -= int(h.PayloadLen)
 	s.batch.Kept = s.kept
 	more, err := s.fn(&s.batch)
 	s.finished = !more || s.left <= 0 || s.to != 0 && s.Next >= s.to
+	return err
+}
+
+// rebuild sets the payload of s.batch, which is sealed.
+func (s *scan) rebuild(h *logformat.Header) (err error) {
+	b := &s.batch
+	if b.Payload = s.rebuilt.Payload(h.Base, b.CRC); b.Payload == nil {
+		head := *h
+		b.Rebuild = func() (_ []byte, err error) {
+			s.rebuilt, err = s.h.rebuildLatest(&head, b.CRC)
+			return s.rebuilt.Payload(head.Base, b.CRC), err
+		}
+		if s.lazy {
+			return nil
+		}
+		b.Payload, err = b.Rebuild()
+		b.Rebuild = nil
+	}
 	return err
 }
 
@@ -177,7 +199,9 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 			return s.h.damaged(s.slotUnless(x), fault.New(fault.Corrupted,
 				"partition %d, stream %d: the batches from offset %d to %d are missing", s.Partition, s.Stream, s.Next, head.Base))
 		}
-		if err := s.give(&head, payload); err != nil {
+		if err := s.give(&head, payload); err == errResealed && s.Next < head.End() {
+			return nil // the caller looks at the log again
+		} else if err != nil {
 			return err
 		}
 		if s.finished || s.Next >= end {

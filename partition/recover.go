@@ -69,7 +69,9 @@ func (h *Host) producers(p ids.PartitionID, fn func(k logformat.ProducerKey, rec
 // readIndex reads entries for a learner: from `from` up to `through`, and about budget bytes. It returns the last one's LSN and
 // the position after it.
 func (h *Host) readIndex(p ids.PartitionID, from, through logformat.LSN, budget int) (out []*internalv1.LogEntry, last logformat.LSN, pos uint64, err error) {
-	it, err := h.store.Iter(logformat.IndexKey(p, from), logformat.IndexKey(p, through+1))
+	snapshot := h.store.Snapshot()
+	defer snapshot.Close()
+	it, err := snapshot.Iter(logformat.IndexKey(p, from), logformat.IndexKey(p, through+1))
 	if err != nil {
 		return nil, 0, 0, err
 	}
@@ -84,17 +86,25 @@ func (h *Host) readIndex(p ids.PartitionID, from, through logformat.LSN, budget 
 		if head, _, err = logformat.DecodeIndex(it.Value()); err != nil {
 			return nil, 0, 0, err
 		}
-		e := &internalv1.LogEntry{Header: append([]byte(nil), it.Value()[:logformat.HeaderLen]...), Skipped: uint64(head.LSN - from)}
-		from = head.LSN + 1
-		if e.Payload, e.Header, err = logformat.ReadPayload(h.store, &head, e.Header); err != nil {
+		e, err := h.exportEntry(snapshot, &head)
+		if err != nil {
 			return nil, 0, 0, err
 		}
-		e.Gone = e.Payload == nil
+		e.Skipped, from = uint64(head.LSN-from), head.LSN+1
 		out = append(out, e)
 		last, pos = head.LSN, head.TotalBytes+uint64(head.PayloadLen)
 		size += len(e.Payload) + logformat.HeaderLen
 	}
 	return out, last, pos, it.Error()
+}
+
+// exportEntry returns the batch of an index entry as replica copies and backups have it, which is never sealed. It may update the header.
+func (h *Host) exportEntry(snapshot *storage.Snapshot, head *logformat.Header) (*internalv1.LogEntry, error) {
+	payload, err := logformat.ReadPayload(snapshot, head)
+	if payload != nil && head.Form == logformat.Sealed {
+		payload, err = h.unseal(snapshot, head, payload)
+	}
+	return &internalv1.LogEntry{Header: head.Bytes(0), Payload: payload, Gone: payload == nil}, err
 }
 
 // fillReset adds what only the disk knows.

@@ -56,6 +56,7 @@ func (q *trimQueue) take() []queuedTrim {
 }
 
 func (h *Host) retainAll(ctx context.Context) {
+	h.rebuilt.dropIdle()
 	h.all(func(hd *hosted) {
 		if ctx.Err() != nil {
 			return
@@ -65,6 +66,9 @@ func (h *Host) retainAll(ctx context.Context) {
 		}
 		if err := h.trimSummaries(hd); err != nil {
 			h.log.Warn("could not delete the summaries of removed batches; it will be retried", "partition", hd.r.ID(), "error", err)
+		}
+		if err := h.trimColumnFiles(hd); err != nil {
+			h.log.Warn("could not delete the column files of removed batches; it will be retried", "partition", hd.r.ID(), "error", err)
 		}
 		if err := h.sweepIndex(ctx, hd); err != nil {
 			h.log.Warn("could not sweep the log index; it will be retried", "partition", hd.r.ID(), "error", err)

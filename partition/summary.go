@@ -118,7 +118,7 @@ func (s *Summaries) Put(summaries []StoredSummary) {
 	for i, sum := range summaries {
 		muts[i] = logformat.Mutation{Key: logformat.SummaryKey(s.hd.r.ID(), s.stream, sum.End, sum.Level), Value: sum.Value}
 	}
-	s.h.do(s.hd, func(r *replica.Replica) { r.PutSummaries(s.stream, s.version, muts) })
+	s.h.do(s.hd, func(r *replica.Replica) { r.PutDerived(s.stream, s.version, muts) })
 }
 
 // maxSegmentSummaries bounds the summaries in a segment's entry, which every read of the segment decodes.
@@ -155,9 +155,12 @@ func (h *Host) segmentSummaries(ctx context.Context, l *replica.LogState, base, 
 }
 
 // Sync waits until Get can see what was Put, or ctx ends.
-func (s *Summaries) Sync(ctx context.Context) {
+func (s *Summaries) Sync(ctx context.Context) { s.h.awaitWrites(ctx, s.hd) }
+
+// awaitWrites waits until a replica's pending writes are in the store, or ctx ends.
+func (h *Host) awaitWrites(ctx context.Context, hd *hosted) {
 	written, waits := make(chan struct{}), false
-	s.h.do(s.hd, func(r *replica.Replica) {
+	h.do(hd, func(r *replica.Replica) {
 		if waits = r.HasPendingWrites(); waits {
 			r.OnDurable(func() { close(written) })
 		}
@@ -168,7 +171,7 @@ func (s *Summaries) Sync(ctx context.Context) {
 	select {
 	case <-written:
 	case <-ctx.Done():
-	case <-time.After(s.h.cfg.CommitTimeout): // the replica was removed, or its disk has failed
+	case <-time.After(h.cfg.CommitTimeout): // the replica was removed, or its disk has failed
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
 )
 
 // Segments calls fn for each segment that this node's replica of a partition names. Errors as Read, and those of fn.
@@ -61,6 +62,10 @@ func (h *Host) SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, e
 type tieringHost struct{ h *Host }
 
 func (t tieringHost) Throttle(ctx context.Context, bytes int) error { return t.h.awaitCopy(ctx, bytes) }
+
+func (t tieringHost) Unseal(snapshot *storage.Snapshot, head *logformat.Header, stub []byte) ([]byte, error) {
+	return t.h.unseal(snapshot, head, stub)
+}
 
 func (t tieringHost) EvictionPaused() bool { return t.h.cuts.pending() }
 

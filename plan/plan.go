@@ -310,6 +310,18 @@ type Scan struct {
 	Table bool `json:"table,omitempty"`
 	// Growth describes the rows of a view that another view reads. For EXPLAIN.
 	Growth Growth `json:"growth,omitempty" upgrade:"optional"`
+	// JoinFilters are added while an ad hoc query runs. A reader must drop every row that fails one.
+	JoinFilters []JoinFilter `json:"join_filters,omitempty"`
+}
+
+// JoinFilter has the values of a scanned column that a join can match; see package joinfilter. Without Bitmap and Bloom it has none.
+type JoinFilter struct {
+	Column int `json:"column"`
+	// Min and Max bound the values of an integer column, and the hashes of the values of another one.
+	Min    int64  `json:"min"`
+	Max    int64  `json:"max"`
+	Bitmap []byte `json:"bitmap,omitempty"` // has a bit for each number from Min on
+	Bloom  []byte `json:"bloom,omitempty"`
 }
 
 // KeyRead is the key of a row that is wanted, and the partition that the row is in, if it is there.
@@ -353,6 +365,10 @@ var Arrival = []string{ColTick, ColPartition, ColOffset}
 // Input reads what an earlier stage sends.
 type Input struct {
 	Stage int `json:"stage"`
+	// Exchange takes the place of the stage's in an ad hoc query that runs on all nodes; see package spread. It routes rows to nodes.
+	Exchange *Exchange `json:"exchange,omitempty"`
+	// Columns, if not nil, selects the stage's output columns that the Exchange sends.
+	Columns []int `json:"columns,omitempty"`
 }
 
 // Filter keeps the rows for which Pred is true (neither false nor NULL).

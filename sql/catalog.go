@@ -24,6 +24,12 @@ type UpgradeCatalog interface {
 	Upgrading() bool
 }
 
+// SizeCatalog is a Catalog that knows about how large its relations are.
+type SizeCatalog interface {
+	// RowsOf estimates the rows of a stream, table or view. It returns 0 if it cannot tell.
+	RowsOf(object uint64) int64
+}
+
 // Guard is a Catalog that checks the privileges of the session's role.
 type Guard interface {
 	// Allow returns an error unless the role has all the privileges on a relation. through is the plain view that names the relation, and

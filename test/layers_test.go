@@ -60,10 +60,10 @@ var siblings = map[string]map[string][]string{
 		"truncate":     {"catalogcache", "peers"},
 	},
 	"partition": {
-		".":          {"compaction", "logformat", "replica", "tiering"},
+		".":          {"compaction", "logformat", "replica", "sealing", "tiering"},
 		"compaction": {"logformat", "replica"},
 		"replica":    {"logformat"},
-		"tiering":    {"logformat", "replica"},
+		"tiering":    {"logformat", "replica", "sealing"},
 	},
 	"views": {
 		".":           {"closedticks", "exchange", "graph", "memory", "progress", "scheduler", "shipping", "shuffle", "source", "store"},

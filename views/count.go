@@ -25,3 +25,12 @@ func (rt *Runtime) Count(ctx context.Context, view ids.StreamID, p ids.Partition
 	}
 	return t.data.CountAsOf(tick)
 }
+
+// RowsNow returns about how many rows a view has in a partition, without waiting. It returns 0 if that is unknown.
+func (rt *Runtime) RowsNow(view ids.StreamID, p ids.PartitionID) int64 {
+	t, err := rt.find(view, p)
+	if err != nil {
+		return 0
+	}
+	return int64(t.figures(0).Rows)
+}

@@ -104,7 +104,7 @@ func TestGroupedReads(t *testing.T) {
 					err := rt.Read(t.Context(), 100, p, tick, key[:columns], func(d *record.Delta) error { addRows(read, d); return nil })
 					if err == nil && columns == 3 {
 						scan := &plan.Scan{Keys: []plan.KeyRead{{Partition: uint32(p), Key: key}}}
-						err = rt.ReadScan(t.Context(), 100, p, tick, scan, false, func(d *record.Delta) error { addRows(points, d); return nil })
+						err = rt.ReadScan(t.Context(), 100, p, tick, scan, false, nil, func(d *record.Delta) error { addRows(points, d); return nil })
 					}
 					if err != nil {
 						t.Fatal(err)

@@ -59,7 +59,7 @@ func (c *testCluster) scanned(view ids.StreamID, tick ids.Tick, by *plan.IndexRe
 	for p := range len(c.state.Partitions) {
 		for {
 			got := map[string]int64{}
-			err := c.primary(ids.PartitionID(p)).rt.ReadScan(ctx, view, ids.PartitionID(p), tick, &plan.Scan{Index: by}, false, func(d *record.Delta) error {
+			err := c.primary(ids.PartitionID(p)).rt.ReadScan(ctx, view, ids.PartitionID(p), tick, &plan.Scan{Index: by}, false, nil, func(d *record.Delta) error {
 				addRows(got, d)
 				return nil
 			})

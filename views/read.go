@@ -152,8 +152,8 @@ func (rt *Runtime) Appended(view ids.StreamID) bool {
 }
 
 // ReadScan is Read for a scan, whose key prefix or index says which rows are wanted at least. backwards: rows that come in an order (see Order) come
-// the other way round.
-func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, scan *plan.Scan, backwards bool, fn func(*record.Delta) error) error {
+// the other way round. skipped is as in store.Keys.
+func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, scan *plan.Scan, backwards bool, skipped []bool, fn func(*record.Delta) error) error {
 	if scan.Arrivals {
 		return rt.readArrivals(ctx, view, p, tick, fn)
 	}
@@ -184,7 +184,7 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 		}
 		return t.readPoints(ctx, tick, scan.Keys, fn)
 	}
-	return rt.read(ctx, view, p, tick, keyRange{scan.KeyPrefix, scan.KeyLow, scan.KeyHigh, backwards, scan.Keys}, fn)
+	return rt.read(ctx, view, p, tick, keyRange{scan.KeyPrefix, scan.KeyLow, scan.KeyHigh, backwards, scan.Keys, skipped}, fn)
 }
 
 // Read hands the view's rows in a partition, exactly as of a tick, to fn, in batches of all the plan's output columns;
@@ -204,6 +204,7 @@ type keyRange struct {
 	low, high *record.Value
 	backwards bool
 	points    []plan.KeyRead // if not empty, the rows with these keys suffice
+	skipped   []bool
 }
 
 func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange, fn func(*record.Delta) error) error {
@@ -218,9 +219,11 @@ func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionI
 		return err
 	}
 	key, err := t.plan.Codec.Keys(rows.prefix, rows.low, rows.high)
-	key.Backwards = rows.backwards
-	if err != nil {
+	if key.Backwards = rows.backwards; err != nil {
 		return err
+	}
+	if len(rows.skipped) == len(t.plan.Codec.Schema()) {
+		key.Skipped = rows.skipped
 	}
 	if _, err := t.await(ctx, max(tick, t.view.Created)); err != nil {
 		return err

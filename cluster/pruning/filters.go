@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow/expr"
-	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -187,7 +186,7 @@ func (c condition) compared(left *plan.Expr, op string, right *plan.Expr, locale
 	if !o.isKey && !o.isRanged || left.Type != right.Type {
 		return Unbounded()
 	}
-	v, ok := c.evaluate(right, locale)
+	v, ok := expr.Constant(right, locale, c.now)
 	if !ok {
 		return Unbounded()
 	}
@@ -200,7 +199,7 @@ func (c condition) among(left, array *plan.Expr, locale *record.Locale) Bounds {
 	if !o.isKey && !o.isRanged || array.Type != record.ArrayOf(left.Type) {
 		return Unbounded()
 	}
-	v, ok := c.evaluate(array, locale)
+	v, ok := expr.Constant(array, locale, c.now)
 	elems := record.NewColumn(left.Type, 0)
 	if !ok || !v.Null && record.DecodeArray(v.Bytes, &elems) != nil {
 		return Unbounded()
@@ -255,27 +254,6 @@ func (o origin) compared(op string, v record.Value) Bounds {
 // keyTypes are the types whose equal values certainly have the same text in _key.
 var keyTypes = []record.Type{
 	record.Text, record.BigInt, record.UUID, record.Numeric, record.Boolean, record.Bytea, record.Date, record.Timestamp, record.TimestampTZ,
-}
-
-// evaluate returns the value of an expression that is the same for all rows. If it fails, the filter reports the error.
-func (c condition) evaluate(e *plan.Expr, locale *record.Locale) (v record.Value, ok bool) {
-	if contains(e, func(e *plan.Expr) bool { return e.Kind == plan.ExprCol || e.Kind == plan.ExprSystem || isVolatile(e) }) {
-		return v, false
-	}
-	localized := *e
-	if e.Locale == nil {
-		localized.Locale = locale
-	}
-	errs := kernel.NewFaults(kernel.AdHoc)
-	x, err := expr.Compile(&localized, nil, expr.Statement{Now: c.now}, errs)
-	if err != nil {
-		return v, false
-	}
-	out := x.Eval(&record.Delta{N: 1})
-	if errs.Failed() != nil {
-		return v, false
-	}
-	return out.Col.Value(0), true
 }
 
 func contains(e *plan.Expr, test func(*plan.Expr) bool) bool {

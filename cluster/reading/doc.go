@@ -8,5 +8,5 @@
 // What a transaction has written comes as an Overlay; what a transaction is isn't known here, nor who may read what: that was checked before. Rows are
 // never changed, and a tick that was picked never is either: where its rows can't be had, that is an error, and the caller picks another one.
 //
-// Everything that a statement holds is counted (Memory), sorted rows go to the disk (Spill), and those who follow something are bounded (Readers).
+// Everything that a statement holds is counted (Memory), rows beyond its limit go to the disk (Spill), and those who follow something are bounded (Readers).
 package reading

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,7 +15,6 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
-	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -66,6 +66,8 @@ type Layout struct {
 
 	asNow   ids.Tick // not 0: rows count only if they are as they are now; see AsNow
 	unasked bool     // nobody has said that the nodes have the partitions, and answer
+
+	work uint64 // the ID of the workers of a spread query
 
 	moved *movedPartitions // where to note partitions that aren't here, or there, any more; nil: that is an error
 
@@ -305,8 +307,10 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 	}
 	out := &firstRows{schema: p.Output, emit: emit}
 	out.inOrder(p)
+	maySpread := true
+	once := func(ctx context.Context) error { return gw.queryOnce(ctx, p, l, &maySpread, out.take) }
 	if err == nil {
-		err = gw.firstTry(ctx, p, l, out.take)
+		err = gw.firstTry(ctx, l, once)
 	}
 	if Elsewhere(err) && !l.Alone && l.Measure == nil && !errors.As(err, new(searched)) {
 		wait, cancel := retry.WithinDeadline(ctx, gw.n.cfg.StatementTimeout)
@@ -323,7 +327,7 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 				return err
 			}
 			l.nodes, l.Alone, l.unasked = now.nodes, now.Alone, false
-			err = gw.queryOnce(ctx, p, l, out.take)
+			err = once(ctx)
 		}
 	}
 	if err != nil {
@@ -333,14 +337,14 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 	return out.end()
 }
 
-// firstTry is queryOnce, for no longer than a statement waits to hear where partitions are, if nobody was asked.
-func (gw Gateway) firstTry(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) error {
+// firstTry calls once, for no longer than a statement waits to hear where partitions are, if nobody was asked.
+func (gw Gateway) firstTry(ctx context.Context, l *Layout, once func(context.Context) error) error {
 	if _, here := l.nodes[gw.n.id]; !l.unasked || here && len(l.nodes) == 1 {
-		return gw.queryOnce(ctx, p, l, emit)
+		return once(ctx)
 	}
 	try, cancel := context.WithTimeout(ctx, catalogcache.StaleGrace)
 	defer cancel()
-	err := gw.queryOnce(try, p, l, emit)
+	err := once(try)
 	if err != nil && (try.Err() != nil || fault.KindOf(err) == fault.Deadline) && ctx.Err() == nil { // gRPC may report the deadline before try does
 		return fault.New(fault.Unavailable, "a node is not responding: %v", err) // whatever it was, Query looks where the partitions are
 	}
@@ -353,103 +357,75 @@ func Elsewhere(err error) bool {
 	return err != nil && (kind == fault.NotPrimary || kind == fault.Unavailable) && !tiering.IsArchiveError(err) // all nodes share the archive
 }
 
-// queryOnce runs all stages but the last in the partitions, each a scan, all at one tick; the last one here.
-func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) error {
+// queryOnce runs all stages but the last in the partitions, each a scan, all at one tick; the last one here, or spread over all nodes.
+func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, maySpread *bool, emit func(*record.Delta) error) error {
 	last := len(p.Stages) - 1
 	for i := range last {
 		if LeafOf(&p.Stages[i]) < 0 || p.Stages[i].Exchange == nil || !p.Stages[i].Exchange.Gather {
 			return fault.New(fault.Internal, "stage %d of an ad-hoc plan is not a scan", i)
 		}
 	}
+	err := gw.queryHere(ctx, p, l, *maySpread, emit)
+	if errors.Is(err, errSpread) {
+		*maySpread = false // if that fails, the next attempt depends on fewer connections
+		err = gw.querySpread(ctx, p, l, emit)
+	}
+	return err
+}
+
+// queryHere is queryOnce with all of the last stage on this node. Errors: errSpread, before any row is emitted.
+func (gw Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySpread bool, emit func(*record.Delta) error) error {
+	last := len(p.Stages) - 1
 	some, rest := gw.anyRowsOf(p, l)
 	if some != nil {
 		p = rest
 	}
 	memory := gw.n.queries.Begin(ctx)
 	defer memory.End()
-	g := &gathering{stage: &p.Stages[last], tick: l.Tick}
-	g.stream = last == 1 && Linear(g.stage)
-	g.task = memory.newTask(ctx, g.stream)
-	g.emit = g.task.outside(emit)
-	sorted := &statementSpill{space: gw.n.spill}
-	defer func() {
-		if err := sorted.end(); err != nil {
-			gw.n.log.Warn("could not remove a statement's temporary sort files", "error", err)
-		}
-	}()
-	var err error
-	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, AppendOnly: g.stream, Spill: sorted, SpillAfter: gw.n.cfg.QueryMemoryBytes / 4, Pass: g.emit}
+	g := &gathering{stage: &p.Stages[last], tick: l.Tick, stream: last == 1 && Linear(&p.Stages[last])}
+	env := operator.Env{AppendOnly: g.stream}
 	if l.System != nil {
 		env.System = l.System.Function
 	}
-	g.frag, err = dataflow.New(g.stage.Ops, g.task.env(env))
+	defer g.close(gw.n)
+	err := g.open(ctx, gw.n, memory, 1, env, emit)
+	if err == nil && l.System != nil {
+		err = l.System.Feed(g.stage, g.frag)
+	}
 	if err != nil {
 		return err
 	}
-	if l.System != nil {
-		if err := l.System.Feed(g.stage, g.frag); err != nil {
-			return err
-		}
+	take := g.take
+	if maySpread {
+		take = gw.untilLarge(p, l, g)
 	}
-	switch {
+	switch schedule := gw.scheduleJoins(p, l, memory.Limit()); {
 	case some != nil:
 		err = some.gather(ctx, gw, p, l, g.take)
+	case schedule != nil:
+		for op, columns := range schedule.Watched() {
+			g.frag.Watch(op, func(d *record.Delta) { schedule.Observe(op, d.Only(columns)) })
+		}
+		err = inTurn(schedule, l, g.endEarly, func(p *plan.Plan, stages []int) error { return gw.gatherStages(ctx, p, stages, l, take) })
 	case last > 0:
-		err = gw.gather(ctx, p, l, g.take)
+		err = gw.gather(ctx, p, l, take)
 	}
 	if err != nil {
 		return err
 	}
-	g.task.Begin(resource.AdHoc)
-	defer g.task.End()
-	err = flushTo(g.frag, l.Tick, g.emit)
-	if l.Measure != nil {
+	if err = g.finish(); l.Measure != nil {
 		l.Measure.add(last, g.frag.OpRows(nil))
 	}
 	return err
 }
 
-// gathering is the last stage of an ad-hoc query while rows come in.
-type gathering struct {
-	stage  *plan.Stage
-	frag   *dataflow.Fragment
-	tick   ids.Tick
-	stream bool // rows can be passed on as they come
-	emit   func(*record.Delta) error
-	task   *task
-}
-
-// take takes rows of stage from.
-func (g *gathering) take(from int, d *record.Delta) error {
-	g.task.Begin(resource.AdHoc)
-	defer g.task.End()
-	if d.N >= longStepRows {
-		g.task.AwaitTurn()
-	}
-	for i := range g.stage.Ops {
-		if in := g.stage.Ops[i].Input; in != nil && in.Stage == from {
-			if err := g.frag.Push(i, d); err != nil {
-				return err
-			}
-		}
-	}
-	if g.stream {
-		defer g.task.release()
-		return flushTo(g.frag, g.tick, g.emit)
-	}
-	return nil
-}
-
-func flushTo(f *dataflow.Fragment, tick ids.Tick, emit func(*record.Delta) error) error {
-	d, err := f.EndTick(tick, operator.NoMarks)
-	if err != nil || d == nil || d.N == 0 {
-		return err
-	}
-	return emit(d)
-}
-
 // gather runs all stages but the last in all partitions; take is called by one goroutine at a time.
 func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func(stage int, d *record.Delta) error) error {
+	return gw.gatherStages(ctx, p, nil, l, take)
+}
+
+// gatherStages is gather for some stages, unless those are nil.
+func (gw Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, l *Layout, take func(stage int, d *record.Delta) error) error {
 	left, err := gw.leftOut(p, l)
 	if err != nil {
 		return err
@@ -461,20 +437,15 @@ func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func
 				return nil, catalog.RequireUpgrade(st, feature)
 			}
 		}
-		b, err := plan.Marshal(p)
-		if err != nil {
-			return nil, fault.Wrap(fault.Internal, err, "plan")
-		}
-		if limit := gw.n.cfg.MaxMessageBytes - 64<<10; len(b) > limit { // constants: nothing else is as large
-			return nil, fault.SQL(fault.TooLarge, "54000", "the statement's constants take %d bytes, which exceeds the limit of %d bytes for messages between nodes (--max-message)",
-				len(b), limit)
-		}
-		return b, nil
+		return gw.encodePlan(p)
 	})
 	var mu sync.Mutex
 	var failed error
 	g, ctx := errgroup.WithContext(ctx)
 	for stage := range len(p.Stages) - 1 {
+		if stages != nil && !slices.Contains(stages, stage) {
+			continue
+		}
 		ops := p.Stages[stage].Ops
 		schema := ops[len(ops)-1].Schema
 		locked := func(d *record.Delta) error {
@@ -512,6 +483,19 @@ func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func
 	return cmp.Or(failed, g.Wait())
 }
 
+// encodePlan returns a plan for a message to another node.
+func (gw Gateway) encodePlan(p *plan.Plan) ([]byte, error) {
+	b, err := plan.Marshal(p)
+	if err != nil {
+		return nil, fault.Wrap(fault.Internal, err, "plan")
+	}
+	if limit := gw.n.cfg.MaxMessageBytes - 64<<10; len(b) > limit { // constants: nothing else is as large
+		return nil, fault.SQL(fault.TooLarge, "54000", "the statement's constants take %d bytes, which exceeds the limit of %d bytes for messages between nodes (--max-message)",
+			len(b), limit)
+	}
+	return b, nil
+}
+
 func partitionNumbers(parts []ids.PartitionID) []uint32 {
 	out := make([]uint32, len(parts))
 	for i, p := range parts {
@@ -529,19 +513,25 @@ type stageScan struct {
 	take   func(*record.Delta) error
 }
 
+// statementOf returns the IDs by which other nodes account for a statement's work.
+func statementOf(ctx context.Context) (role, statement uint64) {
+	if c := resource.From(ctx); c != nil {
+		return c.Role(), c.ID()
+	}
+	return 0, 0
+}
+
 // scanThere has another node scan partitions. Those that aren't there any more are noted in l.moved: all of them, where nothing comes from that node.
 func (gw Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.PartitionID, l *Layout, s *stageScan) error {
 	encoded, err := s.encode()
 	if err != nil {
 		return err
 	}
-	began, role, statement := false, uint64(0), uint64(0)
-	if c := resource.From(ctx); c != nil {
-		role, statement = c.Role(), c.ID()
-	}
+	began := l.work != 0 // the node may have sent rows to others
+	role, statement := statementOf(ctx)
 	err = gw.askToScan(ctx, node, &internalv1.ScanRequest{
 		Plan: encoded, Partitions: partitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
-		AsNow: uint64(l.asNow), Followers: l.followers, Role: role, Statement: statement,
+		AsNow: uint64(l.asNow), Followers: l.followers, Role: role, Statement: statement, Work: l.work,
 	}, l, s.schema, func(d *record.Delta) error {
 		began = true
 		return s.take(d)

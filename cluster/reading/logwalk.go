@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pruning"
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
@@ -41,6 +42,10 @@ type logWalk struct {
 	summaries  *partition.Summaries // nil: every range is read
 	afterBuild func(context.Context) error
 	readFrom   ids.Offset // pieces that end at or below it are not read
+
+	files    *partition.ColumnFiles // nil: every batch is decoded
+	scanning columnscan.Config
+	scanner  *columnscan.Scanner // nil until a file is found
 
 	counts    *internalv1.ScanCounts
 	lastBlock ids.Offset // the end of the last block that was counted as read
@@ -133,14 +138,15 @@ func (w *logWalk) storeBuilt() {
 	w.summaries.Put(built)
 }
 
-// read decodes a piece.
-func (w *logWalk) read(ctx context.Context, piece pruning.Piece) error {
+// readBatches decodes the batches of a piece.
+func (w *logWalk) readBatches(ctx context.Context, piece pruning.Piece) error {
 	if err := w.switchReader(ctx, piece.Builder != nil); err != nil {
 		return err
 	}
 	r := w.current
 	return w.host.ReadRecordsIn(ctx, w.p, catalogcache.RecordsOf(w.def), piece.From, piece.To, func(at ids.Offset, b *logformat.Batch) error {
-		w.countRead(b)
+		w.countRead(b.BaseOffset, b.BaseOffset+ids.Offset(b.Count), int(b.Count))
+		w.counts.BytesRead += uint64(len(b.Payload))
 		rows := r.rows.N
 		if piece.Builder != nil {
 			r.dec.HasEventTime, r.dec.MaxEventTime, r.undecodable = false, math.MinInt64, 0 // to learn what this batch contributes
@@ -200,15 +206,13 @@ func blocksOf(from, to ids.Offset) uint64 {
 	return uint64((to-1)/pruning.BlockOffsets - from/pruning.BlockOffsets + 1)
 }
 
-func (w *logWalk) countRead(b *logformat.Batch) {
-	from, to := b.BaseOffset, b.BaseOffset+ids.Offset(b.Count)
+func (w *logWalk) countRead(from, to ids.Offset, records int) {
 	if pruning.BlockStart(from)+pruning.BlockOffsets == w.lastBlock {
 		from = w.lastBlock
 	}
 	w.lastBlock = pruning.BlockStart(to-1) + pruning.BlockOffsets
 	w.counts.BlocksRead += blocksOf(from, to)
-	w.counts.RecordsRead += uint64(b.Count)
-	w.counts.BytesRead += uint64(len(b.Payload))
+	w.counts.RecordsRead += uint64(records)
 }
 
 // measured returns what was read and skipped. Transactions and large batches can make a block count twice, so the totals are capped.

@@ -120,7 +120,7 @@ func (gw Gateway) scanOwn(ctx context.Context, p *plan.Plan, number int, l *Layo
 	memory := gw.n.queries.Begin(ctx)
 	defer memory.End()
 	none := ids.PartitionID(gw.n.catalog().Partitions())
-	return gw.n.reads.scanInto(ctx, stage, leaf, none, l, number, memory, func(d *record.Delta) error {
+	return gw.n.reads.scanInto(ctx, stage, leaf, none, l, number, scanMemory{memory, scanBytes(memory.Limit(), p, 1)}, func(d *record.Delta) error {
 		if d == nil || d.N == 0 {
 			return nil
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/joinfilter"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -147,7 +148,11 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 	}
 	statement := pr.n.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: req.Statement, Role: req.Role})
 	defer statement.Close()
+	w := pr.n.workers.find(req.Work)
 	err = statement.Explain(pr.scan(statement, p, int(req.Stage), parts, l, func(d *record.Delta) error {
+		if w != nil {
+			return w.explain(w.route(int(req.Stage), d))
+		}
 		return sendDelta(d, func(piece []byte, more bool) error {
 			return stream.Send(&internalv1.ScanResponse{Delta: piece, More: more})
 		})
@@ -208,10 +213,12 @@ func (pr Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts [
 		todo <- id
 	}
 	close(todo)
+	workers := min(processors, len(parts))
+	held := scanMemory{memory, scanBytes(memory.Limit(), p, workers)}
 	work := func(ctx context.Context) error {
 		for id := range todo {
 			began := false
-			err := pr.scanPartition(ctx, first, leaf, counted, id, l, number, memory, func(d *record.Delta) error {
+			err := pr.scanPartition(ctx, first, leaf, counted, id, l, number, held, func(d *record.Delta) error {
 				began = began || d != nil && d.N > 0
 				return locked(d)
 			})
@@ -225,7 +232,7 @@ func (pr Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts [
 		return work(ctx)
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	for range min(processors, len(parts)) {
+	for range workers {
 		g.Go(pr.n.guarded(func() error { return work(ctx) }))
 	}
 	return g.Wait()
@@ -256,12 +263,20 @@ type PartitionScan struct {
 	left   *SupersededRows // stored rows that are left out; nil: none
 	emit   func(*record.Delta) error
 	task   *task
+	sieve  joinfilter.Sieve
+
+	share      int64        // bytes at which a stage that combines rows passes its partial result on; 0: it never does
+	pieceBytes int          // with share: the input between two checks of the stage's memory
+	restart    func() error // replaces frag with an empty fragment
 }
 
 // Push feeds the fragment with rows, whose columns are those of the scan. It doesn't keep them.
 func (s *PartitionScan) Push(d *record.Delta) error {
 	if err := s.task.Check(); err != nil {
 		return err
+	}
+	if d = s.sieve.Apply(d); s.share > 0 {
+		return d.Pieces(s.pieceBytes, s.combine)
 	}
 	if err := s.frag.Push(s.leaf, d); err != nil {
 		return err
@@ -271,6 +286,19 @@ func (s *PartitionScan) Push(d *record.Delta) error {
 	}
 	return nil
 }
+
+// combine pushes rows to a stage that combines them. If the stage then exceeds its share of memory, it passes its partial result on and restarts.
+func (s *PartitionScan) combine(d *record.Delta) error {
+	if err := s.frag.Push(s.leaf, d); err != nil || s.task.held <= s.share {
+		return err
+	}
+	if err := s.flush(); err != nil {
+		return err
+	}
+	return s.restart()
+}
+
+func (s *PartitionScan) cutoff() *record.Delta { return s.frag.Cutoff() }
 
 func (s *PartitionScan) flush() error {
 	out, err := s.frag.EndTick(s.Tick, operator.NoMarks)
@@ -282,7 +310,7 @@ func (s *PartitionScan) flush() error {
 }
 
 // scanPartition runs a stage over one partition. counted is as for laneStage.
-func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf int, counted bool, p ids.PartitionID, l *Layout, number int, memory *Holding, emit func(*record.Delta) error) error {
+func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf int, counted bool, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error) error {
 	scan := first.Ops[leaf].Scan
 	backwards := false
 	if l.Measure == nil {
@@ -298,7 +326,12 @@ func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf 
 					return notServedYet(err)
 				}
 			}
-			return pr.scanView(ctx, s, &first.Ops[leaf], p, backwards)
+			var files scanCounts
+			err := pr.scanView(ctx, s, first, p, backwards, &files)
+			if err == nil && l.Measure != nil && files != (scanCounts{}) {
+				l.Measure.addScan(number, &internalv1.ScanCounts{ColumnFiles: files[:]})
+			}
+			return err
 		case plan.ScanStream, plan.ScanDead:
 			if err := pr.checkReached(l, p, s.asOf); err != nil {
 				return err
@@ -318,9 +351,9 @@ func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf 
 }
 
 // scanInto runs a stage over the rows that read pushes into its scan, as partition p's.
-func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory *Holding, emit func(*record.Delta) error,
+func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error,
 	read func(*PartitionScan) error) error {
-	s := &PartitionScan{leaf: leaf, Tick: l.Tick, stream: Linear(first)}
+	s := &PartitionScan{leaf: leaf, Tick: l.Tick, stream: Linear(first), sieve: joinfilter.Sieve{Filters: first.Ops[leaf].Scan.JoinFilters}}
 	s.task = memory.newTask(ctx, s.stream)
 	s.emit = s.task.outside(emit)
 	s.task.Begin(resource.AdHoc)
@@ -332,10 +365,21 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream}
 	if s.stream {
 		env.Pass = s.emit
+	} else if combines(first) {
+		s.share, s.pieceBytes = memory.share, scanPieceBytes(first, memory.share)
+		env.Pass, env.PassAfter = s.emit, memory.share/4
 	}
-	var err error
-	s.frag, err = dataflow.New(first.Ops, s.task.env(env))
-	if err != nil {
+	measure := func() {
+		if l.Measure != nil && s.frag != nil {
+			l.Measure.add(number, s.frag.OpRows(nil))
+		}
+	}
+	s.restart = func() (err error) {
+		measure()
+		s.frag, err = dataflow.New(first.Ops, s.task.env(env))
+		return err
+	}
+	if err := s.restart(); err != nil {
 		return err
 	}
 	if s.asOf = l.Tick; first.Ops[leaf].Scan.AsOf > 0 {
@@ -344,11 +388,11 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 	if err := read(s); err != nil {
 		return err
 	}
-	err = s.flush()
-	if err == nil && l.Measure != nil {
-		l.Measure.add(number, s.frag.OpRows(nil))
+	if err := s.flush(); err != nil {
+		return err
 	}
-	return err
+	measure()
+	return nil
 }
 
 // readsAll reports whether a scan selects no keys.
@@ -381,7 +425,8 @@ func (pr Partitions) Gone(what string, scan *plan.Scan) error {
 	return fault.New(fault.NotFound, "%s %q no longer exists", what, scan.Name)
 }
 
-func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, op *plan.Op, p ids.PartitionID, backwards bool) error {
+func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, stage *plan.Stage, p ids.PartitionID, backwards bool, files *scanCounts) error {
+	op := &stage.Ops[s.leaf]
 	def := pr.n.catalog().Views[ids.StreamID(op.Scan.Object)]
 	if def == nil {
 		return pr.Gone("view", op.Scan)
@@ -393,7 +438,16 @@ func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, op *plan.Op
 			return fault.New(fault.Internal, "view %q has no column %q", op.Scan.Name, name)
 		}
 	}
-	err := pr.n.runtime.ReadScan(ctx, ids.StreamID(op.Scan.Object), p, s.asOf, WithKeys(op.Scan, p), backwards, func(d *record.Delta) error {
+	var skipped []bool
+	if s.left == nil && len(pick) < len(schema) { // superseded rows are recognized by other columns
+		skipped = slices.Repeat([]bool{true}, len(schema))
+		for _, c := range pick {
+			skipped[c] = false
+		}
+	}
+	id, byRow := logID{p, ids.StreamID(op.Scan.Object)}, int64(0)
+	push := func(d *record.Delta) error {
+		byRow += int64(d.N)
 		d = s.left.drop(d, schema)
 		cols := make([]record.Column, len(pick))
 		for i, c := range pick {
@@ -403,8 +457,14 @@ func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, op *plan.Op
 			cols = append(cols, d.Cols[len(d.Cols)-2:]...)
 		}
 		return s.Push(&record.Delta{N: d.N, Cols: cols, Weights: d.Weights})
-	})
-	return notServedYet(err)
+	}
+	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && pr.n.runtime.HasRanges(id.stream, p) {
+		defer func() { pr.n.copies.noteScan(id, byRow, int64(pr.n.cfg.ColumnFile.Shortest())) }()
+		if done, err := pr.scanCopied(ctx, id, s, stage, pick, skipped, files, push); done || err != nil {
+			return notServedYet(err)
+		}
+	}
+	return notServedYet(pr.n.runtime.ReadScan(ctx, id.stream, p, s.asOf, WithKeys(op.Scan, p), backwards, skipped, push))
 }
 
 // WithKeys is the scan with the rows named that it looks for in a partition, if they are few.

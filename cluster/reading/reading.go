@@ -3,11 +3,13 @@ package reading
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/record/formats"
@@ -21,6 +23,9 @@ type Limits struct {
 	SubscribeProgress time.Duration // longest time between two messages of a subscription
 	MaxMessageBytes   int           // between nodes
 	QueryMemoryBytes  int64         // of the rows that one statement may hold
+	ColumnFile        columnscan.Limits
+	JoinFilterRows    int64 // of the relations whose scans wait for join filters
+	SpreadRows        int64 // that a gateway receives from a scan before it spreads the query over all nodes
 }
 
 // Deps is what reads need of their node.
@@ -37,6 +42,9 @@ type Deps struct {
 	Log     *slog.Logger
 	Written func() ids.Tick // the newest tick of what any session here was acknowledged
 	Awaits  func() ids.Tick // tells that somebody waits for ticks; see coordinator.AwaitTicks
+
+	// IdleProcessors, if not nil, returns how many processors have been idle since its last call.
+	IdleProcessors func() float64
 
 	AvroSource func(context.Context) formats.AvroSource
 	// Valid, if not nil, is notified of offsets of a stream's own log, from up to to, whose records have all been decoded. It must not block.
@@ -66,6 +74,7 @@ type reading struct {
 	log     *slog.Logger
 	written func() ids.Tick
 	awaits  func() ids.Tick
+	idle    func() float64
 	avro    func(context.Context) formats.AvroSource
 	valid   func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 
@@ -73,6 +82,11 @@ type reading struct {
 	whileServing func(context.Context) (context.Context, context.CancelFunc)
 	guarded      func(func() error) func() error
 
+	damagedFiles    atomic.Int64 // counts the column files that queries have deleted
+	followerCursors atomic.Int64 // see maxFollowerCursors
+
+	copies   columnCopies
+	workers  workers
 	reached  reachedTicks
 	zoned    zoneCounts
 	recent   recentLayouts
@@ -86,7 +100,7 @@ type reading struct {
 func New(d Deps) (Gateway, Partitions, Follower) {
 	n := &reading{
 		Applied: d.Applied, id: d.Self, runtime: d.Views, host: d.Logs, peers: d.Peers, cfg: d.Limits, queries: d.Memory, spill: d.Spill, readers: d.Readers,
-		log: d.Log, written: d.Written, awaits: d.Awaits, avro: d.AvroSource, valid: d.Valid, serving: d.Serving, whileServing: d.WhileServing, guarded: d.Guarded,
+		log: d.Log, written: d.Written, awaits: d.Awaits, idle: d.IdleProcessors, avro: d.AvroSource, valid: d.Valid, serving: d.Serving, whileServing: d.WhileServing, guarded: d.Guarded,
 	}
 	n.gateway, n.reads, n.follower = Gateway{n}, Partitions{n}, Follower{n}
 	return n.gateway, n.reads, n.follower

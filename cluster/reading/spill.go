@@ -1,28 +1,30 @@
 package reading
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// Spill is the room on the disk that statements sort in. Each run is a file in a folder of the node's data that has lost its name already, so
-// that nothing is left of it when the node ends, however that happens; where files in use keep their names, the next start removes them.
+// Spill is the disk space for rows that exceed a statement's memory. Each statement that spills has one file in a directory of the node's data.
+// The file is unlinked at once, so that nothing is left of it after a crash. Where open files cannot be unlinked, the next start removes them.
 type Spill struct {
 	dir  string
 	free func() uint64 // bytes of the disk
 	used atomic.Int64  // bytes, of all statements
 }
 
-// spillBuffer is how much of a run is read and written at a time.
-const spillBuffer = 64 << 10
+// spillPage is the unit in which runs allocate space in their statement's file, in bytes.
+const spillPage = 64 << 10
+
+// lookEvery is after how many bytes of a file the free disk space is checked again.
+const lookEvery = 8 << 20
 
 // OpenSpill empties the folder.
 func OpenSpill(dir string, free func() uint64) (*Spill, error) {
@@ -31,115 +33,150 @@ func OpenSpill(dir string, free func() uint64) (*Spill, error) {
 		err = os.MkdirAll(dir, 0o700)
 	}
 	if err != nil {
-		return nil, fault.Wrap(fault.Unavailable, err, "the directory for temporary sort files")
+		return nil, fault.Wrap(fault.Unavailable, err, "the directory for temporary files")
 	}
 	return &Spill{dir: dir, free: free}, nil
 }
 
-// statementSpill is what one statement has there. It is not for concurrent use.
-type statementSpill struct {
-	space *Spill
-	runs  []*spillRun
+// temporaryFile is a file that Close removes.
+type temporaryFile struct {
+	*os.File
+	named bool // the file could not be unlinked while it was open
 }
 
-// NewRun implements operator.Spill.
-func (s *statementSpill) NewRun() (operator.SpillRun, error) {
-	f, err := os.CreateTemp(s.space.dir, "sort-") // for the node's user only
+func (s *Spill) createFile() (*temporaryFile, error) {
+	f, err := os.CreateTemp(s.dir, "spill-") // for the node's user only
 	if err != nil {
-		return nil, fault.Wrap(fault.Unavailable, err, "ORDER BY could not create a temporary file in %s", s.space.dir)
+		return nil, fault.Wrap(fault.Unavailable, err, "could not create a temporary file in %s", s.dir)
 	}
-	r := &spillRun{space: s.space, file: f, named: os.Remove(f.Name()) != nil}
-	r.out = bufio.NewWriterSize(f, spillBuffer)
-	s.runs = append(s.runs, r)
-	return r, nil
+	return &temporaryFile{File: f, named: os.Remove(f.Name()) != nil}, nil
 }
 
-// end lets all runs go.
-func (s *statementSpill) end() error {
-	var err error
-	for _, r := range s.runs {
-		err = errors.Join(err, r.Close())
+// Close closes and removes the file.
+func (f *temporaryFile) Close() error {
+	err := f.File.Close()
+	if f.named {
+		err = errors.Join(err, os.Remove(f.Name()))
 	}
 	return err
 }
 
-// spillRun is blocks, each after its length.
-type spillRun struct {
-	space *Spill
-	file  *os.File
-	named bool // the file can only be removed once it is closed
-	out   *bufio.Writer
-	in    *bufio.Reader // once it is read
-	size  int64
-	block []byte
+// statementSpill is the file of one statement. Its runs share the file, because a query may have thousands of them. It is not for concurrent use.
+type statementSpill struct {
+	space  *Spill
+	file   *temporaryFile // nil until the first run
+	size   int64          // bytes
+	unused []int64        // offsets of the pages of closed runs
+	framed []byte         // the block that is being appended
 }
 
-// lookEvery is after how many bytes of a run the disk is looked at again.
-const lookEvery = 8 << 20
-
-// Append implements operator.SpillRun. Statements take at most half of what the disk has.
-func (r *spillRun) Append(block []byte) error {
-	more := int64(4 + len(block))
-	used, before := r.space.used.Add(more), r.size
-	if r.size += more; r.size/lookEvery != before/lookEvery && uint64(used) > r.space.free() {
-		return fault.SQL(fault.Exhausted, "53100", "ORDER BY needs more than %d MiB of disk space on this node, and %d MiB are free; filter or aggregate more, or add LIMIT",
-			used>>20, r.space.free()>>20)
+// NewRun implements operator.Spill.
+func (s *statementSpill) NewRun() (operator.SpillRun, error) {
+	if s.file == nil {
+		var err error
+		if s.file, err = s.space.createFile(); err != nil {
+			return nil, err
+		}
 	}
-	var length [4]byte
-	binary.LittleEndian.PutUint32(length[:], uint32(len(block)))
-	_, err := r.out.Write(length[:])
-	if err == nil {
-		_, err = r.out.Write(block)
-	}
-	return unsorted(err)
+	return &spillRun{of: s}, nil
 }
 
-func unsorted(err error) error {
+// allocate returns the offset of a free page. Statements use at most half of the space that the disk has for them.
+func (s *statementSpill) allocate() (int64, error) {
+	if n := len(s.unused); n > 0 {
+		page := s.unused[n-1]
+		s.unused = s.unused[:n-1]
+		return page, nil
+	}
+	page, used := s.size, s.space.used.Add(spillPage)
+	if s.size += spillPage; s.size%lookEvery == 0 && uint64(used) > s.space.free() {
+		return 0, fault.SQL(fault.Exhausted, "53100", "statements need more than %d MiB of temporary disk space on this node, and %d MiB are free; filter or aggregate more",
+			used>>20, s.space.free()>>20)
+	}
+	return page, nil
+}
+
+// end removes the file, with all runs.
+func (s *statementSpill) end() error {
+	if s.file == nil {
+		return nil
+	}
+	s.space.used.Add(-s.size)
+	err := s.file.Close()
+	*s = statementSpill{space: s.space}
+	return spillError(err)
+}
+
+func spillError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fault.Wrap(fault.Unavailable, err, "ORDER BY could not use its temporary file")
+	return fault.Wrap(fault.Unavailable, err, "the statement could not use its temporary file")
+}
+
+// spillRun is a sequence of blocks, each after its length, in pages of a statement's file.
+type spillRun struct {
+	of    *statementSpill
+	pages []int64 // offsets in the file
+	size  int64   // bytes that were appended
+	read  int64   // bytes that Next has read
+	block []byte
+}
+
+// Append implements operator.SpillRun.
+func (r *spillRun) Append(block []byte) error {
+	s := r.of
+	s.framed = append(binary.LittleEndian.AppendUint32(s.framed[:0], uint32(len(block))), block...)
+	for int64(len(r.pages))*spillPage < r.size+int64(len(s.framed)) {
+		page, err := s.allocate()
+		if err != nil {
+			return err
+		}
+		r.pages = append(r.pages, page)
+	}
+	return r.transfer(s.framed, &r.size, s.file.WriteAt)
+}
+
+// transfer reads or writes b at a position in the run, and advances the position.
+func (r *spillRun) transfer(b []byte, position *int64, move func(b []byte, offset int64) (int, error)) error {
+	for len(b) > 0 {
+		within := *position % spillPage
+		n, err := move(b[:min(int64(len(b)), spillPage-within)], r.pages[*position/spillPage]+within)
+		if err != nil {
+			return spillError(err)
+		}
+		b, *position = b[n:], *position+int64(n)
+	}
+	return nil
 }
 
 // Next implements operator.SpillRun.
 func (r *spillRun) Next() ([]byte, error) {
-	if r.in == nil {
-		if err := r.out.Flush(); err != nil {
-			return nil, unsorted(err)
-		}
-		if _, err := r.file.Seek(0, io.SeekStart); err != nil {
-			return nil, unsorted(err)
-		}
-		r.in, r.out = bufio.NewReaderSize(r.file, spillBuffer), nil
-	}
-	var length [4]byte
-	if _, err := io.ReadFull(r.in, length[:]); errors.Is(err, io.EOF) {
+	if r.read == r.size {
+		r.block = nil // many runs may wait to be read again
 		return nil, nil
-	} else if err != nil {
-		return nil, unsorted(err)
 	}
-	n := int(binary.LittleEndian.Uint32(length[:]))
-	if cap(r.block) < n {
-		r.block = make([]byte, n)
+	const lengthBytes = 4
+	r.block = slices.Grow(r.block[:0], lengthBytes)[:lengthBytes]
+	if err := r.transfer(r.block, &r.read, r.of.file.ReadAt); err != nil {
+		return nil, err
 	}
-	r.block = r.block[:n]
-	_, err := io.ReadFull(r.in, r.block)
-	return r.block, unsorted(err)
+	n := int(binary.LittleEndian.Uint32(r.block))
+	r.block = slices.Grow(r.block[:0], n)[:n]
+	return r.block, r.transfer(r.block, &r.read, r.of.file.ReadAt)
 }
+
+// End implements operator.SpillRun.
+func (r *spillRun) End() int64 { return r.size }
+
+// SeekTo implements operator.SpillRun.
+func (r *spillRun) SeekTo(position int64) { r.read = position }
 
 // Close implements operator.SpillRun. It may be called twice.
 func (r *spillRun) Close() error {
-	if r.file == nil {
-		return nil
-	}
-	r.space.used.Add(-r.size)
-	name := r.file.Name()
-	err := r.file.Close()
-	if r.named {
-		err = errors.Join(err, os.Remove(name))
-	}
-	r.file, r.in, r.out, r.block = nil, nil, nil, nil
-	return unsorted(err)
+	r.of.unused = append(r.of.unused, r.pages...)
+	*r = spillRun{of: r.of}
+	return nil
 }
 
 // SpillDir is where in the data folder.

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pruning"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
@@ -64,6 +65,8 @@ func (pr Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *
 		// A builder resets the decoder's watermark, and dead letters are decoded without the columns that it needs.
 		s.useSummaries(s.decide, !s.inOrder && !s.dead)
 	}
+	s.useColumnFiles(columnscan.Config{Stage: stage, Now: out.Tick, Cutoff: out.cutoff, Step: out.task.Check})
+	defer s.close()
 	if err := s.run(ctx, def.Stream); err != nil {
 		return nil, err
 	}

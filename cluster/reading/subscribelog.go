@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -55,6 +56,10 @@ type logFollower struct {
 	buf     RawBuffer
 
 	positions bool // see IsPosition
+
+	lane     ids.StreamID       // see laneOver
+	columns  *columnscan.Cursor // nil between reads
+	lastRead ids.Offset         // the length of the last read that was ended by its size
 }
 
 // positioned is a subscriber of a stream that keeps offsets, and therefore accepts the rows that IsPosition and IsRemoval describe.
@@ -89,7 +94,7 @@ func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesReques
 			decoder.AvroSource = fo.n.avro(ctx)
 		}
 		found = true
-		f := &logFollower{n: fo.n, p: p, stream: ids.StreamID(req.View), log: log, number: int64(i), decoder: decoder, positions: req.Positions}
+		f := &logFollower{n: fo.n, p: p, stream: ids.StreamID(req.View), log: log, lane: laneOver(c, def, log), number: int64(i), decoder: decoder, positions: req.Positions}
 		input(func(put func(change) error) error { return f.follow(ctx, after, put) })
 	}
 	if !found { // the stream has fewer partitions than the cluster
@@ -184,6 +189,7 @@ func (f *logFollower) reportStart(next ids.Offset, tick ids.Tick, put func(chang
 func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (next ids.Offset, whole bool, err error) {
 	bytes, reported := 0, from
 	var own error
+	defer f.closeColumns()
 	next, err = f.n.host.ReadRecordsFrom(f.p, f.log, from, closed, func(b *logformat.Batch) (bool, error) {
 		rows := record.NewDelta(f.decoder.Schema(), int(b.Count))
 		if own = f.decode(b, rows); own != nil {
@@ -201,13 +207,15 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 		if rows.N > 0 {
 			reported = max(reported, ids.Offset(rows.Cols[len(rows.Cols)-1].Ints[rows.N-1])+1)
 		}
-		bytes += max(len(b.Payload), int(rows.Bytes())) // the payload may be compressed
+		bytes += max(len(b.Payload), int(rows.Bytes()), int(b.Count)) // the payload may be compressed or sealed
 		return bytes < logBytes, nil
 	})
 	if err != nil && !errors.Is(err, own) {
 		err = f.n.reads.Spared(f.p, err)
 	}
-	whole = bytes < logBytes
+	if whole = bytes < logBytes; !whole {
+		f.lastRead = next - from
+	}
 	if n := len(*found); f.positions && next > reported && n > 0 {
 		*found = append(*found, change{(*found)[n-1].tick, f.position(next - 1)})
 	} else if f.positions && next > reported && whole {
@@ -230,12 +238,11 @@ func (f *logFollower) position(offset ids.Offset) *record.Delta {
 
 // decode appends the records of a batch, but for those that don't decode: they are the stream's dead letters.
 func (f *logFollower) decode(b *logformat.Batch, rows *record.Delta) error {
-	raw, err := f.buf.Raw(b)
-	if err != nil {
-		return err
+	found, err := f.readColumns(b, rows)
+	if err == nil && !found {
+		err = f.decodePayload(b, rows)
 	}
-	meta := formats.Meta{Partition: f.p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
-	if err := f.decoder.Decode(raw, meta, rows, nil); err != nil {
+	if err != nil {
 		return err
 	}
 	offsets := len(rows.Cols) - 1
@@ -245,6 +252,15 @@ func (f *logFollower) decode(b *logformat.Batch, rows *record.Delta) error {
 	}
 	rows.Cols = append(rows.Cols[:offsets:offsets], numbers, rows.Cols[offsets])
 	return nil
+}
+
+func (f *logFollower) decodePayload(b *logformat.Batch, rows *record.Delta) error {
+	raw, err := f.buf.Raw(b)
+	if err != nil {
+		return err
+	}
+	meta := formats.Meta{Partition: f.p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	return f.decoder.Decode(raw, meta, rows, nil)
 }
 
 // FollowLog hands over the records of a stream after a tick until ctx ends, whole ticks in order. When partitions move it goes on where it was.

@@ -50,6 +50,9 @@ func (t *task) watch(more int64) error {
 			return err
 		}
 		t.counted = t.held - t.free
+	} else if unused := t.counted - max(0, t.held-t.free); unused > 0 {
+		t.of.release(unused)
+		t.counted -= unused
 	}
 	report := t.Step
 	if more >= longStepBytes {

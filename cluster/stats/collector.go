@@ -74,6 +74,13 @@ func (co *Collector) Local(ctx context.Context, req *internalv1.StatsRequest) (*
 			if c.Streams[id].Stream.Log == 0 { // an alias shares another stream's log
 				bytes += uint64(end.Bytes)
 			}
+			if req.Disk {
+				disk, err := co.Logs.DiskBytes(ids.PartitionID(p.Id), id, catalogcache.RecordsOf(c.Streams[id].Stream))
+				if err != nil {
+					return nil, err
+				}
+				st.DiskBytes += uint64(disk)
+			}
 			if !req.Dead || catalogcache.AlwaysDecodes(c.Streams[id].Stream) {
 				continue
 			}

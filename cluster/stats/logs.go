@@ -4,4 +4,5 @@ package stats
 type LogTotals struct {
 	Records, Bytes, Dead, Unread uint64
 	Evicted, Archived            uint64 // of Bytes, those that are only in the archive, and all that are there
+	Disk                         uint64 // of the batches and column files on the primaries
 }

@@ -71,8 +71,9 @@ type Operator struct {
 	appeared int64
 	apart    rowGroups
 	slotsOf0 []int32
-	longer   []int  // slots whose partials take several rows; empty between calls
-	held     int64  // bytes that Env.Watch was told of
+	longer   []int // slots whose partials take several rows; empty between calls
+	held     int64 // bytes that Env.Watch was told of
+	adHoc    bool
 	name     string // of AdHoc, for people
 }
 
@@ -211,7 +212,7 @@ func (a *Operator) endGroups(n int) error {
 	}
 	a.reset()
 	a.apart.learn(n)
-	return nil
+	return a.closeExternal()
 }
 
 // endVariant ends a tick of groups that aren't single rows of the state.
@@ -443,6 +444,9 @@ func (a *Operator) appendSlotKeys(lo, hi int) {
 
 // appendRound ends the next row, whose keys are those of slot s.
 func (a *Operator) appendRound(s, round int) (more bool) {
+	if a.adHoc && len(a.sets) > 0 {
+		a.sizePieces()
+	}
 	cols := a.buf.Cols[len(a.keys):]
 	for i, width := range a.widths {
 		if a.accs[a.of[i]].partial(s, round, cols[:width]) {

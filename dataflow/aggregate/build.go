@@ -48,6 +48,7 @@ func New(b *operator.Builder) (*Operator, error) {
 	if err := a.makeAccumulators(b); err != nil {
 		return nil, err
 	}
+	a.adHoc = b.Env.Mode == kernel.AdHoc
 	for i := range b.Out.Schema {
 		b.Out.Distinct = append(b.Out.Distinct, i)
 	}
@@ -137,7 +138,7 @@ func (a *Operator) makeAccumulator(agg *plan.Agg, p *plan.Aggregate, sets map[st
 	}
 	// The values themselves are kept. Aggregates over the same values (min, median, count distinct) share one set; the first of them stores it.
 	set := newMultiset(agg, p.AppendOnly, a.whole)
-	set.packed = p.Packed
+	set.packed, set.oneGroup = p.Packed, len(p.Keys) == 0
 	id := setIdentity(agg, set)
 	shared, ok := sets[id]
 	if !ok {

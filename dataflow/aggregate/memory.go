@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
@@ -62,7 +63,7 @@ func (x *indexedExtremes) memory() int64 {
 
 func (m *multiset) memory() int64 {
 	scratch := bytesOf(m.key) + bytesOf(m.pair.Cols[1].Bytes) // significant if the values are large
-	return scratch + m.changes.Memory() + bytesOf(m.passed) + bytesOf(m.weights) + bytesOf(m.seen) + bytesOf(m.arrived) + bytesOf(m.lists) + bytesOf(m.size) + bytesOf(m.totals)
+	return scratch + m.direct.memory() + m.changes.Memory() + bytesOf(m.passed) + bytesOf(m.weights) + bytesOf(m.seen) + bytesOf(m.arrived) + bytesOf(m.lists) + bytesOf(m.size) + bytesOf(m.totals)
 }
 
 func (v *valueAgg) memory() int64 {
@@ -89,7 +90,14 @@ func (a *Operator) accountAhead(in *record.Delta) error {
 	if len(a.sets) == 0 || in.N == 0 || in.Bytes()/int64(in.N) < batch.ChunkBytes/4 {
 		return nil
 	}
-	return a.accountWith(4*in.Bytes() + 2*in.Bytes()/int64(in.N))
+	size := in.Bytes()
+	for _, m := range a.sets {
+		if m.packed && a.phase == plan.AggFinal { // a long list of small values
+			c := &in.Cols[a.firsts[m.number]]
+			size -= int64(c.Offsets[in.N] - c.Offsets[0])
+		}
+	}
+	return a.accountWith(4*size + 2*size/int64(in.N))
 }
 
 func (a *Operator) accountWith(pending int64) error {

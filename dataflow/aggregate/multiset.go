@@ -42,11 +42,14 @@ type multiset struct {
 	ints       bool  // distinct values of one column of 64 bits: the value is its 8 bytes
 	bits       bool  // ints of rows that are never taken back
 	packed     bool  // bits whose lists are packed
+	oneGroup   bool  // the aggregate has no keys
 	appendOnly bool
 	whole      bool // everything is in the group's entry: there is no index
 	number     uint16
-	consumers  []*valueAgg  // those that are fed with distinct values
-	folds      []*groupFold // those that are notified of the first value that a tick changes
+	consumers  []*valueAgg     // those that are fed with distinct values
+	folds      []*groupFold    // those that are notified of the first value that a tick changes
+	external   *externalValues // see NewExternal
+	pieceBytes int             // if not 0, a partial aggregate's list is split into rows of about this size; see sizePieces
 
 	// what the tick changed: slot and value, and a weight for each filter
 	changes *batch.GroupTable
@@ -74,6 +77,7 @@ type multiset struct {
 	arrived []byte       // packed: what lists has of the tick
 	united  []byte       // packed: the list of the group that was changed last
 	seen    []uint8      // packed: the filters that the values of changes have passed
+	direct  intSet       // packed, with one group and one filter: replaces changes
 	marks   []uint8      // packed: of rows, scratch
 	numbers []int64      // scratch of integers
 	one     record.Delta // one value, decoded
@@ -372,7 +376,7 @@ func (m *multiset) appendValue(dst []byte, c int32) []byte {
 func (m *multiset) partial(s, round int, out []record.Column) bool {
 	nf := len(m.filters)
 	switch {
-	case round > 0 || !m.whole && !m.touched[s] || m.whole && len(m.lists[s]) == 0:
+	case round > 0 && (m.pieceBytes == 0 || m.whole || m.packed) || !m.whole && !m.touched[s] || m.whole && len(m.lists[s]) == 0:
 		out[0].AppendNull()
 		return false
 	case m.whole:
@@ -380,11 +384,16 @@ func (m *multiset) partial(s, round int, out []record.Column) bool {
 		return false
 	}
 	if m.entry = m.entry[:0]; m.packed {
-		m.entry = m.packChanges(m.entry, s)
-		out[0].AppendBytes(m.entry)
+		out[0].AppendBytes(m.arrivedIn(s))
 		return false
 	}
-	for _, c := range m.changed(s) {
+	changes, more := m.changed(s), false
+	if m.pieceBytes > 0 {
+		n := max(1, m.pieceBytes/(8+len(m.values.Cols[1].Bytes)/max(1, m.changes.Len())))
+		changes = changes[min(round*n, len(changes)):]
+		changes, more = changes[:min(n, len(changes))], len(changes) > n
+	}
+	for _, c := range changes {
 		w := m.weights[int(c)*nf : (int(c)+1)*nf]
 		if allZero(w) {
 			continue
@@ -397,7 +406,7 @@ func (m *multiset) partial(s, round int, out []record.Column) bool {
 	} else {
 		out[0].AppendBytes(m.entry)
 	}
-	return false
+	return more
 }
 
 // merge adds what partial packed.
@@ -411,6 +420,12 @@ func (m *multiset) merge(slots []int32, in *record.Delta, at int) error {
 			continue
 		}
 		m.touched[s] = true
+		if m.external != nil {
+			if err := m.mergeExternal(c.At(i), w); err != nil {
+				return err
+			}
+			continue
+		}
 		if m.packed {
 			if err := m.mergePacked(int(s), c.At(i)); err != nil {
 				return err

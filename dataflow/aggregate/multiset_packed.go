@@ -76,8 +76,13 @@ func (m *multiset) appendPacked(dst []byte, before, value int64, passed uint8) [
 
 // updatePacked is update for packed lists.
 func (m *multiset) updatePacked(slots []int32, in *record.Delta) error {
+	c, direct := &in.Cols[m.cols[0]], m.oneGroup && len(m.filters) == 1
+	if direct && m.filters[0] < 0 && c.Validity == nil && in.Weights == nil && in.N > 0 {
+		m.touched[slots[0]], m.direct.values = true, append(m.direct.values, c.Ints[:in.N]...)
+		m.direct.added()
+		return nil
+	}
 	// Which filters has each row passed?
-	c := &in.Cols[m.cols[0]]
 	m.marks = buffer.Resize(m.marks, in.N)
 	clear(m.marks)
 	for f, filter := range m.filters {
@@ -86,6 +91,15 @@ func (m *multiset) updatePacked(slots []int32, in *record.Delta) error {
 				m.marks[i] |= 1 << f
 			}
 		}
+	}
+	if direct {
+		for i, s := range slots {
+			if m.marks[i] != 0 && !c.Null(i) && in.Weight(i) != 0 {
+				m.touched[s], m.direct.values = true, append(m.direct.values, c.Ints[i])
+			}
+		}
+		m.direct.added()
+		return nil
 	}
 	// The pairs of a group and a value that count, and their marks in the same order: those are moved forward in place.
 	m.pair.Reset()
@@ -118,6 +132,9 @@ func (m *multiset) updatePacked(slots []int32, in *record.Delta) error {
 // packChanges appends the tick's changes of slot s to dst.
 func (m *multiset) packChanges(dst []byte, s int) []byte {
 	before := int64(0)
+	for _, value := range m.direct.sort() {
+		dst, before = m.appendPacked(dst, before, value, 1), value
+	}
 	for _, c := range m.changed(s) {
 		value := m.values.Cols[1].Ints[c]
 		dst = m.appendPacked(dst, before, value, m.seen[c])
@@ -214,6 +231,9 @@ func (m *multiset) mergePacked(s int, list []byte) error {
 		if m.arrived, err = m.unite(m.arrived, m.lists[s], list, -1); err != nil {
 			return err
 		}
+		if m.oneGroup { // the list before is no longer needed, and nothing else is stored here
+			m.arrived, at = m.arrived[:copy(m.arrived, m.arrived[at:])], 0
+		}
 	}
 	m.lists[s] = m.arrived[at:len(m.arrived):len(m.arrived)] // should arrived move, the old one remains
 	return nil
@@ -221,7 +241,7 @@ func (m *multiset) mergePacked(s int, list []byte) error {
 
 // arrivedIn returns the packed list of what came for slot s in the tick.
 func (m *multiset) arrivedIn(s int) []byte {
-	if m.changes.Len() == 0 {
+	if m.changes.Len() == 0 && len(m.direct.values) == 0 {
 		return m.lists[s]
 	}
 	m.entry = m.packChanges(m.entry[:0], s)
@@ -305,4 +325,5 @@ func (m *multiset) resetPacked() {
 		m.arrived = nil
 	}
 	m.arrived, m.seen = m.arrived[:0], buffer.Shrink(m.seen, len(m.seen))
+	m.direct.reset()
 }

@@ -247,6 +247,9 @@ func (m *multiset) bind(st opstate.State, group []byte) { m.state, m.group = st,
 // apply brings what is stored of a group up to date: slot `stored` has it as it was, slot s the tick's changes, and in the end
 // the group as it is.
 func (m *multiset) apply(s, stored int) error {
+	if m.external != nil {
+		return m.applyExternal(s)
+	}
 	if m.packed {
 		m.touched[s] = false
 		return m.applyPacked(s, stored)
@@ -543,27 +546,18 @@ func (m *multiset) each(s, f int, fn func(key []byte, n int64) (bool, error)) er
 
 // eachFrom is like each, but skips the values of the index that sort before from.
 func (m *multiset) eachFrom(s, f int, from []byte, fn func(key []byte, n int64) (bool, error)) error {
-	counts := make([]int64, len(m.filters))
+	if m.external != nil {
+		return m.eachExternal(f, fn)
+	}
 	// Few values are a list in the group's entry; many have entries of their own, whose keys are in the values' order.
 	if !m.spilled[s] {
-		for list := m.lists[s]; len(list) > 0; {
-			key, rest, err := m.nextListed(list, counts)
-			if err != nil {
-				return err
-			}
-			list = rest
-			if n := m.times(counts[f]); n > 0 {
-				if more, err := fn(key, n); err != nil || !more {
-					return err
-				}
-			}
-		}
-		return nil
+		_, err := m.eachInList(m.lists[s], f, fn)
+		return err
 	}
 	if m.bits {
 		return operator.Defect("an aggregate's values were requested, but only their bits are stored")
 	}
-	lo := m.appendPrefix(nil)
+	lo, counts := m.appendPrefix(nil), make([]int64, len(m.filters))
 	return m.state.Scan(append(m.appendPrefix(nil), from...), opstate.PrefixEnd(lo), func(key, value []byte) (bool, error) {
 		if err := readCounts(value, counts); err != nil {
 			return false, err
@@ -573,6 +567,24 @@ func (m *multiset) eachFrom(s, f int, from []byte, fn func(key []byte, n int64) 
 		}
 		return true, nil
 	})
+}
+
+// eachInList is each for a list that is not packed. It returns false if fn has.
+func (m *multiset) eachInList(list []byte, f int, fn func(key []byte, n int64) (bool, error)) (bool, error) {
+	counts := make([]int64, len(m.filters))
+	for len(list) > 0 {
+		key, rest, err := m.nextListed(list, counts)
+		if err != nil {
+			return false, err
+		}
+		list = rest
+		if n := m.times(counts[f]); n > 0 {
+			if more, err := fn(key, n); err != nil || !more {
+				return false, err
+			}
+		}
+	}
+	return true, nil
 }
 
 func (m *multiset) result(plan.AggFunc, int, *record.Column) error {

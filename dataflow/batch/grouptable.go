@@ -46,6 +46,7 @@ type GroupTable struct {
 	keys     []*record.Column
 	few      *fewKeys // what the last slots lie in, if their keys were few
 	rest     int      // calls until it is tried again whether they are
+	coded    *codedKeys
 }
 
 // Len returns the number of slots.
@@ -95,6 +96,9 @@ func (t *GroupTable) Assign(in *record.Delta, cols []int) ([]int32, error) {
 		t.keys[k] = &in.Cols[c]
 	}
 	if in.N >= fewLeast && len(cols) > 0 {
+		if slots, ok, err := t.assignCoded(in.N); ok {
+			return slots, err
+		}
 		if slots, ok, err := t.assignFew(in.N); ok {
 			return slots, err
 		}
@@ -374,6 +378,7 @@ func (t *GroupTable) appendFixed(c *record.Column, k, s int) {
 // Reset discards the keys, and frees memory if a typical tick needs far less.
 func (t *GroupTable) Reset() {
 	t.Release()
+	t.coded.forget()
 	t.peak = max(t.n, t.peak-t.peak/8)
 	switch {
 	case len(t.entries) > minEntries && len(t.entries) > 16*max(t.peak, minEntries/16):

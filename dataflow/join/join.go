@@ -193,6 +193,21 @@ func (j *Operator) emitUnmatched(side *joinSide, in *record.Delta, rows []int32)
 	return j.emitLone(side, &src)
 }
 
+// Buffered implements operator.Evictable.
+func (j *Operator) Buffered() int64 {
+	return j.sides[0].delta.Rows.Bytes() + j.sides[1].delta.Rows.Bytes()
+}
+
+// Evict implements operator.Evictable.
+func (j *Operator) Evict(to func(input int, rows *record.Delta) error) error {
+	for s := range j.sides {
+		if err := to(s, &j.sides[s].delta.Rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // EndTick implements operator.Operator.
 func (j *Operator) EndTick(tick ids.Tick, marks operator.Marks) error {
 	passed := timeindex.LastExpiredBucket(marks.Horizon)

@@ -30,7 +30,7 @@ type Env struct {
 	// Withhold lets aggregates keep large results back until the end of a backfill. Older builds cannot continue from such state.
 	Withhold bool
 	// Watch is called frequently, if set, with the approximate number of additional bytes that are held until the tick ends. Its
-	// error ends the fragment, so it can enforce both memory and time limits.
+	// error ends the fragment, so it can enforce both memory and time limits. With Spill, a negative number releases bytes.
 	Watch func(more int64) error
 	// Meter, if set, returns the meter of the calling task. JavaScript calls wait for a worker in its name, and end with it.
 	Meter func() *resource.Meter
@@ -42,13 +42,16 @@ type Env struct {
 	Room *buffer.Pool
 	// System resolves the functions of plan.ExprSystem. It may be nil.
 	System expr.SystemFunctions
-	// Spill optionally stores the rows of an ad-hoc sort that exceed SpillAfter.
+	// Spill optionally stores the rows of an ad hoc query that exceed SpillAfter. The fragment then has a single tick.
 	Spill Spill
-	// SpillAfter is the number of bytes that a sort keeps in memory before it spills.
+	// SpillAfter is the number of bytes that a sort keeps in memory before it spills. For the other operators, see spill.Pool.
 	SpillAfter int64
 	// Pass optionally receives sorted output in chunks during EndTick, which then returns no rows. With AppendOnly, it also receives the output so
 	// far whenever that is large. It must not retain the rows.
 	Pass func(*record.Delta) error
+	// PassAfter, if not 0, makes Pass receive the output so far whenever it has that many bytes, also without AppendOnly. Equal rows may then be
+	// passed more than once. The stage must not retract rows.
+	PassAfter int64
 }
 
 // Statement returns the context for compiling expressions.
@@ -56,7 +59,7 @@ func (e *Env) Statement() expr.Statement { return expr.Statement{Now: e.NowTick,
 
 // NestedEnv returns the environment of a fragment that an operator runs as a part of itself.
 func NestedEnv(env Env, state opstate.State) Env {
-	env.State, env.AppendOnly, env.Spill, env.Pass = state, false, nil, nil
+	env.State, env.AppendOnly, env.Spill, env.Pass, env.PassAfter = state, false, nil, nil, 0
 	return env
 }
 
@@ -67,18 +70,22 @@ func AdoptCounts(to *kernel.Faults, c kernel.Counts) {
 	}
 }
 
-// Spill stores sorted runs outside of memory. Its creator is responsible for removing them.
+// Spill stores runs outside of memory. Its creator is responsible for removing them.
 type Spill interface {
 	// NewRun begins another run.
 	NewRun() (SpillRun, error)
 }
 
-// SpillRun is a sequence of blocks that is written completely and then read once, in order.
+// SpillRun is a sequence of blocks that is written completely and then read.
 type SpillRun interface {
 	// Append writes a block.
 	Append(block []byte) error
 	// Next returns the next block, which is valid until the next call; nil after the last one.
 	Next() ([]byte, error)
+	// End returns the position of the block that is appended next. That of the first block is 0.
+	End() int64
+	// SeekTo makes Next continue at the block with a position.
+	SeekTo(position int64)
 	// Close frees the run's storage.
 	Close() error
 }

@@ -44,6 +44,22 @@ type Port interface {
 	Push(in *record.Delta) error
 }
 
+// PortFunc is a Port that calls a function.
+type PortFunc func(in *record.Delta) error
+
+// Push implements Port.
+func (f PortFunc) Push(in *record.Delta) error { return f(in) }
+
+// Evictable is an operator whose rows an ad hoc query can move to disk; see package spill.
+type Evictable interface {
+	Operator
+	// Buffered returns the size in bytes of the rows that the operator holds, as far as it does not report them with Link.Reserve.
+	Buffered() int64
+	// Evict is called instead of EndTick, and the operator is not used afterward. It passes on rows from which a new operator computes the result
+	// that this one has yet to emit. They have the columns of the given input, may exceed batch.ChunkRows, and are valid only during the call.
+	Evict(to func(input int, rows *record.Delta) error) error
+}
+
 // MultiInput is an operator with a separate port for each input. Its own Push is never called. The ports receive their rows
 // in any order.
 type MultiInput interface {

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -30,7 +31,8 @@ type Sink struct {
 	link   *Link
 	held   int64 // bytes that Env.Watch was told of
 	room   *buffer.Pool
-	early  Port // receives the output so far when it is large; may be nil
+	early  Port  // receives the output so far when it is large; may be nil
+	large  int64 // bytes of output at which it does
 }
 
 // passer passes the stage's output on as it comes.
@@ -57,8 +59,8 @@ func NewSink(l *Link, env *Env, errs *kernel.Faults) *Sink {
 		return s
 	}
 	l.Connect(s)
-	if env.Pass != nil && env.AppendOnly {
-		s.early = passer{errs, env.Pass}
+	if env.Pass != nil && (env.AppendOnly || env.PassAfter > 0) {
+		s.early, s.large = passer{errs, env.Pass}, cmp.Or(env.PassAfter, batch.ChunkBytes)
 	} else if s.merge == nil {
 		l.sink = s
 	}
@@ -185,13 +187,25 @@ func (s *Sink) Push(in *record.Delta) error {
 	if err != nil {
 		return err
 	}
-	if err := s.account(); err != nil || s.early == nil || s.out.Bytes() < batch.ChunkBytes {
+	if err := s.account(); err != nil || s.early == nil || s.size() < s.large {
 		return err
 	}
-	err = s.early.Push(s.out)
+	if s.merge != nil {
+		err = s.merge.Drain(s.out, s.early.Push)
+	} else {
+		err = s.early.Push(s.out)
+	}
 	batch.ResetRows(s.room, s.out)
 	s.out.Weights = nil
 	return err
+}
+
+// size returns the bytes of the tick's rows.
+func (s *Sink) size() int64 {
+	if s.merge != nil {
+		return s.merge.Bytes()
+	}
+	return s.out.Bytes()
 }
 
 // account tells Env.Watch how much more the tick's rows take.
@@ -199,13 +213,7 @@ func (s *Sink) account() error {
 	if s.link.watch == nil {
 		return nil
 	}
-	var size int64
-	if s.merge != nil {
-		size = s.merge.Bytes()
-	} else {
-		size = s.out.Bytes()
-	}
-	more := max(0, size-s.held)
+	more := max(0, s.size()-s.held)
 	s.held += more
 	return s.link.Reserve(more)
 }

@@ -55,7 +55,7 @@ func NewSort(b *operator.Builder) (operator.Operator, error) {
 
 // A sort with a limit gathers so many distinct rows, or bytes of them, before it drops those beyond the limit; and half as many again as it keeps, at least.
 const (
-	maxUnpruned      = 4096
+	maxUnpruned      = 24 // few, because the scan skips more with a recent cutoff
 	maxUnprunedBytes = 1 << 20
 )
 
@@ -81,6 +81,9 @@ func (s *sorter) Push(in *record.Delta) error {
 	}
 	return s.prune(keep)
 }
+
+// Cutoff returns a row behind which the sort discards its input, or nil.
+func (s *sorter) Cutoff() *record.Delta { return s.cutoff }
 
 // beforeCutoff returns the rows that may still be among the first.
 func (s *sorter) beforeCutoff(in *record.Delta) *record.Delta {
@@ -250,6 +253,12 @@ func (s *sorter) EndTick(ids.Tick, operator.Marks) error {
 	})
 	if err != nil && !errors.Is(err, errEnough) {
 		return err
+	}
+	if s.runs != nil { // the operators that follow need the memory
+		s.merge = batch.NewConsolidator(s.out.Schema, true)
+		if err := s.out.Reserve(-s.held); err != nil {
+			return err
+		}
 	}
 	s.all, s.held, s.cutoff, s.takenBack = record.NewDelta(s.out.Schema, 0), 0, nil, false
 	return s.out.Emit(out)

@@ -2,6 +2,7 @@ package sorting
 
 import (
 	"container/heap"
+	"slices"
 
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/operator"
@@ -160,27 +161,19 @@ func (r *sortRuns) merge(fn func(d *record.Delta, i int, weight int64) error) er
 		}
 	}
 	heap.Init(h)
-	for h.Len() > 0 {
-		// A run has each row once: the same one may be the first of others.
-		first := heap.Pop(h).(*cursor)
-		weight := first.rows.Weight(first.at)
-		for h.Len() > 0 && h.compare(first, h.list[0]) == 0 {
-			weight += h.list[0].rows.Weight(h.list[0].at)
-			if err := h.advance(); err != nil {
-				return err
-			}
-		}
-		if weight != 0 {
+	for weight := int64(0); h.Len() > 0; {
+		first := h.list[0]
+		weight += first.rows.Weight(first.at)
+		// A run has each row once. If another run has it too, so has a child of the heap's root.
+		again := slices.ContainsFunc(h.list[1:min(3, h.Len())], func(c *cursor) bool { return h.compare(first, c) == 0 })
+		if !again && weight != 0 {
 			if err := fn(first.rows, first.at, weight); err != nil {
 				return err
 			}
+			weight = 0
 		}
-		ok, err := first.next(r)
-		if err != nil {
+		if err := h.advance(); err != nil {
 			return err
-		}
-		if ok {
-			heap.Push(h, first)
 		}
 	}
 	for _, run := range r.done {

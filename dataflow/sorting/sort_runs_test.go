@@ -1,7 +1,6 @@
 package sorting_test
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -16,39 +15,6 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
-
-// memSpill keeps runs in memory.
-type memSpill struct{ made, open int }
-
-type memRun struct {
-	of     *memSpill
-	blocks [][]byte
-}
-
-func (s *memSpill) NewRun() (operator.SpillRun, error) {
-	s.made++
-	s.open++
-	return &memRun{of: s}, nil
-}
-
-func (r *memRun) Append(b []byte) error {
-	r.blocks = append(r.blocks, bytes.Clone(b))
-	return nil
-}
-
-func (r *memRun) Next() ([]byte, error) {
-	if len(r.blocks) == 0 {
-		return nil, nil
-	}
-	b := r.blocks[0]
-	r.blocks = r.blocks[1:]
-	return b, nil
-}
-
-func (r *memRun) Close() error {
-	r.of.open--
-	return nil
-}
 
 // TestSortOutOfMemory sorts rows that don't fit into memory, and compares with the same rows sorted there: with equal rows, some taken back, limits, and
 // so many runs that they are merged on the way.
@@ -65,7 +31,7 @@ func TestSortOutOfMemory(t *testing.T) {
 			op.Offset = int64(rnd.IntN(3000))
 		}
 		ops := []plan.Op{flowtest.ScanOp(s), {Kind: plan.OpSort, Inputs: []int{0}, Schema: s, Sort: op}}
-		spill, got := &memSpill{}, &strings.Builder{}
+		spill, got := &flowtest.Spill{}, &strings.Builder{}
 		inMemory := flowtest.New(t, ops, operator.Env{Mode: kernel.AdHoc})
 		outside := flowtest.New(t, ops, operator.Env{Mode: kernel.AdHoc, Spill: spill, SpillAfter: int64(8<<10 + rnd.IntN(1<<17)), Pass: func(d *record.Delta) error {
 			writeRows(got, d)
@@ -103,12 +69,12 @@ func TestSortOutOfMemory(t *testing.T) {
 			t.Fatalf("%d rows, %v", d.N, err)
 		}
 		if got.String() != want.String() {
-			t.Errorf("seed %d, %+v: with %d runs the rows differ", seed, op, spill.made)
+			t.Errorf("seed %d, %+v: with %d runs the rows differ", seed, op, spill.Made)
 		}
-		if op.Limit < 0 && spill.open > 0 {
-			t.Errorf("seed %d: of %d runs %d are left", seed, spill.made, spill.open)
+		if op.Limit < 0 && spill.Open > 0 {
+			t.Errorf("seed %d: of %d runs %d are left", seed, spill.Made, spill.Open)
 		}
-		most = max(most, spill.made)
+		most = max(most, spill.Made)
 	}
 	if most <= sorting.MaxRuns {
 		t.Errorf("at most %d runs were made, so that none were merged into another one", most)

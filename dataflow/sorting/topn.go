@@ -130,6 +130,12 @@ func (t *topN) Push(in *record.Delta) error {
 	return t.delta.Push(in)
 }
 
+// Buffered implements operator.Evictable.
+func (t *topN) Buffered() int64 { return t.delta.Rows.Bytes() + t.table.Memory() }
+
+// Evict implements operator.Evictable.
+func (t *topN) Evict(to func(input int, rows *record.Delta) error) error { return to(0, &t.delta.Rows) }
+
 func (t *topN) EndTick(tick ids.Tick, marks operator.Marks) error {
 	passed := timeindex.LastExpiredBucket(marks.Horizon)
 	moved := passed > t.passed

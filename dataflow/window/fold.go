@@ -58,12 +58,9 @@ func (f *windowFunc) foldFrames(p *placedRows, from, to int, out *record.Column,
 			if first, last := p.peers(end); next != nil && first == end {
 				next.Offer(fold.Fold, p.orderOf(end), fold.from.Rows+int64(end-from), int64(last-first))
 			}
-			f.foldPlace(p, end)
+			f.foldRow(p.data, int(p.place[end]))
 		}
-		if err := fold.Result(out); err != nil {
-			out.AppendNull()
-			f.errs.Fail(err, max(weight, 0))
-		}
+		f.appendFolded(out, weight)
 		if err := f.account(out); err != nil {
 			return err
 		}
@@ -71,11 +68,17 @@ func (f *windowFunc) foldFrames(p *placedRows, from, to int, out *record.Column,
 	return nil
 }
 
-// foldPlace folds in the row at a place, unless the aggregate's FILTER rejects it.
-func (f *windowFunc) foldPlace(p *placedRows, place int) {
-	row := int(p.place[place])
-	if c := f.plan.Agg.Filter - 1; c < 0 || !p.data.Cols[c].Null(row) && p.data.Cols[c].Bools[row] {
-		f.fold.Add(p.data.Cols, f.fold.args, row)
+func (f *windowFunc) appendFolded(out *record.Column, weight int64) {
+	if err := f.fold.Result(out); err != nil {
+		out.AppendNull()
+		f.errs.Fail(err, max(weight, 0))
+	}
+}
+
+// foldRow folds in a row, unless the aggregate's FILTER rejects it.
+func (f *windowFunc) foldRow(d *record.Delta, row int) {
+	if c := f.plan.Agg.Filter - 1; c < 0 || !d.Cols[c].Null(row) && d.Cols[c].Bools[row] {
+		f.fold.Add(d.Cols, f.fold.args, row)
 	}
 }
 
@@ -85,7 +88,7 @@ func (f *windowFunc) foldAhead(p *placedRows, n int) error {
 		return err
 	}
 	for place := range n {
-		f.foldPlace(p, place)
+		f.foldRow(p.data, int(p.place[place]))
 	}
 	f.fold.from.State = f.fold.Save()
 	return nil

@@ -158,7 +158,7 @@ func (f *windowFunc) compute(p *placedRows, from, to int, out *record.Column, we
 		lo, hi := p.peers(i)
 		if f.numbers >= 0 && (f.plan.Name != "ntile" || f.null || i == from) {
 			first = i
-			f.takeNumber(p, i)
+			f.setNumber(&p.data.Cols[f.numbers], int(p.place[i]))
 		}
 		switch f.plan.Name {
 		case "row_number":
@@ -341,7 +341,7 @@ func (f *windowFunc) rangeBound(p *placedRows, i int, bound plan.FrameBound, aft
 	}
 	beyond := beyondBound(c, row, bound, k.Desc)
 	at, _ := slices.BinarySearchFunc(p.place[from:to], 0, func(r int32, _ int) int {
-		d := beyond(int(r))
+		d := beyond(c, int(r))
 		if d > 0 || d == 0 && !after {
 			return 1
 		}
@@ -358,7 +358,7 @@ func nullOrder(null bool, ifNull, ifNot int) int {
 }
 
 // beyondBound returns a function that compares a row's value with the one at the bound's distance from row's, in the order.
-func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool) func(r int) int {
+func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool) func(c *record.Column, r int) int {
 	sign := int64(1)
 	if desc {
 		sign = -1
@@ -366,7 +366,7 @@ func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool) fu
 	turn := func(d int) int { return d * int(sign) }
 	if c.Type == record.Double {
 		limit := c.Floats[row] + float64(sign)*float64(bound.Offset)
-		return func(r int) int { return turn(record.CompareDouble(c.Floats[r], limit)) }
+		return func(c *record.Column, r int) int { return turn(record.CompareDouble(c.Floats[r], limit)) }
 	}
 	limit := c.Ints[row]
 	if c.Type == record.TimestampTZ {
@@ -389,7 +389,7 @@ func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool) fu
 			limit = sum
 		}
 	}
-	return func(r int) int {
+	return func(c *record.Column, r int) int {
 		switch v := c.Ints[r]; {
 		case v < limit:
 			return turn(-1)
@@ -411,20 +411,26 @@ func (f *windowFunc) aggregate(p *placedRows, from, to int, out *record.Column, 
 	}
 	a, n := f.agg, len(p.place)
 	defer a.Reset()
-	sum, total, top := n, n+1, n+2
-	a.Clear(total, top)
-	front, _ := f.frame(p, from) // slots [front, turned) have the sums from themselves up to turned, sum has [turned, next)
+	a.Clear(n+1, n+2)
+	front, _ := f.frame(p, from)
 	_, end := f.frame(p, to-1)
-	turned, next := front, front
 	if err := f.load(p, front, end, true); err != nil {
 		return err
 	}
-	growing := f.plan.Frame.Start.Unbounded
-	if err := f.begin(p, sum, top); err != nil {
+	if err := f.begin(p, n, n+2); err != nil {
 		return err
 	}
-	for i := from; i < to; i++ {
-		lo, hi := f.frame(p, i)
+	return f.slide(front, n, to-from, out, weight, func(i int) (int, int) { return f.frame(p, from+i) })
+}
+
+// slide appends the results of a number of frames, which are ranges of the slots from front up to n. Slot n has the rows before those, if frames
+// have no start, and slot n+1 is scratch space.
+func (f *windowFunc) slide(front, n, frames int, out *record.Column, weight int64, frame func(i int) (lo, hi int)) error {
+	a, growing := f.agg, f.plan.Frame.Start.Unbounded
+	sum, total, top := n, n+1, n+2
+	turned, next := front, front // slots [front, turned) have the sums from themselves up to turned, sum has [turned, next)
+	for i := range frames {
+		lo, hi := frame(i)
 		for ; next < hi; next++ {
 			if a.Merge(sum, next); next%mergeStep == mergeStep-1 {
 				if err := f.out.Reserve(0); err != nil {
@@ -491,12 +497,7 @@ func (f *windowFunc) sumBefore(p *placedRows, place int) ([]byte, error) {
 // load adds the rows at the places from `from` on, before to: each to the slot of its place, or all to slot 0.
 func (f *windowFunc) load(p *placedRows, from, to int, apart bool) error {
 	var part record.Delta
-	need := make([]bool, len(p.data.Cols))
-	operator.EachAggColumn(f.plan.Agg, func(c int) {
-		if c >= 0 {
-			need[c] = true
-		}
-	})
+	need := f.aggColumns(len(p.data.Cols))
 	for lo := from; lo < to; lo += batch.ChunkRows {
 		rows := p.place[lo:min(lo+batch.ChunkRows, to)]
 		part.Gather(p.data, rows, need)
@@ -512,4 +513,15 @@ func (f *windowFunc) load(p *placedRows, from, to int, apart bool) error {
 		}
 	}
 	return f.agg.Flush()
+}
+
+// aggColumns marks those of n columns that the aggregate reads.
+func (f *windowFunc) aggColumns(n int) []bool {
+	need := make([]bool, n)
+	operator.EachAggColumn(f.plan.Agg, func(c int) {
+		if c >= 0 {
+			need[c] = true
+		}
+	})
+	return need
 }

@@ -18,9 +18,8 @@ func (f *filledPlaces) find(p *placedRows, values *record.Column) {
 	}
 }
 
-// takeNumber takes the number of the row at a place for the function's constant.
-func (f *windowFunc) takeNumber(p *placedRows, i int) {
-	c, row := &p.data.Cols[f.numbers], int(p.place[i])
+// setNumber uses a row's number in place of the function's constant.
+func (f *windowFunc) setNumber(c *record.Column, row int) {
 	if f.null = c.Null(row); !f.null {
 		f.number = c.Ints[row]
 	}

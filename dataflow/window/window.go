@@ -44,6 +44,9 @@ type window struct {
 	buf      []byte
 	emitted  *record.Delta
 	size     batch.ChunkSize // of emitted
+
+	spillAfter int64 // Env.SpillAfter
+	places     int64 // with spillAfter: the rows received, up to maxPartRows
 }
 
 // New builds the operator for a plan.Window whose results are corrected as rows change.
@@ -63,6 +66,7 @@ func New(b *operator.Builder) (operator.Operator, error) {
 		}
 	}
 	w := makeWindow(b, p.Keys, p.Order)
+	w.spillAfter = b.Env.SpillAfter
 	for i := range p.Funcs {
 		f, err := newWindowFunc(b, &p.Funcs[i], b.Out.Schema[len(b.In.Schema)+i].Type)
 		if err != nil {
@@ -120,7 +124,30 @@ func resultColumns(b *operator.Builder) []record.Column {
 	return out
 }
 
-func (w *window) Push(in *record.Delta) error { return w.merge.Add(in) }
+func (w *window) Push(in *record.Delta) error {
+	if w.spillAfter > 0 {
+		for i := range in.N {
+			w.places = min(w.places+min(rowtree.Copies(in.Weight(i)), maxPartRows), maxPartRows)
+		}
+	}
+	return w.merge.Add(in)
+}
+
+// placeBytes is about the memory that EndTick needs for each copy of a row.
+const placeBytes = 48
+
+// Buffered implements operator.Evictable. It includes the memory for the copies of rows, but only as much of it as causes an eviction.
+func (w *window) Buffered() int64 {
+	if w.places == maxPartRows {
+		return w.merge.Bytes() + w.spillAfter + 1
+	}
+	return w.merge.Bytes() + min(w.places*placeBytes, w.spillAfter+1)
+}
+
+// Evict implements operator.Evictable.
+func (w *window) Evict(to func(input int, rows *record.Delta) error) error {
+	return w.merge.Drain(w.rows, func(rows *record.Delta) error { return to(0, rows) })
+}
 
 func (w *window) EndTick(_ ids.Tick, marks operator.Marks) error {
 	for i := range w.funcs {

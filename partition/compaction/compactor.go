@@ -51,6 +51,8 @@ type Writer interface {
 	AppendCopies(hd replica.Handle, q *replica.Request)
 	// LowWater returns the first offset that views still need, or the highest possible offset if no view reads the log. It does not block.
 	LowWater(p ids.PartitionID, stream ids.StreamID) ids.Offset
+	// Unseal restores a log's sealed batches and deletes its column files. It reports whether there were any.
+	Unseal(ctx context.Context, hd replica.Handle, stream ids.StreamID) (found bool, err error)
 	// Trim removes a prefix of a primary's log, unless a view or a transaction needs it. The caller holds the replica's lock.
 	Trim(r *replica.Replica, stream ids.StreamID, to replica.TrimPoint) bool
 }

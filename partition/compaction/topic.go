@@ -113,6 +113,9 @@ func (c *Compactor) cleanTopics(ctx context.Context, hd replica.Handle, known ma
 		if want.To <= state.To && (want.Tombstones <= state.Tombstones || state.deletions == 0) {
 			continue
 		}
+		if found, err := c.writer.Unseal(ctx, hd, t.st.Stream); found || err != nil {
+			return err // t.st is out of date
+		}
 		p := &cleaner{compactor: c, hd: hd, s: t.st.Stream, start: t.st.Local, version: t.st.Version, from: max(state.unique, t.st.Local), committed: t.st.Committed, Cleaning: want}
 		if err := p.run(ctx); err != nil {
 			return err

@@ -207,7 +207,7 @@ func (c *cleaner) rewrite(b *logformat.Batch, body []byte) error {
 		return c.hd.FailIfCorrupt(err)
 	}
 	c.compactor.counts.compactedBytes.Add(int64(head.PayloadLen) - int64(len(body)))
-	head.Flags |= logformat.FlagCompacted
+	head.Flags, head.Form = head.Flags|logformat.FlagCompacted, logformat.Original
 	head.PayloadLen, head.PayloadCRC = uint32(len(body)), recordbatch.Checksum(body)
 	value := make([]byte, logformat.HeaderLen, logformat.HeaderLen+len(body))
 	head.Encode(value)

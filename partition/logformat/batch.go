@@ -4,6 +4,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -35,10 +36,18 @@ type Batch struct {
 	Committed    bool
 	First        ids.Offset
 	MaxTimestamp int64 // the highest of all records' timestamps up to the batch's end, milliseconds since the Unix epoch
+
+	// Codec is the compression with which a Kafka batch arrived, if it has been rebuilt from a column file. Its payload is then uncompressed.
+	Codec recordbatch.Codec
+	// Rebuild, if not nil, returns the payload, which is unset. Only a read that says so leaves it to Raw to rebuild a sealed batch.
+	Rebuild func() ([]byte, error)
 }
 
 // Raw returns the decompressed records. It may use dst's memory, and returns an uncompressed payload itself. Errors: Corrupted.
 func (b *Batch) Raw(dst []byte) ([]byte, error) {
+	if b.Rebuild != nil {
+		return b.Rebuild()
+	}
 	if b.Compression == millracev1.Compression_COMPRESSION_NONE {
 		return b.Payload, nil
 	}
@@ -48,7 +57,7 @@ func (b *Batch) Raw(dst []byte) ([]byte, error) {
 // Bulk reports whether the batch, or marker, belongs to a bulk transaction.
 func (b *Batch) Bulk() bool { return b.Transactional && !b.Kafka && IsBulk(b.ProducerID) }
 
-// FillBatch overwrites b with the batch that has this header and payload.
+// FillBatch overwrites b with the batch that has this header and this verified payload. The caller must set the payload of a sealed batch.
 func (h *Header) FillBatch(b *Batch, payload []byte) {
 	*b = Batch{
 		BaseOffset: h.Base, Count: h.Count, Tick: h.Tick, Epoch: h.Term.Epoch, TimeMicros: h.TimeMicros,
@@ -60,6 +69,9 @@ func (h *Header) FillBatch(b *Batch, payload []byte) {
 		h.describe(b)
 	case h.InClusterTxn():
 		h.describeOwn(b)
+	}
+	if h.Form != Original {
+		h.describeForm(b)
 	}
 }
 

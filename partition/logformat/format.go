@@ -26,6 +26,7 @@ import (
 //	garbage  ReplicaKey(p, "g")                see ../replica/garbage.go
 //	pin      ReplicaKey(p, "p" lsn:8 BE)       nothing; marks an index entry that a sweep has kept
 //	summary  ReplicaKey(p, "z" stream:8 BE end:8 BE level:1)  opaque; see ../summary.go
+//	columns  ColumnFileKey(p, stream, end)     payload bytes of its sealed batches:8, the file; see ../columnfiles.go
 //	boot     MetaKey("partition boot")         how often this node has started: 8
 const (
 	Version           = 1 // the first byte of a stored value, unless it needs a later version

@@ -10,7 +10,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
-// Header is what is stored before a payload. The primary fills it in, and every replica keeps its bytes as they are.
+// Header is what is stored before a payload. The primary fills it in, and every replica keeps it unchanged, apart from the Form.
 //
 // Version 2 adds the log's highest timestamp, which in version 1 is the arrival time. It is written for Kafka batches, and for native batches while
 // that timestamp is ahead of the clock. Its 48 bits occupy two unused bytes and the upper 16 bits of the LSN and of the sequence.
@@ -20,6 +20,8 @@ import (
 //
 // Version 4 is for a batch of such a transaction whose payload is a Kafka record batch, as sources write them. It stores the flags as version 2
 // does and the bound as version 3 does.
+//
+// The two highest bits of the version byte store the Form.
 //
 // A Kafka producer's sequence has 31 bits. Since cluster version 18, bits 32 to 47 of that field store Renames.
 type Header struct {
@@ -50,6 +52,9 @@ type Header struct {
 	// Bound is set once a cluster transaction is prepared, and in its marker. No tick at or above it closes in the partition before the marker is
 	// committed.
 	Bound ids.Tick
+
+	// Form is how this replica stores the payload. All other fields describe the batch as it was appended, whatever its form.
+	Form Form
 }
 
 // InClusterTxn reports whether the batch belongs to a cluster transaction, whose ID is then Producer.
@@ -123,6 +128,7 @@ func (h *Header) Encode(dst []byte) {
 	case h.InClusterTxn() && h.Bound != 0:
 		sequence = sequence&^low48 | uint64(h.Bound-h.Tick+1)&low48
 	}
+	dst[0] |= byte(h.Form) << formShift
 	le.PutUint32(dst[4:], uint32(h.Partition))
 	le.PutUint64(dst[8:], uint64(h.Stream))
 	le.PutUint64(dst[16:], uint64(h.Base))
@@ -161,7 +167,8 @@ func (h *Header) Decode(src []byte) error {
 	if crc32.Checksum(src[:116], castagnoli) != le.Uint32(src[116:]) {
 		return fault.New(fault.Corrupted, "a batch header fails its checksum")
 	}
-	if src[0] < Version || src[0] > sourceVersion {
+	v, form := src[0]&(1<<formShift-1), Form(src[0]>>formShift)
+	if v < Version || v > sourceVersion || form > Sealed {
 		return version.Newer("a batch header", int(src[0]), sourceVersion)
 	}
 	*h = Header{
@@ -182,11 +189,12 @@ func (h *Header) Decode(src []byte) error {
 		PayloadLen:   le.Uint32(src[104:]),
 		PayloadCRC:   le.Uint32(src[108:]),
 		Schema:       le.Uint32(src[112:]),
+		Form:         form,
 	}
-	if h.HighestTimestamp = h.TimeMicros / 1000; src[0] >= kafkaVersion {
+	if h.HighestTimestamp = h.TimeMicros / 1000; v >= kafkaVersion {
 		h.HighestTimestamp = int64(le.Uint16(src[2:]))<<32 | int64(h.Sequence>>48<<16) | int64(h.LSN>>48)
 		h.LSN, h.Sequence = h.LSN&low48, h.Sequence&low48
-		if src[0] != ClusterTxnVersion && src[1] == compressionOf2 {
+		if v != ClusterTxnVersion && src[1] == compressionOf2 {
 			h.Compression, h.Kafka = 0, true
 			h.Flags, h.ProducerEpoch, h.Uncompressed = Flags(h.Uncompressed), int16(h.Uncompressed>>16), 0
 			if h.HasKafkaSequence() {
@@ -194,10 +202,10 @@ func (h *Header) Decode(src []byte) error {
 			}
 		}
 	}
-	if src[0] == ClusterTxnVersion {
+	if v == ClusterTxnVersion {
 		h.Flags, h.Compression = Flags(h.Compression>>4), h.Compression&15
 	}
-	if src[0] >= ClusterTxnVersion {
+	if v >= ClusterTxnVersion {
 		h.decodeBound()
 	}
 	if h.LSN == 0 || h.Count == 0 || h.End() < h.Base {
@@ -206,11 +214,11 @@ func (h *Header) Decode(src []byte) error {
 	switch {
 	case h.Flags > knownFlags:
 		return version.Newer("a batch header", sourceVersion+1, sourceVersion)
-	case src[0] >= ClusterTxnVersion && h.Flags&FlagTransactional == 0:
-		return fault.New(fault.Corrupted, "batch header version %d is not valid outside a transaction", src[0])
-	case src[0] != ClusterTxnVersion && h.InClusterTxn() != (src[0] == sourceVersion):
-		return fault.New(fault.Corrupted, "a batch header of version %d has the wrong kind of producer", src[0])
-	case src[0] == kafkaVersion && !h.Kafka && h.HighestTimestamp <= h.TimeMicros/1000:
+	case v >= ClusterTxnVersion && h.Flags&FlagTransactional == 0:
+		return fault.New(fault.Corrupted, "batch header version %d is not valid outside a transaction", v)
+	case v != ClusterTxnVersion && h.InClusterTxn() != (v == sourceVersion):
+		return fault.New(fault.Corrupted, "a batch header of version %d has the wrong kind of producer", v)
+	case v == kafkaVersion && !h.Kafka && h.HighestTimestamp <= h.TimeMicros/1000:
 		return fault.New(fault.Corrupted, "batch header has version %d, expected version %d", kafkaVersion, Version)
 	}
 	return nil
@@ -231,6 +239,9 @@ func (h *Header) decodeBound() {
 
 // CheckPayload verifies a payload's length and checksum. Errors: Corrupted.
 func (h *Header) CheckPayload(payload []byte) error {
+	if h.Form != Original {
+		return h.checkForm(payload)
+	}
 	if len(payload) != int(h.PayloadLen) {
 		return fault.New(fault.Corrupted, "batch %d of partition %d has %d bytes, its header says %d", h.LSN, h.Partition, len(payload), h.PayloadLen)
 	}

@@ -119,6 +119,9 @@ func DescribeKey(key []byte) (kind string, stream ids.StreamID) {
 	} else if ok {
 		return "batches", s
 	}
+	if s, _, ok := storage.ParseColumnFileKey(key); ok {
+		return "column files", s
+	}
 	if k, ok := ParseProducerStoreKey(key); ok {
 		return "producers", k.Stream
 	}

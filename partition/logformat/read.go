@@ -59,6 +59,9 @@ func (s *Cursor) Decode(it *storage.Iter) (h Header, payload []byte, err error) 
 	return h, payload, h.CheckPayload(payload)
 }
 
+// DecodeHeader is Decode without reading the payload.
+func (s *Cursor) DecodeHeader(it *storage.Iter) (Header, error) { return s.decodeHeader(it, it.Head()) }
+
 // decodeHeader decodes the header at the beginning of value, which was read from the iterator.
 func (s *Cursor) decodeHeader(it *storage.Iter, value []byte) (h Header, err error) {
 	if err := it.Error(); err != nil {
@@ -100,7 +103,7 @@ func Search(r storage.Reader, p ids.PartitionID, stream ids.StreamID, start, end
 		if !s.Seek(it) {
 			return head, true, it.Error()
 		}
-		head, err = s.decodeHeader(it, it.Head())
+		head, err = s.DecodeHeader(it)
 		return head, err == nil && keep(&head), err
 	}
 	lo, hi, step := start, end, ids.Offset(1) // batches that begin below lo aren't kept; a kept one begins at hi, or hi is end
@@ -146,27 +149,27 @@ func ProducerLoader(r storage.Reader, p ids.PartitionID) func(ProducerKey) (Prod
 	}
 }
 
-// ReadPayload returns a copy of a batch's payload, nil when retention or a DROP has removed it, and the header that belongs to it: the log may have been
-// compacted since the index was read.
-func ReadPayload(r storage.Reader, head *Header, encoded []byte) (payload, now []byte, err error) {
+// ReadPayload returns a copy of the stored payload of an index entry's batch, or nil if retention or a DROP has removed it. It updates the header,
+// because the batch may have another form, or may have been compacted since the index was read.
+func ReadPayload(r storage.Reader, head *Header) ([]byte, error) {
 	v, closer, err := r.Get(storage.LogKey(head.Partition, head.Stream, head.Base))
 	if fault.KindOf(err) == fault.NotFound {
-		return nil, encoded, nil
+		return nil, nil
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	defer closer.Close()
 	var found Header
-	if len(v) >= HeaderLen && string(v[:HeaderLen]) != string(encoded) && found.Decode(v) == nil && found.Flags.Has(FlagCompacted) &&
-		found.LSN == head.LSN && found.Term == head.Term {
-		*head, encoded = found, append([]byte(nil), v[:HeaderLen]...)
+	err = found.Decode(v)
+	if head.Form = found.Form; found.Flags.Has(FlagCompacted) && found.LSN == head.LSN && found.Term == head.Term {
+		*head = found
 	}
-	if len(v) < HeaderLen || string(v[:HeaderLen]) != string(encoded) {
-		return nil, nil, fault.New(fault.Corrupted, "partition %d: batch %d does not match its index entry", head.Partition, head.LSN)
+	if err != nil || found != *head {
+		return nil, fault.New(fault.Corrupted, "partition %d: batch %d does not match its index entry", head.Partition, head.LSN)
 	}
 	if err := head.CheckPayload(v[HeaderLen:]); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return append([]byte(nil), v[HeaderLen:]...), encoded, nil
+	return append([]byte(nil), v[HeaderLen:]...), nil
 }

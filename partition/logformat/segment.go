@@ -20,13 +20,15 @@ import (
 
 // A segment is an object in the archive that holds consecutive batches of one stream in one partition:
 //
-//	magic, block*, footer, length of the footer:4, CRC-32C of the footer:4
+//	magic, {block, column file if the block has sealed batches}*, footer, length of the footer:4, CRC-32C of the footer:4
 //
 // The footer lists the blocks, so that the object can be interpreted without its cluster. Readers do not fetch it, because the segment log has a copy.
-// The object is a function of its batches, so a replica that still has them can recreate it.
+// The object is a function of its batches and column files, so a replica that still has them can recreate it.
 const (
 	segmentMagic = "millrace segment 1\n"
 	BlockBytes   = 1 << 20 // the size of a block before compression; a larger batch is a block by itself
+	// sealedBlockBytes takes its place for a block with a column file. It has room for the headers of a file of single-record batches.
+	sealedBlockBytes = 4 << 20
 )
 
 // SegmentDirectory returns the directory of a cluster's segments in an archive.
@@ -90,7 +92,7 @@ func DecodeSegment(h *Header, payload []byte) (*Segment, error) {
 		if g.Last[i].Decode(b.LastHeader) != nil || ids.Offset(b.Base) > g.Last[i].Base || i > 0 && ids.Offset(b.Base) != g.Last[i-1].End() {
 			return nil, bad()
 		}
-		if g.Name != "" && (b.Size == 0 || b.Size > b.RawSize || b.RawSize > formats.MaxUncompressedBytes) {
+		if g.Name != "" && (b.Size == 0 || b.Size > b.RawSize || max(b.RawSize, b.FileSize, b.RebuiltSize) > formats.MaxUncompressedBytes) {
 			return nil, bad()
 		}
 	}
@@ -112,9 +114,17 @@ func (g *Segment) BlockOf(o ids.Offset) int {
 type SegmentWriter struct {
 	Object []byte // complete after Finish
 	Blocks []*internalv1.SegmentBlock
-	raw    []byte     // of the last block, until it is sealed
-	Bytes  int        // of all batches, before compression
-	End    ids.Offset // after the last batch
+	raw    []byte      // of the last block, until it is complete
+	File   SegmentFile // of the last block; zero if it has none
+	Bytes  int         // of all batches as they were appended
+	End    ids.Offset  // after the last batch
+}
+
+// SegmentFile is a column file in a segment.
+type SegmentFile struct {
+	Content      []byte
+	End          ids.Offset // of its range
+	RebuiltBytes int
 }
 
 // NewSegmentWriter returns a writer whose buffer has a capacity in bytes.
@@ -122,23 +132,37 @@ func NewSegmentWriter(capacity int) *SegmentWriter {
 	return &SegmentWriter{Object: append(make([]byte, 0, capacity), segmentMagic...)}
 }
 
-// Add appends a batch. stored is its header and payload.
-func (w *SegmentWriter) Add(h *Header, stored []byte) error {
-	if len(w.raw)+len(stored) > BlockBytes {
-		if err := w.seal(); err != nil {
-			return err
-		}
+// BeginFile starts a block for the batches that follow, up to the end of their column file.
+func (w *SegmentWriter) BeginFile(f SegmentFile) error {
+	err := w.endBlock()
+	w.File = f
+	return err
+}
+
+// Add appends a batch with its stored payload. A sealed batch must be in the range of w.File.
+func (w *SegmentWriter) Add(h *Header, payload []byte) error {
+	limit, err := BlockBytes, error(nil)
+	if h.Base < w.File.End {
+		limit = sealedBlockBytes
+	} else if w.File.End != 0 {
+		err = w.BeginFile(SegmentFile{})
+	}
+	if err == nil && len(w.raw)+HeaderLen+len(payload) > limit {
+		err = w.endBlock()
+	}
+	if err != nil {
+		return err
 	}
 	if len(w.raw) == 0 {
-		w.Blocks = append(w.Blocks, &internalv1.SegmentBlock{Base: uint64(h.Base), StreamBytes: h.StreamBytes})
+		w.Blocks = append(w.Blocks, &internalv1.SegmentBlock{Base: uint64(h.Base), StreamBytes: h.StreamBytes, LastHeader: make([]byte, HeaderLen)})
 	}
 	b := w.Blocks[len(w.Blocks)-1]
-	b.LastHeader = append(b.LastHeader[:0], stored[:HeaderLen]...)
-	w.raw, w.Bytes, w.End = append(w.raw, stored...), w.Bytes+len(stored), h.End()
+	h.Encode(b.LastHeader)
+	w.raw, w.Bytes, w.End = append(append(w.raw, b.LastHeader...), payload...), w.Bytes+HeaderLen+int(h.PayloadLen), h.End()
 	return nil
 }
 
-func (w *SegmentWriter) seal() (err error) {
+func (w *SegmentWriter) endBlock() (err error) {
 	if len(w.raw) == 0 {
 		return nil
 	}
@@ -152,13 +176,14 @@ func (w *SegmentWriter) seal() (err error) {
 	b := w.Blocks[len(w.Blocks)-1]
 	b.Position, b.Size, b.RawSize = uint64(at), uint32(len(w.Object)-at), uint32(len(w.raw))
 	b.Crc32C = crc32.Checksum(w.Object[at:], castagnoli)
-	w.raw = w.raw[:0]
+	b.FileSize, b.FileEnd, b.RebuiltSize = uint32(len(w.File.Content)), uint64(w.File.End), uint32(w.File.RebuiltBytes)
+	w.raw, w.Object = w.raw[:0], append(w.Object, w.File.Content...)
 	return nil
 }
 
 // Finish completes w.Object, and returns its size, hash and blocks.
 func (w *SegmentWriter) Finish() (*internalv1.Segment, error) {
-	if err := w.seal(); err != nil {
+	if err := w.endBlock(); err != nil {
 		return nil, err
 	}
 	d := &internalv1.Segment{Blocks: w.Blocks}
@@ -193,9 +218,13 @@ func DecodeBlock(b *internalv1.SegmentBlock, stored []byte) (*Block, error) {
 	}
 	var h Header
 	next, last := ids.Offset(b.Base), []byte(nil)
-	for at := 0; at < len(out.raw); at += HeaderLen + int(h.PayloadLen) {
+	for at, size := 0, 0; at < len(out.raw); at += HeaderLen + size {
 		rest := out.raw[at:]
-		if h.Decode(rest) != nil || h.Base != next || int(h.PayloadLen) > len(rest)-HeaderLen || h.CheckPayload(rest[HeaderLen:][:h.PayloadLen]) != nil {
+		err := h.Decode(rest)
+		if err == nil {
+			size = h.storedLen(rest[HeaderLen:])
+		}
+		if err != nil || h.Base != next || size > len(rest)-HeaderLen || h.CheckPayload(rest[HeaderLen:][:size]) != nil {
 			return nil, fault.New(fault.Corrupted, "the block at byte %d has no valid batch at offset %d", b.Position, next)
 		}
 		out.starts, next, last = append(out.starts, uint32(at)), h.End(), rest[:HeaderLen]
@@ -206,11 +235,12 @@ func DecodeBlock(b *internalv1.SegmentBlock, stored []byte) (*Block, error) {
 	return out, nil
 }
 
-// Batch returns the i-th batch.
+// Batch returns the i-th batch, with its stored payload.
 func (b *Block) Batch(i int) (h Header, payload []byte) {
 	stored := b.raw[b.starts[i]:]
 	_ = h.Decode(stored) // DecodeBlock has verified it
-	return h, stored[HeaderLen:][:h.PayloadLen:h.PayloadLen]
+	size := h.storedLen(stored[HeaderLen:])
+	return h, stored[HeaderLen:][:size:size]
 }
 
 // Search returns the index of the first batch for which the monotonic predicate keep is true, or the number of batches.

@@ -22,7 +22,11 @@ type Write struct {
 }
 
 // Mutation sets a key. It deletes the key if Value is nil, and the range from Key up to End if End is not nil.
-type Mutation struct{ Key, Value, End []byte }
+type Mutation struct {
+	Key, Value, End []byte
+	Large           []byte // follows Value, may go to a value file, and must not change afterwards
+	Reclaim         bool   // the range is not deleted: other mutations replace many of its values, whose space the store is to free
+}
 
 // Size returns the payload bytes of the write.
 func (x *Write) Size() int {
@@ -40,16 +44,21 @@ type StoreBatch interface {
 	SetDeferred(keyLen, valueLen int) (key, value []byte)
 	Delete(key []byte)
 	DeleteRange(lo, hi []byte)
+	Reclaim(lo, hi []byte)
 }
 
 // Put adds a write to a batch of the store.
 func Put(b StoreBatch, q *Write) {
 	for _, m := range q.Mutations {
 		switch {
+		case m.Reclaim:
+			b.Reclaim(m.Key, m.End)
 		case m.End != nil:
 			b.DeleteRange(m.Key, m.End)
 		case m.Value == nil:
 			b.Delete(m.Key)
+		case m.Large != nil:
+			b.SetParts(m.Key, m.Value, m.Large)
 		default:
 			b.Set(m.Key, m.Value)
 		}

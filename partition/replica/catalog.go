@@ -18,7 +18,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 		c.Streams[ids.StreamID(s.Stream.Id)] = s
 		c.NextID = max(c.NextID, ids.StreamID(s.Stream.Id)+1)
 	}
-	c.upgraded = catalog.ReachedVersion17(st)
+	c.upgraded, c.sealing = catalog.ReachedVersion17(st), catalog.Upgraded(st)
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.definitions = definitionsOf(st, c.Streams)
@@ -33,6 +33,7 @@ type Catalog struct {
 	target  int          // replicas a partition should have
 
 	upgraded bool // all nodes support gaps in the index
+	sealing  bool // all nodes support column files
 
 	Cluster string
 	Archive *internalv1.ArchiveDef // nil: none
@@ -67,6 +68,14 @@ func (c *Catalog) LogOf(stream ids.StreamID) ids.StreamID {
 // Uploads reports whether a stream's batches are uploaded to the archive.
 func (c *Catalog) Uploads(s ids.StreamID) bool {
 	return c.Archive != nil && !c.Archive.ReadOnly && catalog.Uploaded(c.Streams[s])
+}
+
+// Seals reports whether a stream gets column files. Generated records are expensive to decode and rarely queried, like those of internal
+// streams. Compaction would keep changing the files of tables and compacted topics.
+func (c *Catalog) Seals(s ids.StreamID) bool {
+	def := c.Streams[s]
+	return c.sealing && def != nil && !def.Internal && def.Stream.Source == nil && len(def.Stream.PrimaryKey) == 0 &&
+		!catalog.IsCompactedTopic(c.Streams[c.LogOf(s)])
 }
 
 // WidthOf returns the number of partitions of a log.

@@ -73,13 +73,15 @@ func (r *Replica) SetCleaning(s ids.StreamID, c Cleaning) bool {
 }
 
 // Rewrite stores compacted versions of a topic's batches below end. It returns false and does nothing if the log's local start is not start, if the
-// replica was copied again after the version that was read, or if end includes the last committed batch.
+// replica was copied again or sealed after the version that was read, or if end includes the last committed batch. That version must have no
+// sealed batches, because their column files are deleted.
 func (r *Replica) Rewrite(s ids.StreamID, read LogVersion, start, end ids.Offset, muts []logformat.Mutation) bool {
 	st := r.streams[s]
-	if r.role != RolePrimary && r.role != RoleFollower || st == nil || st.start != start || r.loadOp != read.loadOp || st.committed <= end {
+	if r.role != RolePrimary && r.role != RoleFollower || st == nil || st.start != start || r.loadOp != read.loadOp || st.committed <= end ||
+		st.sealOp != read.sealOp || read.Sealing {
 		return false
 	}
-	st.rewriteOp = r.write(slices.Concat(muts, r.deleteSummaries(s), []logformat.Mutation{r.stateMut()})...) // a restart knows that all this is committed
+	st.rewriteOp = r.write(slices.Concat(muts, r.deleteDerived(s), []logformat.Mutation{r.stateMut()})...) // a restart knows that all this is committed
 	n := 0
 	for n < len(st.recent) && st.recent[n].Base < end {
 		st.recentBytes -= st.recent[n].inMemory()

@@ -69,8 +69,17 @@ type LogState struct {
 	SegmentPending bool       // the segment log has uncommitted entries
 }
 
-// LogVersion changes when a log's committed batches are replaced: by a new copy of the replica, or by Rewrite.
-type LogVersion struct{ loadOp, rewriteOp uint64 }
+// LogVersion changes when a log's committed batches are replaced: by a new copy of the replica, by Rewrite, or by Reseal.
+type LogVersion struct {
+	loadOp, rewriteOp, sealOp uint64
+	// Sealing reports that the store may not show the last Reseal yet. Neither Rewrite nor Reseal accepts such a version.
+	Sealing bool
+}
+
+// SameRecords reports whether two versions differ at most in which batches are sealed.
+func (v LogVersion) SameRecords(o LogVersion) bool {
+	return v.loadOp == o.loadOp && v.rewriteOp == o.rewriteOp
+}
 
 // Log returns the state of a stream's log. Its offsets are 0 if the replica has nothing of the stream.
 func (r *Replica) Log(s ids.StreamID) LogState {
@@ -83,6 +92,7 @@ func (r *Replica) Log(s ids.StreamID) LogState {
 		l.Start, l.Local, l.Stable, l.Committed = r.LogStart(s), st.start, st.stable(), st.committed
 		l.LocalBytes, l.CommittedBytes = st.startBytes, st.committedBytes
 		l.Exists, l.Next, l.Cleaning, l.Version.rewriteOp = true, st.next, st.clean, st.rewriteOp
+		l.Version.sealOp, l.Version.Sealing = st.sealOp, r.opDone < st.sealOp
 	}
 	if segments := r.streams[logformat.SegmentLogOf(s)]; segments != nil {
 		l.Archived, l.SegmentBytes, l.SegmentPending = segments.committed, segments.committedBytes, segments.next > segments.committed

@@ -88,3 +88,5 @@ func (it *simIter) Key() []byte { return []byte(it.keys[it.i]) }
 func (it *simIter) Value() []byte { return it.d[it.keys[it.i]] }
 
 func (it *simIter) Error() error { return nil }
+
+func (b *simBatch) Reclaim(lo, hi []byte) {}

@@ -20,6 +20,8 @@ const (
 	archiveWorkers = 2
 	// maxArchivePause bounds the backoff after failed jobs of a log, in intervals.
 	maxArchivePause = 8
+	// These bound the time for which a due upload waits for column files.
+	sealingWait, sealingWaitWhenOld = 10 * time.Minute, time.Minute
 )
 
 // archiver schedules the uploads and evictions of a node. Each log has at most one job at a time.
@@ -46,6 +48,8 @@ type archiveState struct {
 	unuploaded logformat.Header // the first batch that is in no segment
 	evictable  logformat.Header // the last batch of the first segment that is still local
 	local      ids.Offset       // the local start for which evictable was read
+
+	awaitsSealing time.Duration // since when a due upload has waited for column files; 0: none does
 
 	// The archiver's lock guards the rest.
 	backlog  uint64
@@ -202,10 +206,11 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 	t, cfg := a.tier, &a.tier.cfg
 	from, first := max(l.Local, l.Archived), &s.unuploaded
 	if from >= l.Committed {
+		s.awaitsSealing = 0
 		return nil, 0, nil
 	}
 	if from < first.Base || from >= first.End() {
-		err := t.storedBatches(l, from, from+1, func(head *logformat.Header, _ []byte) (bool, error) { *first = *head; return false, nil })
+		err := t.storedBatches(t.store, l, from, from+1, func(head *logformat.Header, _ []byte) (bool, error) { *first = *head; return false, nil })
 		if err != nil {
 			return nil, 0, err
 		}
@@ -213,7 +218,11 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 	backlog = l.CommittedBytes - first.StreamBytes
 	keep := localRetentionOf(l.Catalog.Streams[l.Stream])
 	old := hurry || a.age(first) >= keep.micros || backlog > keep.bytes
-	if l.SegmentPending || first.Tick > l.Closed || backlog < uint64(cfg.MinSegmentBytes) || !old && backlog < uint64(cfg.SegmentBytes) {
+	if backlog < uint64(cfg.MinSegmentBytes) || !old && backlog < uint64(cfg.SegmentBytes) {
+		s.awaitsSealing = 0
+		return nil, backlog, nil
+	}
+	if l.SegmentPending || first.Tick > l.Closed {
 		return nil, backlog, nil
 	}
 	canName := false
@@ -227,7 +236,40 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 			return nil, backlog, l.hd.FailIfCorrupt(err)
 		}
 	}
-	return &archiveJob{age: first.TimeMicros, run: func(ctx context.Context) error { return t.upload(ctx, l) }}, backlog, nil
+	to := l.Committed
+	if !hurry {
+		if to, err = a.uploadEnd(l, s, old, backlog); err != nil || to <= from {
+			return nil, backlog, l.hd.FailIfCorrupt(err)
+		}
+	}
+	return &archiveJob{age: first.TimeMicros, run: func(ctx context.Context) error { return t.upload(ctx, l, to) }}, backlog, nil
+}
+
+// uploadEnd returns the offset up to which a due upload may go, or 0 if it waits for column files. A segment never changes, so batches
+// that are uploaded before they are sealed stay unsealed in the archive. old reports that the backlog exceeds the local retention.
+func (a *archiver) uploadEnd(l *replicaLog, s *archiveState, old bool, backlog uint64) (ids.Offset, error) {
+	t, cfg, first := a.tier, &a.tier.cfg, &s.unuploaded
+	if cfg.SealRecords == 0 || !l.Catalog.Seals(l.Stream) {
+		return l.Committed, nil
+	}
+	sealed, err := logformat.LastColumnFile(t.store, l.Partition, l.Stream, l.Committed)
+	if sealed = max(sealed, first.Base); err != nil || l.Committed-sealed < ids.Offset(cfg.SealRecords) {
+		return l.Committed, err
+	}
+	enough, patience := uint64(cfg.SegmentBytes/2), sealingWait
+	if old {
+		enough, patience = uint64(cfg.MinSegmentBytes), sealingWaitWhenOld
+	}
+	at, err := logformat.Search(t.store, l.Partition, l.Stream, max(sealed, l.Local), l.Committed, func(*logformat.Header) bool { return true })
+	if err != nil || at.Bytes >= first.StreamBytes+enough {
+		s.awaitsSealing = 0
+		return sealed, err
+	}
+	now := t.driver.Now()
+	if s.awaitsSealing = cmp.Or(s.awaitsSealing, now); now-s.awaitsSealing < patience && (!old || backlog < 2*uint64(cfg.SegmentBytes)) {
+		return 0, nil
+	}
+	return l.Committed, nil
 }
 
 func (a *archiver) planEviction(l *replicaLog, s *archiveState) (*archiveJob, error) {

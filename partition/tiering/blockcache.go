@@ -1,9 +1,11 @@
 package tiering
 
 import (
+	"bytes"
 	"container/list"
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,8 +13,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/sealing"
 )
 
 const (
@@ -23,9 +27,46 @@ const (
 	maxWakersPerBlock = 256 // further readers rely on their own timers
 )
 
+var errNoArchive = errors.New("this node has no archive")
+
 type blockID struct {
 	segment string
 	index   int
+	// withoutFile selects only the headers and stubs of a block that has a column file.
+	withoutFile bool
+}
+
+// Block is a block of a segment as readers need it.
+type Block struct {
+	*logformat.Block
+	Rebuilt *sealing.Rebuilt // has the payloads of all its sealed batches
+}
+
+// memory returns the size of the decoded block.
+func (id blockID) memory(g *logformat.Segment) int64 {
+	b := g.Blocks[id.index]
+	if id.withoutFile {
+		return int64(b.RawSize)
+	}
+	return int64(b.RawSize) + int64(b.RebuiltSize)
+}
+
+// decodeBlock verifies and decodes the i-th block of a segment. stored may include its column file. Errors: Corrupted, version.Newer.
+func decodeBlock(g *logformat.Segment, i int, stored []byte) (b *Block, err error) {
+	d := g.Blocks[i]
+	b = &Block{}
+	if b.Block, err = logformat.DecodeBlock(d, stored[:d.Size]); err != nil || len(stored) == int(d.Size) {
+		return b, err
+	}
+	if b.Rebuilt, err = sealing.Rebuild(bytes.NewReader(stored[d.Size:]), int64(d.FileSize), ids.Offset(d.Base), g.Last[i].End(), math.MaxInt); err != nil {
+		return nil, err
+	}
+	for j := range b.Len() {
+		if h, stub := b.Batch(j); h.Form == logformat.Sealed && b.Rebuilt.Payload(h.Base, logformat.StubChecksum(stub)) == nil {
+			return nil, logformat.MissingColumnFile(&h)
+		}
+	}
+	return b, nil
 }
 
 // cachedBlock is a block that has been requested.
@@ -35,7 +76,7 @@ type cachedBlock struct {
 	window atomic.Int32 // see Tier.Prefetch
 
 	done  chan struct{} // closed once block or err is set
-	block *logformat.Block
+	block *Block
 	err   error
 
 	// The cache's lock guards the rest.
@@ -70,10 +111,10 @@ func newBlockCache(t *Tier, limit int64) *blockCache {
 }
 
 // request returns a block's entry, and starts fetching it if necessary. If the entry is not ready, wake is called when it is.
-func (c *blockCache) request(g *logformat.Segment, i int, wake func()) (b *cachedBlock, ready bool, err error) {
+func (c *blockCache) request(g *logformat.Segment, id blockID, wake func()) (b *cachedBlock, ready bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b = c.blocks[blockID{g.Name, i}]
+	b = c.blocks[id]
 	if b != nil && b.place != nil && b.err != nil && time.Since(b.used) > failurePause {
 		c.drop(b)
 		b = nil
@@ -82,7 +123,7 @@ func (c *blockCache) request(g *logformat.Segment, i int, wake func()) (b *cache
 	case b == nil && (c.closed || c.pending >= maxPendingBlocks):
 		return nil, false, archiveUnavailable(errors.New("too many requests are pending, or the node is stopping"))
 	case b == nil:
-		b = c.start(g, i)
+		b = c.start(g, id)
 	case b.place != nil && b.err == nil:
 		b.used = time.Now()
 		c.order.MoveToBack(b.place)
@@ -97,12 +138,13 @@ func (c *blockCache) request(g *logformat.Segment, i int, wake func()) (b *cache
 func (c *blockCache) prefetch(g *logformat.Segment, i, window int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := c.blocks[blockID{g.Name, i}]
+	id := blockID{segment: g.Name, index: i}
+	b := c.blocks[id]
 	if b == nil {
-		if c.closed || c.pending >= maxPendingBlocks/2 || c.unread+int64(g.Blocks[i].RawSize) > c.limit/2 {
+		if c.closed || c.pending >= maxPendingBlocks/2 || c.unread+id.memory(g) > c.limit/2 {
 			return false
 		}
-		b = c.start(g, i)
+		b = c.start(g, id)
 	}
 	b.window.Store(max(b.window.Load(), int32(window)))
 	return true
@@ -124,11 +166,11 @@ func (c *blockCache) markRead(b *cachedBlock) {
 }
 
 // start requires mu.
-func (c *blockCache) start(g *logformat.Segment, i int) *cachedBlock {
-	b := &cachedBlock{id: blockID{g.Name, i}, size: int64(g.Blocks[i].RawSize), done: make(chan struct{}), unread: true}
+func (c *blockCache) start(g *logformat.Segment, id blockID) *cachedBlock {
+	b := &cachedBlock{id: id, size: id.memory(g), done: make(chan struct{}), unread: true}
 	c.blocks[b.id], c.pending, c.unread = b, c.pending+1, c.unread+b.size
 	c.fetches.Go(func() {
-		b.block, b.err = c.fetch(g, i)
+		b.block, b.err = c.fetch(g, id)
 		for _, wake := range c.complete(b) {
 			wake()
 		}
@@ -136,13 +178,13 @@ func (c *blockCache) start(g *logformat.Segment, i int) *cachedBlock {
 	return b
 }
 
-func (c *blockCache) fetch(g *logformat.Segment, i int) (*logformat.Block, error) {
-	weight := min(int64(g.Blocks[i].RawSize), c.limit/2)
+func (c *blockCache) fetch(g *logformat.Segment, id blockID) (*Block, error) {
+	weight := min(id.memory(g), c.limit/2)
 	if err := c.inFlight.Acquire(c.tier.stopCtx, weight); err != nil {
 		return nil, archiveUnavailable(err)
 	}
 	defer c.inFlight.Release(weight)
-	return c.tier.fetchBlock(c.tier.stopCtx, g, i)
+	return c.tier.fetchBlock(c.tier.stopCtx, g, id)
 }
 
 // complete publishes a fetched block, and returns the functions to call.
@@ -161,6 +203,13 @@ func (c *blockCache) complete(b *cachedBlock) (wakers []func()) {
 	close(b.done)
 	wakers, b.wakers = b.wakers, nil
 	return wakers
+}
+
+// noteRequest records the outcome of a request that bypasses the cache.
+func (c *blockCache) noteRequest(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.noteOutcome(err, time.Now())
 }
 
 func (c *blockCache) noteOutcome(err error, now time.Time) {
@@ -219,21 +268,26 @@ func (c *blockCache) close() {
 }
 
 // fetchBlock reads and verifies one block, and records whether it is damaged. Errors have ReasonArchiveUnavailable or ReasonArchiveDamaged.
-func (t *Tier) fetchBlock(ctx context.Context, g *logformat.Segment, i int) (b *logformat.Block, err error) {
+func (t *Tier) fetchBlock(ctx context.Context, g *logformat.Segment, id blockID) (b *Block, err error) {
 	store := t.cfg.Store
 	if store == nil {
-		return nil, archiveUnavailable(errors.New("this node has no archive"))
+		return nil, archiveUnavailable(errNoArchive)
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	stored := make([]byte, g.Blocks[i].Size)
+	i := id.index
+	size := g.Blocks[i].Size
+	if !id.withoutFile {
+		size += g.Blocks[i].FileSize
+	}
+	stored := make([]byte, size)
 	t.counts.blocksFetched.Add(1)
 	if err = store.ReadAt(ctx, g.Name, stored, int64(g.Blocks[i].Position)); err == nil {
 		t.counts.bytesFetched.Add(int64(len(stored)))
-		b, err = logformat.DecodeBlock(g.Blocks[i], stored)
+		b, err = decodeBlock(g, i, stored)
 	}
 	if err == nil {
-		t.damage.clear(blockID{g.Name, i})
+		t.damage.clear(id)
 		return b, nil
 	}
 	t.counts.archiveErrors.Add(1)

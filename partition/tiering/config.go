@@ -33,6 +33,9 @@ type Config struct {
 	SegmentBytes int
 	// MinSegmentBytes is the least backlog that is uploaded when it outlives the local retention.
 	MinSegmentBytes int
+	// SealRecords is the least number of records at the end of a log for which the node builds a column file. Uploads wait a while for it.
+	// 0: nothing builds column files.
+	SealRecords int
 	// CacheBytes bounds the blocks that are kept for readers. Half as much again can be in flight.
 	CacheBytes int64
 	// Interval is how often the logs are checked for uploads and evictions.

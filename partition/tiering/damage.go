@@ -35,7 +35,7 @@ type damage struct {
 
 // damageOf describes the damage to the i-th block of a segment, or to the wholeSegment.
 func damageOf(g *logformat.Segment, i int, store SegmentStore, err error) damage {
-	d := damage{blockID{g.Name, wholeSegment}, g.Newest().Partition, g.Newest().Stream, g.Base, g.End, fault.Wrap(fault.Corrupted, err, "%s", store.URL(g.Name))}
+	d := damage{blockID{segment: g.Name, index: wholeSegment}, g.Newest().Partition, g.Newest().Stream, g.Base, g.End, fault.Wrap(fault.Corrupted, err, "%s", store.URL(g.Name))}
 	if isCold(err) {
 		d.err = err
 	} else if i != wholeSegment && !errors.Is(err, objstore.ErrMissing) {
@@ -134,7 +134,7 @@ func (t *Tier) recheck(ctx context.Context, d damage) {
 	if d.block.index == wholeSegment {
 		err = t.verifySegment(ctx, g)
 	} else {
-		_, err = t.fetchBlock(ctx, g, d.block.index)
+		_, err = t.fetchBlock(ctx, g, d.block)
 	}
 	if err == nil {
 		t.log.Info("a damaged segment is intact again", "segment", t.cfg.Store.URL(g.Name))
@@ -148,7 +148,7 @@ func (t *Tier) verifySegment(ctx context.Context, g *logformat.Segment) error {
 	err := t.copySegment(ctx, SegmentFile{g.Name, int64(g.Size), g.Sha256}, io.Discard)
 	switch {
 	case err == nil:
-		t.damage.clear(blockID{g.Name, wholeSegment})
+		t.damage.clear(blockID{segment: g.Name, index: wholeSegment})
 	case isDamage(err), isCold(err):
 		return t.damage.report(damageOf(g, wholeSegment, t.cfg.Store, err))
 	}
@@ -176,7 +176,16 @@ func (t *Tier) copySegment(ctx context.Context, f SegmentFile, w io.Writer) erro
 // repairSegment uploads a damaged segment again. Its batches must still be local.
 func (t *Tier) repairSegment(ctx context.Context, l *replicaLog, g *logformat.Segment) error {
 	w := logformat.NewSegmentWriter(int(g.Size) + logformat.BlockBytes)
-	err := t.storedBatches(l, ids.Offset(g.Blocks[0].Base), g.End, func(head *logformat.Header, stored []byte) (bool, error) { return true, w.Add(head, stored) })
+	snapshot := t.store.Snapshot()
+	defer snapshot.Close()
+	err := t.storedBatches(snapshot, l, ids.Offset(g.Blocks[0].Base), g.End, func(head *logformat.Header, payload []byte) (_ bool, err error) {
+		if head.Form == logformat.Sealed && g.Blocks[g.BlockOf(head.Base)].FileSize == 0 { // it was sealed after the upload
+			if payload, err = t.host.Unseal(snapshot, head, payload); err != nil {
+				return false, l.hd.FailIfCorrupt(err)
+			}
+		}
+		return true, addBatch(snapshot, l, w, head, payload)
+	})
 	if err != nil {
 		return err
 	}

@@ -15,13 +15,23 @@ const maxColdWait = 30 * time.Second
 
 // Block returns the i-th block of a segment and its read-ahead window. If wake is not nil, it does not wait: it fails with ReasonArchivePending,
 // and calls wake when the request has ended. ctx may be nil.
-func (t *Tier) Block(ctx context.Context, g *logformat.Segment, i int, wake func()) (b *logformat.Block, window int, err error) {
-	c, ready, err := t.blocks.request(g, i, wake)
+func (t *Tier) Block(ctx context.Context, g *logformat.Segment, i int, wake func()) (b *Block, window int, err error) {
+	return t.block(ctx, g, blockID{segment: g.Name, index: i}, wake)
+}
+
+// Headers is Block for a caller that waits, and needs no payloads.
+func (t *Tier) Headers(ctx context.Context, g *logformat.Segment, i int) (*Block, error) {
+	b, _, err := t.block(ctx, g, blockID{g.Name, i, g.Blocks[i].FileSize > 0}, nil)
+	return b, err
+}
+
+func (t *Tier) block(ctx context.Context, g *logformat.Segment, id blockID, wake func()) (b *Block, window int, err error) {
+	c, ready, err := t.blocks.request(g, id, wake)
 	if err != nil {
 		return nil, 0, err
 	}
 	if !ready && wake != nil {
-		return nil, 0, fault.New(fault.Unavailable, "offset %d is being fetched from the archive", g.Blocks[i].Base).WithReason(ReasonArchivePending)
+		return nil, 0, fault.New(fault.Unavailable, "offset %d is being fetched from the archive", g.Blocks[id.index].Base).WithReason(ReasonArchivePending)
 	}
 	if !ready {
 		if ctx == nil {
@@ -98,7 +108,9 @@ func (t *Tier) Prefetch(g *logformat.Segment, i, window int) bool {
 }
 
 // Consumed records that a reader has reached the end of the i-th block of a segment. The cache drops such blocks first.
-func (t *Tier) Consumed(g *logformat.Segment, i int) { t.blocks.consumed(blockID{g.Name, i}) }
+func (t *Tier) Consumed(g *logformat.Segment, i int) {
+	t.blocks.consumed(blockID{segment: g.Name, index: i})
+}
 
 // ReportLost records that the offsets [first, end) of a log are neither local nor in a segment, and returns the error for readers.
 func (t *Tier) ReportLost(p ids.PartitionID, stream ids.StreamID, first, end ids.Offset, cause error) error {

@@ -6,8 +6,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
@@ -21,6 +24,8 @@ type Host interface {
 	AppendSegment(ctx context.Context, hd replica.Handle, l *replica.LogState, d *internalv1.Segment) error
 	// Throttle waits until the node's rate limit for copies admits a number of bytes.
 	Throttle(ctx context.Context, bytes int) error
+	// Unseal returns the payload of a sealed batch in another form, which it sets in the header.
+	Unseal(snapshot *storage.Snapshot, head *logformat.Header, stub []byte) ([]byte, error)
 	// EvictionPaused reports whether a backup forbids evictions now. It may be called with a replica's lock held.
 	EvictionPaused() bool
 	// PeerDiskNearlyFull reports whether a follower is short of space. Uploads then start early.
@@ -38,6 +43,7 @@ type Tier struct {
 
 	archiver  archiver
 	blocks    *blockCache
+	requests  *semaphore.Weighted // of FileReaders
 	damage    damageList
 	uploading sync.Map // the names of the segments that are being uploaded
 	counts    struct{ segmentsUploaded, bytesUploaded, blocksFetched, bytesFetched, archiveErrors atomic.Int64 }
@@ -45,7 +51,7 @@ type Tier struct {
 
 // New returns the tiered storage for the replicas in a log store. cfg must be valid. Readers' requests to the archive end with stop.
 func New(stop context.Context, cfg Config, driver replica.Driver, host Host, store *storage.Store, log *slog.Logger) *Tier {
-	t := &Tier{cfg: cfg, driver: driver, host: host, store: store, log: log, stopCtx: stop}
+	t := &Tier{cfg: cfg, driver: driver, host: host, store: store, log: log, stopCtx: stop, requests: semaphore.NewWeighted(maxFileRequests)}
 	t.archiver.tier, t.archiver.notify = t, make(chan struct{}, 1)
 	t.blocks = newBlockCache(t, cfg.CacheBytes)
 	return t

@@ -3,6 +3,7 @@ package tiering
 import (
 	"cmp"
 	"context"
+	"io"
 	"math"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/sealing"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -20,9 +22,10 @@ const (
 	maxSegmentMarkers = 4096
 )
 
-// upload copies the oldest batches of a log that are in no segment to the archive, and names the new segment in the segment log.
-func (t *Tier) upload(ctx context.Context, l *replicaLog) error {
-	w, err := t.buildSegment(l)
+// upload copies the oldest batches of a log that are in no segment and below an offset to the archive, and names the new segment in the
+// segment log.
+func (t *Tier) upload(ctx context.Context, l *replicaLog, to ids.Offset) error {
+	w, err := t.buildSegment(l, to)
 	if err != nil || len(w.Blocks) == 0 {
 		return cmp.Or[error](err, replica.ErrUploadObsolete)
 	}
@@ -49,11 +52,13 @@ func (t *Tier) upload(ctx context.Context, l *replicaLog) error {
 }
 
 // buildSegment reads the batches of the next segment. They are from closed ticks and below the last stable offset, so nothing about them can change.
-func (t *Tier) buildSegment(l *replicaLog) (*logformat.SegmentWriter, error) {
+func (t *Tier) buildSegment(l *replicaLog, to ids.Offset) (*logformat.SegmentWriter, error) {
 	limit := t.cfg.SegmentBytes
 	w := logformat.NewSegmentWriter(int(min(l.CommittedBytes-l.LocalBytes, uint64(limit))) + 2*logformat.BlockBytes)
 	from, markers := max(l.Local, l.Archived), 0
-	err := t.storedBatches(l, from, l.Stable, func(head *logformat.Header, stored []byte) (bool, error) {
+	snapshot := t.store.Snapshot()
+	defer snapshot.Close()
+	err := t.storedBatches(snapshot, l, from, min(to, l.Stable), func(head *logformat.Header, payload []byte) (bool, error) {
 		if head.Tick > l.Closed || w.Bytes > 0 && head.End()-from > math.MaxUint32 {
 			return false, nil
 		}
@@ -62,20 +67,42 @@ func (t *Tier) buildSegment(l *replicaLog) (*logformat.SegmentWriter, error) {
 		}
 		// New batches must leave as fast as they arrive, so only the history from before the archive existed is throttled.
 		if head.TimeMicros < l.Catalog.Archive.SinceUs {
-			if err := t.host.Throttle(t.stopCtx, len(stored)); err != nil {
+			if err := t.host.Throttle(t.stopCtx, logformat.HeaderLen+int(head.PayloadLen)); err != nil {
 				return false, err
 			}
 		}
-		err := w.Add(head, stored)
-		return w.Bytes < limit && markers < maxSegmentMarkers, err
+		err := addBatch(snapshot, l, w, head, payload)
+		return (w.Bytes < limit || w.End < w.File.End) && markers < maxSegmentMarkers, err
 	})
 	return w, err
 }
 
-// storedBatches calls fn for the local batches that hold the offsets [from, to), with their bytes as stored, until it returns false.
-func (t *Tier) storedBatches(l *replicaLog, from, to ids.Offset, fn func(head *logformat.Header, stored []byte) (more bool, err error)) (err error) {
+// addBatch adds a batch to a segment, and before it the column file that it needs.
+func addBatch(snapshot *storage.Snapshot, l *replicaLog, w *logformat.SegmentWriter, head *logformat.Header, payload []byte) (err error) {
+	if head.Form != logformat.Sealed || head.Base < w.File.End {
+		return w.Add(head, payload)
+	}
+	var f logformat.SegmentFile
+	f.End, err = logformat.NextColumnFile(snapshot, l.Partition, l.Stream, head.Base, func(file io.ReaderAt, size int64) (err error) {
+		f.Content = make([]byte, size)
+		if _, err = file.ReadAt(f.Content, 0); err == nil {
+			f.RebuiltBytes, err = sealing.Check(f.Content)
+		}
+		return err
+	})
+	if f.End == 0 && err == nil {
+		err = logformat.MissingColumnFile(head)
+	}
+	if err != nil {
+		return l.hd.FailIfCorrupt(err)
+	}
+	return cmp.Or(w.BeginFile(f), w.Add(head, payload))
+}
+
+// storedBatches calls fn for the local batches that hold the offsets [from, to), with their payloads as stored, until it returns false.
+func (t *Tier) storedBatches(r storage.Reader, l *replicaLog, from, to ids.Offset, fn func(head *logformat.Header, payload []byte) (more bool, err error)) (err error) {
 	s := &logformat.Cursor{Partition: l.Partition, Stream: l.Stream, Next: from}
-	it, err := t.store.Iter(storage.LogRange(l.Partition, l.Stream))
+	it, err := r.Iter(storage.LogRange(l.Partition, l.Stream))
 	if err != nil {
 		return err
 	}
@@ -84,7 +111,6 @@ func (t *Tier) storedBatches(l *replicaLog, from, to ids.Offset, fn func(head *l
 			err = cerr
 		}
 	}()
-	var stored []byte
 	for ok := s.Seek(it); s.Next < to; ok = it.Next() {
 		var head logformat.Header
 		var payload []byte
@@ -100,9 +126,7 @@ func (t *Tier) storedBatches(l *replicaLog, from, to ids.Offset, fn func(head *l
 			}
 			return l.hd.FailIfCorrupt(err)
 		}
-		stored = append(append(stored[:0], make([]byte, logformat.HeaderLen)...), payload...)
-		head.Encode(stored)
-		if more, err := fn(&head, stored); err != nil || !more {
+		if more, err := fn(&head, payload); err != nil || !more {
 			return err
 		}
 		s.Next = head.End()

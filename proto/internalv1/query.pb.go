@@ -67,7 +67,7 @@ func (x LookupResponse_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LookupResponse_Outcome.Descriptor instead.
 func (LookupResponse_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15, 0}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19, 0}
 }
 
 type SinkRequest struct {
@@ -844,6 +844,7 @@ type ScanRequest struct {
 	Followers     bool   `protobuf:"varint,180,opt,name=followers,proto3" json:"followers,omitempty"` // the node may be a follower of the partitions, and must check that its replicas have reached the tick
 	Role          uint64 `protobuf:"varint,200,opt,name=role,proto3" json:"role,omitempty"`           // whose resources the scan uses
 	Statement     uint64 `protobuf:"varint,201,opt,name=statement,proto3" json:"statement,omitempty"` // its ID on the node that runs it
+	Work          uint64 `protobuf:"varint,202,opt,name=work,proto3" json:"work,omitempty"`           // if this node has a Work call with this ID, the rows go to it and not into the response
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -955,6 +956,229 @@ func (x *ScanRequest) GetStatement() uint64 {
 	return 0
 }
 
+func (x *ScanRequest) GetWork() uint64 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
+type WorkRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         *WorkRequest_Start     `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`           // only in the first request
+	Finish        []uint32               `protobuf:"varint,2,rep,packed,name=finish,proto3" json:"finish,omitempty"` // stages that have received all their rows; the response follows when their output has been processed
+	Mute          []uint32               `protobuf:"varint,3,rep,packed,name=mute,proto3" json:"mute,omitempty"`     // Input operators of the last stage that need no more rows
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkRequest) Reset() {
+	*x = WorkRequest{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkRequest) ProtoMessage() {}
+
+func (x *WorkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkRequest.ProtoReflect.Descriptor instead.
+func (*WorkRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *WorkRequest) GetStart() *WorkRequest_Start {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *WorkRequest) GetFinish() []uint32 {
+	if x != nil {
+		return x.Finish
+	}
+	return nil
+}
+
+func (x *WorkRequest) GetMute() []uint32 {
+	if x != nil {
+		return x.Mute
+	}
+	return nil
+}
+
+type WorkResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	OpRows        []uint64               `protobuf:"varint,1,rep,packed,name=op_rows,json=opRows,proto3" json:"op_rows,omitempty"` // by operator of the last stage in finish
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkResponse) Reset() {
+	*x = WorkResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkResponse) ProtoMessage() {}
+
+func (x *WorkResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkResponse.ProtoReflect.Descriptor instead.
+func (*WorkResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *WorkResponse) GetOpRows() []uint64 {
+	if x != nil {
+		return x.OpRows
+	}
+	return nil
+}
+
+type FeedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Work          uint64                 `protobuf:"varint,1,opt,name=work,proto3" json:"work,omitempty"`
+	Stage         uint32                 `protobuf:"varint,2,opt,name=stage,proto3" json:"stage,omitempty"`
+	Op            uint32                 `protobuf:"varint,3,opt,name=op,proto3" json:"op,omitempty"`
+	Delta         []byte                 `protobuf:"bytes,4,opt,name=delta,proto3" json:"delta,omitempty"` // record.MarshalDelta
+	More          bool                   `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`  // delta continues in the next message
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedRequest) Reset() {
+	*x = FeedRequest{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedRequest) ProtoMessage() {}
+
+func (x *FeedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
+func (*FeedRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *FeedRequest) GetWork() uint64 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
+func (x *FeedRequest) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *FeedRequest) GetOp() uint32 {
+	if x != nil {
+		return x.Op
+	}
+	return 0
+}
+
+func (x *FeedRequest) GetDelta() []byte {
+	if x != nil {
+		return x.Delta
+	}
+	return nil
+}
+
+func (x *FeedRequest) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type FeedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedResponse) Reset() {
+	*x = FeedResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedResponse) ProtoMessage() {}
+
+func (x *FeedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedResponse.ProtoReflect.Descriptor instead.
+func (*FeedResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
+}
+
 type LookupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	View          uint64                 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -969,7 +1193,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -981,7 +1205,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -994,7 +1218,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LookupRequest) GetView() uint64 {
@@ -1049,7 +1273,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1285,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1298,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LookupResponse) GetOutcome() LookupResponse_Outcome {
@@ -1102,7 +1326,7 @@ type SupersededRows struct {
 
 func (x *SupersededRows) Reset() {
 	*x = SupersededRows{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1338,7 @@ func (x *SupersededRows) String() string {
 func (*SupersededRows) ProtoMessage() {}
 
 func (x *SupersededRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1351,7 @@ func (x *SupersededRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededRows.ProtoReflect.Descriptor instead.
 func (*SupersededRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SupersededRows) GetKeyColumns() []string {
@@ -1158,7 +1382,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1394,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1407,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ScanResponse) GetDelta() []byte {
@@ -1237,14 +1461,16 @@ type ScanCounts struct {
 	BlocksSkipped     uint64                 `protobuf:"varint,4,opt,name=blocks_skipped,json=blocksSkipped,proto3" json:"blocks_skipped,omitempty"`
 	BlocksCounted     uint64                 `protobuf:"varint,5,opt,name=blocks_counted,json=blocksCounted,proto3" json:"blocks_counted,omitempty"` // their rows were counted without reading them
 	RecordsRead       uint64                 `protobuf:"varint,6,opt,name=records_read,json=recordsRead,proto3" json:"records_read,omitempty"`
-	BytesRead         uint64                 `protobuf:"varint,7,opt,name=bytes_read,json=bytesRead,proto3" json:"bytes_read,omitempty"` // of payloads, as stored
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	BytesRead         uint64                 `protobuf:"varint,7,opt,name=bytes_read,json=bytesRead,proto3" json:"bytes_read,omitempty"` // of payloads and column files, as stored
+	// Column files, indexed by columnscan.Outcome: those that were read, and those that each kind of index excluded.
+	ColumnFiles   []uint64 `protobuf:"varint,8,rep,packed,name=column_files,json=columnFiles,proto3" json:"column_files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanCounts) Reset() {
 	*x = ScanCounts{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1256,7 +1482,7 @@ func (x *ScanCounts) String() string {
 func (*ScanCounts) ProtoMessage() {}
 
 func (x *ScanCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1269,7 +1495,7 @@ func (x *ScanCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCounts.ProtoReflect.Descriptor instead.
 func (*ScanCounts) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ScanCounts) GetPartitionsRead() uint64 {
@@ -1321,6 +1547,13 @@ func (x *ScanCounts) GetBytesRead() uint64 {
 	return 0
 }
 
+func (x *ScanCounts) GetColumnFiles() []uint64 {
+	if x != nil {
+		return x.ColumnFiles
+	}
+	return nil
+}
+
 type ChangesRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	View       uint64                 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -1337,7 +1570,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1582,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1595,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangesRequest) GetView() uint64 {
@@ -1426,7 +1659,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1671,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1684,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangesResponse) GetPartition() uint32 {
@@ -1497,7 +1730,7 @@ type RecordsRequest struct {
 
 func (x *RecordsRequest) Reset() {
 	*x = RecordsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1742,7 @@ func (x *RecordsRequest) String() string {
 func (*RecordsRequest) ProtoMessage() {}
 
 func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1755,7 @@ func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsRequest.ProtoReflect.Descriptor instead.
 func (*RecordsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecordsRequest) GetStream() uint64 {
@@ -1592,7 +1825,7 @@ type RecordsResponse struct {
 
 func (x *RecordsResponse) Reset() {
 	*x = RecordsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1837,7 @@ func (x *RecordsResponse) String() string {
 func (*RecordsResponse) ProtoMessage() {}
 
 func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1850,7 @@ func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsResponse.ProtoReflect.Descriptor instead.
 func (*RecordsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordsResponse) GetBaseOffset() uint64 {
@@ -1695,13 +1928,14 @@ type StatsRequest struct {
 	Dead          bool                   `protobuf:"varint,1,opt,name=dead,proto3" json:"dead,omitempty"` // count dead letters too, which reads every record
 	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"` // tell of this view what each operator keeps, which reads some of its state
 	Only          uint64                 `protobuf:"varint,3,opt,name=only,proto3" json:"only,omitempty"` // tell of this view, and of nothing else
+	Disk          bool                   `protobuf:"varint,4,opt,name=disk,proto3" json:"disk,omitempty"` // measure StreamStats.disk_bytes, which reads one key for each column file
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1947,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1960,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StatsRequest) GetDead() bool {
@@ -1750,6 +1984,13 @@ func (x *StatsRequest) GetOnly() uint64 {
 	return 0
 }
 
+func (x *StatsRequest) GetDisk() bool {
+	if x != nil {
+		return x.Disk
+	}
+	return false
+}
+
 type StatsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Streams       []*StreamStats         `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"`
@@ -1762,7 +2003,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +2015,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +2028,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StatsResponse) GetStreams() []*StreamStats {
@@ -1840,7 +2081,7 @@ type ConnectorStatus struct {
 
 func (x *ConnectorStatus) Reset() {
 	*x = ConnectorStatus{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +2093,7 @@ func (x *ConnectorStatus) String() string {
 func (*ConnectorStatus) ProtoMessage() {}
 
 func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +2106,7 @@ func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorStatus.ProtoReflect.Descriptor instead.
 func (*ConnectorStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ConnectorStatus) GetObject() uint64 {
@@ -1969,13 +2210,14 @@ type StreamStats struct {
 	EvictedBytes  uint64                 `protobuf:"varint,10,opt,name=evicted_bytes,json=evictedBytes,proto3" json:"evicted_bytes,omitempty"`    // of `bytes`, those that are only in the archive
 	ArchivedBytes uint64                 `protobuf:"varint,11,opt,name=archived_bytes,json=archivedBytes,proto3" json:"archived_bytes,omitempty"` // of `bytes`, those in the archive
 	Removed       uint64                 `protobuf:"varint,12,opt,name=removed,proto3" json:"removed,omitempty"`                                  // records before the start of the log
+	DiskBytes     uint64                 `protobuf:"varint,13,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`             // of the primaries' batches and column files, if the request asks for them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamStats) Reset() {
 	*x = StreamStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2229,7 @@ func (x *StreamStats) String() string {
 func (*StreamStats) ProtoMessage() {}
 
 func (x *StreamStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2242,7 @@ func (x *StreamStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamStats.ProtoReflect.Descriptor instead.
 func (*StreamStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StreamStats) GetStream() uint64 {
@@ -2059,6 +2301,13 @@ func (x *StreamStats) GetRemoved() uint64 {
 	return 0
 }
 
+func (x *StreamStats) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
 type ViewStats struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	View          uint64                 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -2083,7 +2332,7 @@ type ViewStats struct {
 
 func (x *ViewStats) Reset() {
 	*x = ViewStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2344,7 @@ func (x *ViewStats) String() string {
 func (*ViewStats) ProtoMessage() {}
 
 func (x *ViewStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2357,7 @@ func (x *ViewStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewStats.ProtoReflect.Descriptor instead.
 func (*ViewStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ViewStats) GetView() uint64 {
@@ -2235,7 +2484,7 @@ type IndexStats struct {
 
 func (x *IndexStats) Reset() {
 	*x = IndexStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2496,7 @@ func (x *IndexStats) String() string {
 func (*IndexStats) ProtoMessage() {}
 
 func (x *IndexStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2509,7 @@ func (x *IndexStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexStats.ProtoReflect.Descriptor instead.
 func (*IndexStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *IndexStats) GetIndex() uint64 {
@@ -2314,7 +2563,7 @@ type StageStats struct {
 
 func (x *StageStats) Reset() {
 	*x = StageStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2575,7 @@ func (x *StageStats) String() string {
 func (*StageStats) ProtoMessage() {}
 
 func (x *StageStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2588,7 @@ func (x *StageStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStats.ProtoReflect.Descriptor instead.
 func (*StageStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StageStats) GetStage() uint32 {
@@ -2507,7 +2756,7 @@ type StagePartition struct {
 
 func (x *StagePartition) Reset() {
 	*x = StagePartition{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +2768,7 @@ func (x *StagePartition) String() string {
 func (*StagePartition) ProtoMessage() {}
 
 func (x *StagePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +2781,7 @@ func (x *StagePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagePartition.ProtoReflect.Descriptor instead.
 func (*StagePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StagePartition) GetPartition() uint32 {
@@ -2609,7 +2858,7 @@ type InputStats struct {
 
 func (x *InputStats) Reset() {
 	*x = InputStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2621,7 +2870,7 @@ func (x *InputStats) String() string {
 func (*InputStats) ProtoMessage() {}
 
 func (x *InputStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2634,7 +2883,7 @@ func (x *InputStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputStats.ProtoReflect.Descriptor instead.
 func (*InputStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *InputStats) GetOp() uint32 {
@@ -2663,7 +2912,7 @@ type PartitionStats struct {
 
 func (x *PartitionStats) Reset() {
 	*x = PartitionStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2924,7 @@ func (x *PartitionStats) String() string {
 func (*PartitionStats) ProtoMessage() {}
 
 func (x *PartitionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2937,7 @@ func (x *PartitionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStats.ProtoReflect.Descriptor instead.
 func (*PartitionStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PartitionStats) GetPartition() uint32 {
@@ -2728,7 +2977,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2740,7 +2989,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2753,7 +3002,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HealthRequest) GetBehindUs() uint64 {
@@ -2783,7 +3032,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +3044,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +3057,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HealthResponse) GetDiskFreeBytes() uint64 {
@@ -2911,7 +3160,7 @@ type KeyLoad struct {
 
 func (x *KeyLoad) Reset() {
 	*x = KeyLoad{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3172,7 @@ func (x *KeyLoad) String() string {
 func (*KeyLoad) ProtoMessage() {}
 
 func (x *KeyLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3185,7 @@ func (x *KeyLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyLoad.ProtoReflect.Descriptor instead.
 func (*KeyLoad) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeyLoad) GetObject() uint64 {
@@ -3000,7 +3249,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3012,7 +3261,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3025,7 +3274,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HotKey) GetHash() uint64 {
@@ -3068,7 +3317,7 @@ type DeliveryFailure struct {
 
 func (x *DeliveryFailure) Reset() {
 	*x = DeliveryFailure{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3329,7 @@ func (x *DeliveryFailure) String() string {
 func (*DeliveryFailure) ProtoMessage() {}
 
 func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3342,7 @@ func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryFailure.ProtoReflect.Descriptor instead.
 func (*DeliveryFailure) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeliveryFailure) GetReceiver() string {
@@ -3130,7 +3379,7 @@ type TLSHealth struct {
 
 func (x *TLSHealth) Reset() {
 	*x = TLSHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3391,7 @@ func (x *TLSHealth) String() string {
 func (*TLSHealth) ProtoMessage() {}
 
 func (x *TLSHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3404,7 @@ func (x *TLSHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSHealth.ProtoReflect.Descriptor instead.
 func (*TLSHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TLSHealth) GetRequired() bool {
@@ -3200,7 +3449,7 @@ type StreamHealth struct {
 
 func (x *StreamHealth) Reset() {
 	*x = StreamHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3212,7 +3461,7 @@ func (x *StreamHealth) String() string {
 func (*StreamHealth) ProtoMessage() {}
 
 func (x *StreamHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3225,7 +3474,7 @@ func (x *StreamHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHealth.ProtoReflect.Descriptor instead.
 func (*StreamHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StreamHealth) GetStream() uint64 {
@@ -3272,7 +3521,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3533,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3546,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HistoryRequest) GetSinceMs() int64 {
@@ -3317,7 +3566,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3578,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3342,7 +3591,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HistoryResponse) GetAtMs() []int64 {
@@ -3371,7 +3620,7 @@ type FigureHistory struct {
 
 func (x *FigureHistory) Reset() {
 	*x = FigureHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3632,7 @@ func (x *FigureHistory) String() string {
 func (*FigureHistory) ProtoMessage() {}
 
 func (x *FigureHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3645,7 @@ func (x *FigureHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FigureHistory.ProtoReflect.Descriptor instead.
 func (*FigureHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FigureHistory) GetName() string {
@@ -3428,7 +3677,7 @@ type ResourcesRequest struct {
 
 func (x *ResourcesRequest) Reset() {
 	*x = ResourcesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3689,7 @@ func (x *ResourcesRequest) String() string {
 func (*ResourcesRequest) ProtoMessage() {}
 
 func (x *ResourcesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3702,7 @@ func (x *ResourcesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesRequest.ProtoReflect.Descriptor instead.
 func (*ResourcesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{47}
 }
 
 type ResourcesResponse struct {
@@ -3472,7 +3721,7 @@ type ResourcesResponse struct {
 
 func (x *ResourcesResponse) Reset() {
 	*x = ResourcesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3484,7 +3733,7 @@ func (x *ResourcesResponse) String() string {
 func (*ResourcesResponse) ProtoMessage() {}
 
 func (x *ResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3497,7 +3746,7 @@ func (x *ResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ResourcesResponse) GetCpu() float64 {
@@ -3564,7 +3813,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3576,7 +3825,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3589,7 +3838,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{49}
 }
 
 // BackupHistory is also stored by each node, so fields are only ever added.
@@ -3602,7 +3851,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +3863,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +3876,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BackupHistory) GetBackups() []*BackupRecord {
@@ -3656,7 +3905,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3917,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3930,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BackupRecord) GetId() string {
@@ -3768,7 +4017,7 @@ type StatementsRequest struct {
 
 func (x *StatementsRequest) Reset() {
 	*x = StatementsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3780,7 +4029,7 @@ func (x *StatementsRequest) String() string {
 func (*StatementsRequest) ProtoMessage() {}
 
 func (x *StatementsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3793,7 +4042,7 @@ func (x *StatementsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatementsRequest.ProtoReflect.Descriptor instead.
 func (*StatementsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *StatementsRequest) GetRoles() []uint64 {
@@ -3849,7 +4098,7 @@ type StatementsResponse struct {
 
 func (x *StatementsResponse) Reset() {
 	*x = StatementsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +4110,7 @@ func (x *StatementsResponse) String() string {
 func (*StatementsResponse) ProtoMessage() {}
 
 func (x *StatementsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +4123,7 @@ func (x *StatementsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatementsResponse.ProtoReflect.Descriptor instead.
 func (*StatementsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StatementsResponse) GetStatements() []*RunningStatement {
@@ -3920,7 +4169,7 @@ type Backend struct {
 
 func (x *Backend) Reset() {
 	*x = Backend{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3932,7 +4181,7 @@ func (x *Backend) String() string {
 func (*Backend) ProtoMessage() {}
 
 func (x *Backend) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3945,7 +4194,7 @@ func (x *Backend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backend.ProtoReflect.Descriptor instead.
 func (*Backend) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Backend) GetPid() uint32 {
@@ -4040,7 +4289,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4052,7 +4301,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4065,7 +4314,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{55}
 }
 
 type UsageResponse struct {
@@ -4079,7 +4328,7 @@ type UsageResponse struct {
 
 func (x *UsageResponse) Reset() {
 	*x = UsageResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4091,7 +4340,7 @@ func (x *UsageResponse) String() string {
 func (*UsageResponse) ProtoMessage() {}
 
 func (x *UsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4104,7 +4353,7 @@ func (x *UsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
 func (*UsageResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UsageResponse) GetViews() []*Usage {
@@ -4144,7 +4393,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4156,7 +4405,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4169,7 +4418,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Usage) GetId() uint64 {
@@ -4238,7 +4487,7 @@ type RunningStatement struct {
 
 func (x *RunningStatement) Reset() {
 	*x = RunningStatement{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4499,7 @@ func (x *RunningStatement) String() string {
 func (*RunningStatement) ProtoMessage() {}
 
 func (x *RunningStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4512,7 @@ func (x *RunningStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningStatement.ProtoReflect.Descriptor instead.
 func (*RunningStatement) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RunningStatement) GetId() string {
@@ -4340,7 +4589,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4601,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4614,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -4398,7 +4647,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4410,7 +4659,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4423,7 +4672,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CancelResponse) GetFound() bool {
@@ -4443,7 +4692,7 @@ type VerifySinkResponse_Difference struct {
 
 func (x *VerifySinkResponse_Difference) Reset() {
 	*x = VerifySinkResponse_Difference{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4455,7 +4704,7 @@ func (x *VerifySinkResponse_Difference) String() string {
 func (*VerifySinkResponse_Difference) ProtoMessage() {}
 
 func (x *VerifySinkResponse_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,6 +4732,98 @@ func (x *VerifySinkResponse_Difference) GetKeys() []string {
 		return x.Keys
 	}
 	return nil
+}
+
+type WorkRequest_Start struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Plan          []byte                 `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`   // plan.Marshal of the stages of a spread.Plan
+	Nodes         []string               `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"` // that take part; the first one runs the last stage
+	Tick          uint64                 `protobuf:"varint,4,opt,name=tick,proto3" json:"tick,omitempty"`
+	Role          uint64                 `protobuf:"varint,5,opt,name=role,proto3" json:"role,omitempty"` // as in ScanRequest
+	Statement     uint64                 `protobuf:"varint,6,opt,name=statement,proto3" json:"statement,omitempty"`
+	RoleMemory    int64                  `protobuf:"varint,7,opt,name=role_memory,json=roleMemory,proto3" json:"role_memory,omitempty"` // the limit of the statement's role in bytes, or 0
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkRequest_Start) Reset() {
+	*x = WorkRequest_Start{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkRequest_Start) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkRequest_Start) ProtoMessage() {}
+
+func (x *WorkRequest_Start) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkRequest_Start.ProtoReflect.Descriptor instead.
+func (*WorkRequest_Start) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14, 0}
+}
+
+func (x *WorkRequest_Start) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *WorkRequest_Start) GetPlan() []byte {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *WorkRequest_Start) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *WorkRequest_Start) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *WorkRequest_Start) GetRole() uint64 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *WorkRequest_Start) GetStatement() uint64 {
+	if x != nil {
+		return x.Statement
+	}
+	return 0
+}
+
+func (x *WorkRequest_Start) GetRoleMemory() int64 {
+	if x != nil {
+		return x.RoleMemory
+	}
+	return 0
 }
 
 var File_millrace_internal_v1_query_proto protoreflect.FileDescriptor
@@ -4554,7 +4895,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x04tick\x18\x03 \x01(\x04R\x04tick\"8\n" +
 	"\x10ChecksumResponse\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x10\n" +
-	"\x03sum\x18\x02 \x01(\x06R\x03sum\"\xd4\x02\n" +
+	"\x03sum\x18\x02 \x01(\x06R\x03sum\"\xe9\x02\n" +
 	"\vScanRequest\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\fR\x04plan\x12\x1e\n" +
 	"\n" +
@@ -4571,7 +4912,30 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x06as_now\x18\b \x01(\x04R\x05asNow\x12\x1d\n" +
 	"\tfollowers\x18\xb4\x01 \x01(\bR\tfollowers\x12\x13\n" +
 	"\x04role\x18\xc8\x01 \x01(\x04R\x04role\x12\x1d\n" +
-	"\tstatement\x18\xc9\x01 \x01(\x04R\tstatement\"\x98\x01\n" +
+	"\tstatement\x18\xc9\x01 \x01(\x04R\tstatement\x12\x13\n" +
+	"\x04work\x18\xca\x01 \x01(\x04R\x04work\"\xa3\x02\n" +
+	"\vWorkRequest\x12=\n" +
+	"\x05start\x18\x01 \x01(\v2'.millrace.internal.v1.WorkRequest.StartR\x05start\x12\x16\n" +
+	"\x06finish\x18\x02 \x03(\rR\x06finish\x12\x12\n" +
+	"\x04mute\x18\x03 \x03(\rR\x04mute\x1a\xa8\x01\n" +
+	"\x05Start\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x14\n" +
+	"\x05nodes\x18\x03 \x03(\tR\x05nodes\x12\x12\n" +
+	"\x04tick\x18\x04 \x01(\x04R\x04tick\x12\x12\n" +
+	"\x04role\x18\x05 \x01(\x04R\x04role\x12\x1c\n" +
+	"\tstatement\x18\x06 \x01(\x04R\tstatement\x12\x1f\n" +
+	"\vrole_memory\x18\a \x01(\x03R\n" +
+	"roleMemory\"'\n" +
+	"\fWorkResponse\x12\x17\n" +
+	"\aop_rows\x18\x01 \x03(\x04R\x06opRows\"q\n" +
+	"\vFeedRequest\x12\x12\n" +
+	"\x04work\x18\x01 \x01(\x04R\x04work\x12\x14\n" +
+	"\x05stage\x18\x02 \x01(\rR\x05stage\x12\x0e\n" +
+	"\x02op\x18\x03 \x01(\rR\x02op\x12\x14\n" +
+	"\x05delta\x18\x04 \x01(\fR\x05delta\x12\x12\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\"\x0e\n" +
+	"\fFeedResponse\"\x98\x01\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x12\n" +
@@ -4596,7 +4960,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
 	"\x05moved\x18\x04 \x03(\rR\x05moved\x12\x15\n" +
 	"\x06as_now\x18\x05 \x01(\bR\x05asNow\x128\n" +
-	"\x06counts\x18\x06 \x01(\v2 .millrace.internal.v1.ScanCountsR\x06counts\"\x95\x02\n" +
+	"\x06counts\x18\x06 \x01(\v2 .millrace.internal.v1.ScanCountsR\x06counts\"\xb8\x02\n" +
 	"\n" +
 	"ScanCounts\x12'\n" +
 	"\x0fpartitions_read\x18\x01 \x01(\x04R\x0epartitionsRead\x12-\n" +
@@ -4607,7 +4971,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x0eblocks_counted\x18\x05 \x01(\x04R\rblocksCounted\x12!\n" +
 	"\frecords_read\x18\x06 \x01(\x04R\vrecordsRead\x12\x1d\n" +
 	"\n" +
-	"bytes_read\x18\a \x01(\x04R\tbytesRead\"\xdc\x01\n" +
+	"bytes_read\x18\a \x01(\x04R\tbytesRead\x12!\n" +
+	"\fcolumn_files\x18\b \x03(\x04R\vcolumnFiles\"\xdc\x01\n" +
 	"\x0eChangesRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x1e\n" +
 	"\n" +
@@ -4646,11 +5011,12 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x06schema\x18\b \x01(\rR\x06schema\x12\x12\n" +
 	"\x04more\x18\t \x01(\bR\x04more\x12\x14\n" +
 	"\x05kafka\x18\n" +
-	" \x01(\bR\x05kafka\"J\n" +
+	" \x01(\bR\x05kafka\"^\n" +
 	"\fStatsRequest\x12\x12\n" +
 	"\x04dead\x18\x01 \x01(\bR\x04dead\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x12\n" +
-	"\x04only\x18\x03 \x01(\x04R\x04only\"\x90\x02\n" +
+	"\x04only\x18\x03 \x01(\x04R\x04only\x12\x12\n" +
+	"\x04disk\x18\x04 \x01(\bR\x04disk\"\x90\x02\n" +
 	"\rStatsResponse\x12;\n" +
 	"\astreams\x18\x01 \x03(\v2!.millrace.internal.v1.StreamStatsR\astreams\x125\n" +
 	"\x05views\x18\x02 \x03(\v2\x1f.millrace.internal.v1.ViewStatsR\x05views\x12D\n" +
@@ -4675,7 +5041,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aretries\x18\v \x01(\x04R\aretries\x12\x1d\n" +
 	"\n" +
 	"held_bytes\x18\f \x01(\x04R\theldBytes\x12!\n" +
-	"\fdead_letters\x18\x14 \x01(\x04R\vdeadLetters\"\xf0\x01\n" +
+	"\fdead_letters\x18\x14 \x01(\x04R\vdeadLetters\"\x8f\x02\n" +
 	"\vStreamStats\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
@@ -4686,7 +5052,9 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\revicted_bytes\x18\n" +
 	" \x01(\x04R\fevictedBytes\x12%\n" +
 	"\x0earchived_bytes\x18\v \x01(\x04R\rarchivedBytes\x12\x18\n" +
-	"\aremoved\x18\f \x01(\x04R\aremoved\"\x83\x05\n" +
+	"\aremoved\x18\f \x01(\x04R\aremoved\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\r \x01(\x04R\tdiskBytes\"\x83\x05\n" +
 	"\tViewStats\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1a\n" +
@@ -4919,10 +5287,12 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x03pid\x18\xc8\x01 \x01(\rR\x03pid\x12\x1d\n" +
 	"\tterminate\x18\xc9\x01 \x01(\bR\tterminate\"&\n" +
 	"\x0eCancelResponse\x12\x14\n" +
-	"\x05found\x18\x01 \x01(\bR\x05found2\x9a\r\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found2\xbe\x0e\n" +
 	"\x05Query\x12Y\n" +
 	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12O\n" +
-	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12W\n" +
+	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12Q\n" +
+	"\x04Work\x12!.millrace.internal.v1.WorkRequest\x1a\".millrace.internal.v1.WorkResponse(\x010\x01\x12O\n" +
+	"\x04Feed\x12!.millrace.internal.v1.FeedRequest\x1a\".millrace.internal.v1.FeedResponse(\x01\x12W\n" +
 	"\x06Lookup\x12#.millrace.internal.v1.LookupRequest\x1a$.millrace.internal.v1.LookupResponse(\x010\x01\x12X\n" +
 	"\aChanges\x12$.millrace.internal.v1.ChangesRequest\x1a%.millrace.internal.v1.ChangesResponse0\x01\x12X\n" +
 	"\aRecords\x12$.millrace.internal.v1.RecordsRequest\x1a%.millrace.internal.v1.RecordsResponse0\x01\x12_\n" +
@@ -4958,7 +5328,7 @@ func file_millrace_internal_v1_query_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_query_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(LookupResponse_Outcome)(0),           // 0: millrace.internal.v1.LookupResponse.Outcome
 	(*SinkRequest)(nil),                   // 1: millrace.internal.v1.SinkRequest
@@ -4975,131 +5345,141 @@ var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(*ChecksumRequest)(nil),               // 12: millrace.internal.v1.ChecksumRequest
 	(*ChecksumResponse)(nil),              // 13: millrace.internal.v1.ChecksumResponse
 	(*ScanRequest)(nil),                   // 14: millrace.internal.v1.ScanRequest
-	(*LookupRequest)(nil),                 // 15: millrace.internal.v1.LookupRequest
-	(*LookupResponse)(nil),                // 16: millrace.internal.v1.LookupResponse
-	(*SupersededRows)(nil),                // 17: millrace.internal.v1.SupersededRows
-	(*ScanResponse)(nil),                  // 18: millrace.internal.v1.ScanResponse
-	(*ScanCounts)(nil),                    // 19: millrace.internal.v1.ScanCounts
-	(*ChangesRequest)(nil),                // 20: millrace.internal.v1.ChangesRequest
-	(*ChangesResponse)(nil),               // 21: millrace.internal.v1.ChangesResponse
-	(*RecordsRequest)(nil),                // 22: millrace.internal.v1.RecordsRequest
-	(*RecordsResponse)(nil),               // 23: millrace.internal.v1.RecordsResponse
-	(*StatsRequest)(nil),                  // 24: millrace.internal.v1.StatsRequest
-	(*StatsResponse)(nil),                 // 25: millrace.internal.v1.StatsResponse
-	(*ConnectorStatus)(nil),               // 26: millrace.internal.v1.ConnectorStatus
-	(*StreamStats)(nil),                   // 27: millrace.internal.v1.StreamStats
-	(*ViewStats)(nil),                     // 28: millrace.internal.v1.ViewStats
-	(*IndexStats)(nil),                    // 29: millrace.internal.v1.IndexStats
-	(*StageStats)(nil),                    // 30: millrace.internal.v1.StageStats
-	(*StagePartition)(nil),                // 31: millrace.internal.v1.StagePartition
-	(*InputStats)(nil),                    // 32: millrace.internal.v1.InputStats
-	(*PartitionStats)(nil),                // 33: millrace.internal.v1.PartitionStats
-	(*HealthRequest)(nil),                 // 34: millrace.internal.v1.HealthRequest
-	(*HealthResponse)(nil),                // 35: millrace.internal.v1.HealthResponse
-	(*KeyLoad)(nil),                       // 36: millrace.internal.v1.KeyLoad
-	(*HotKey)(nil),                        // 37: millrace.internal.v1.HotKey
-	(*DeliveryFailure)(nil),               // 38: millrace.internal.v1.DeliveryFailure
-	(*TLSHealth)(nil),                     // 39: millrace.internal.v1.TLSHealth
-	(*StreamHealth)(nil),                  // 40: millrace.internal.v1.StreamHealth
-	(*HistoryRequest)(nil),                // 41: millrace.internal.v1.HistoryRequest
-	(*HistoryResponse)(nil),               // 42: millrace.internal.v1.HistoryResponse
-	(*FigureHistory)(nil),                 // 43: millrace.internal.v1.FigureHistory
-	(*ResourcesRequest)(nil),              // 44: millrace.internal.v1.ResourcesRequest
-	(*ResourcesResponse)(nil),             // 45: millrace.internal.v1.ResourcesResponse
-	(*BackupsRequest)(nil),                // 46: millrace.internal.v1.BackupsRequest
-	(*BackupHistory)(nil),                 // 47: millrace.internal.v1.BackupHistory
-	(*BackupRecord)(nil),                  // 48: millrace.internal.v1.BackupRecord
-	(*StatementsRequest)(nil),             // 49: millrace.internal.v1.StatementsRequest
-	(*StatementsResponse)(nil),            // 50: millrace.internal.v1.StatementsResponse
-	(*Backend)(nil),                       // 51: millrace.internal.v1.Backend
-	(*UsageRequest)(nil),                  // 52: millrace.internal.v1.UsageRequest
-	(*UsageResponse)(nil),                 // 53: millrace.internal.v1.UsageResponse
-	(*Usage)(nil),                         // 54: millrace.internal.v1.Usage
-	(*RunningStatement)(nil),              // 55: millrace.internal.v1.RunningStatement
-	(*CancelRequest)(nil),                 // 56: millrace.internal.v1.CancelRequest
-	(*CancelResponse)(nil),                // 57: millrace.internal.v1.CancelResponse
-	(*VerifySinkResponse_Difference)(nil), // 58: millrace.internal.v1.VerifySinkResponse.Difference
-	nil,                                   // 59: millrace.internal.v1.EventTimesResponse.HighestEntry
-	nil,                                   // 60: millrace.internal.v1.ViewStats.WatermarksEntry
-	nil,                                   // 61: millrace.internal.v1.KeyLoad.RowsEntry
-	(*TieringStatus)(nil),                 // 62: millrace.internal.v1.TieringStatus
+	(*WorkRequest)(nil),                   // 15: millrace.internal.v1.WorkRequest
+	(*WorkResponse)(nil),                  // 16: millrace.internal.v1.WorkResponse
+	(*FeedRequest)(nil),                   // 17: millrace.internal.v1.FeedRequest
+	(*FeedResponse)(nil),                  // 18: millrace.internal.v1.FeedResponse
+	(*LookupRequest)(nil),                 // 19: millrace.internal.v1.LookupRequest
+	(*LookupResponse)(nil),                // 20: millrace.internal.v1.LookupResponse
+	(*SupersededRows)(nil),                // 21: millrace.internal.v1.SupersededRows
+	(*ScanResponse)(nil),                  // 22: millrace.internal.v1.ScanResponse
+	(*ScanCounts)(nil),                    // 23: millrace.internal.v1.ScanCounts
+	(*ChangesRequest)(nil),                // 24: millrace.internal.v1.ChangesRequest
+	(*ChangesResponse)(nil),               // 25: millrace.internal.v1.ChangesResponse
+	(*RecordsRequest)(nil),                // 26: millrace.internal.v1.RecordsRequest
+	(*RecordsResponse)(nil),               // 27: millrace.internal.v1.RecordsResponse
+	(*StatsRequest)(nil),                  // 28: millrace.internal.v1.StatsRequest
+	(*StatsResponse)(nil),                 // 29: millrace.internal.v1.StatsResponse
+	(*ConnectorStatus)(nil),               // 30: millrace.internal.v1.ConnectorStatus
+	(*StreamStats)(nil),                   // 31: millrace.internal.v1.StreamStats
+	(*ViewStats)(nil),                     // 32: millrace.internal.v1.ViewStats
+	(*IndexStats)(nil),                    // 33: millrace.internal.v1.IndexStats
+	(*StageStats)(nil),                    // 34: millrace.internal.v1.StageStats
+	(*StagePartition)(nil),                // 35: millrace.internal.v1.StagePartition
+	(*InputStats)(nil),                    // 36: millrace.internal.v1.InputStats
+	(*PartitionStats)(nil),                // 37: millrace.internal.v1.PartitionStats
+	(*HealthRequest)(nil),                 // 38: millrace.internal.v1.HealthRequest
+	(*HealthResponse)(nil),                // 39: millrace.internal.v1.HealthResponse
+	(*KeyLoad)(nil),                       // 40: millrace.internal.v1.KeyLoad
+	(*HotKey)(nil),                        // 41: millrace.internal.v1.HotKey
+	(*DeliveryFailure)(nil),               // 42: millrace.internal.v1.DeliveryFailure
+	(*TLSHealth)(nil),                     // 43: millrace.internal.v1.TLSHealth
+	(*StreamHealth)(nil),                  // 44: millrace.internal.v1.StreamHealth
+	(*HistoryRequest)(nil),                // 45: millrace.internal.v1.HistoryRequest
+	(*HistoryResponse)(nil),               // 46: millrace.internal.v1.HistoryResponse
+	(*FigureHistory)(nil),                 // 47: millrace.internal.v1.FigureHistory
+	(*ResourcesRequest)(nil),              // 48: millrace.internal.v1.ResourcesRequest
+	(*ResourcesResponse)(nil),             // 49: millrace.internal.v1.ResourcesResponse
+	(*BackupsRequest)(nil),                // 50: millrace.internal.v1.BackupsRequest
+	(*BackupHistory)(nil),                 // 51: millrace.internal.v1.BackupHistory
+	(*BackupRecord)(nil),                  // 52: millrace.internal.v1.BackupRecord
+	(*StatementsRequest)(nil),             // 53: millrace.internal.v1.StatementsRequest
+	(*StatementsResponse)(nil),            // 54: millrace.internal.v1.StatementsResponse
+	(*Backend)(nil),                       // 55: millrace.internal.v1.Backend
+	(*UsageRequest)(nil),                  // 56: millrace.internal.v1.UsageRequest
+	(*UsageResponse)(nil),                 // 57: millrace.internal.v1.UsageResponse
+	(*Usage)(nil),                         // 58: millrace.internal.v1.Usage
+	(*RunningStatement)(nil),              // 59: millrace.internal.v1.RunningStatement
+	(*CancelRequest)(nil),                 // 60: millrace.internal.v1.CancelRequest
+	(*CancelResponse)(nil),                // 61: millrace.internal.v1.CancelResponse
+	(*VerifySinkResponse_Difference)(nil), // 62: millrace.internal.v1.VerifySinkResponse.Difference
+	nil,                                   // 63: millrace.internal.v1.EventTimesResponse.HighestEntry
+	(*WorkRequest_Start)(nil),             // 64: millrace.internal.v1.WorkRequest.Start
+	nil,                                   // 65: millrace.internal.v1.ViewStats.WatermarksEntry
+	nil,                                   // 66: millrace.internal.v1.KeyLoad.RowsEntry
+	(*TieringStatus)(nil),                 // 67: millrace.internal.v1.TieringStatus
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
-	58, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	58, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	58, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	59, // 3: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
-	17, // 4: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
-	0,  // 5: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
-	19, // 6: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
-	27, // 7: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
-	28, // 8: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
-	33, // 9: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
-	26, // 10: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	30, // 11: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
-	29, // 12: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	60, // 13: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
-	32, // 14: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
-	31, // 15: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
-	28, // 16: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	40, // 17: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
-	26, // 18: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	39, // 19: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	38, // 20: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
-	62, // 21: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
-	36, // 22: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
-	61, // 23: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
-	37, // 24: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
-	43, // 25: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	48, // 26: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
-	55, // 27: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
-	51, // 28: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
-	54, // 29: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
-	54, // 30: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
-	54, // 31: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
-	8,  // 32: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	14, // 33: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	15, // 34: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
-	20, // 35: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	22, // 36: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	10, // 37: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
-	12, // 38: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
-	24, // 39: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	34, // 40: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	41, // 41: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	6,  // 42: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	4,  // 43: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	1,  // 44: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 45: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	44, // 46: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	46, // 47: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	49, // 48: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	56, // 49: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	52, // 50: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
-	9,  // 51: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	18, // 52: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	16, // 53: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	21, // 54: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	23, // 55: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	11, // 56: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	13, // 57: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	25, // 58: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	35, // 59: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	42, // 60: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 61: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 62: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	2,  // 63: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 64: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	45, // 65: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	47, // 66: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	50, // 67: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	57, // 68: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	53, // 69: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
-	51, // [51:70] is the sub-list for method output_type
-	32, // [32:51] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	62, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	62, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	62, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	63, // 3: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
+	21, // 4: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
+	64, // 5: millrace.internal.v1.WorkRequest.start:type_name -> millrace.internal.v1.WorkRequest.Start
+	0,  // 6: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
+	23, // 7: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
+	31, // 8: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
+	32, // 9: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
+	37, // 10: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
+	30, // 11: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	34, // 12: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
+	33, // 13: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
+	65, // 14: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
+	36, // 15: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
+	35, // 16: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
+	32, // 17: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
+	44, // 18: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	30, // 19: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	43, // 20: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	42, // 21: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
+	67, // 22: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
+	40, // 23: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
+	66, // 24: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
+	41, // 25: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
+	47, // 26: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	52, // 27: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
+	59, // 28: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
+	55, // 29: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
+	58, // 30: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
+	58, // 31: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
+	58, // 32: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
+	8,  // 33: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	14, // 34: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	15, // 35: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
+	17, // 36: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
+	19, // 37: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
+	24, // 38: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	26, // 39: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	10, // 40: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
+	12, // 41: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
+	28, // 42: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	38, // 43: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	45, // 44: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	6,  // 45: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	4,  // 46: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	1,  // 47: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 48: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	48, // 49: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	50, // 50: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	53, // 51: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	60, // 52: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	56, // 53: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 54: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	22, // 55: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	16, // 56: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
+	18, // 57: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
+	20, // 58: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	25, // 59: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	27, // 60: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	11, // 61: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	13, // 62: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	29, // 63: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	39, // 64: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	46, // 65: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 66: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 67: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	2,  // 68: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 69: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	49, // 70: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	51, // 71: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	54, // 72: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	61, // 73: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	57, // 74: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	54, // [54:75] is the sub-list for method output_type
+	33, // [33:54] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }
@@ -5108,15 +5488,15 @@ func file_millrace_internal_v1_query_proto_init() {
 		return
 	}
 	file_millrace_internal_v1_segment_proto_init()
-	file_millrace_internal_v1_query_proto_msgTypes[27].OneofWrappers = []any{}
-	file_millrace_internal_v1_query_proto_msgTypes[44].OneofWrappers = []any{}
+	file_millrace_internal_v1_query_proto_msgTypes[31].OneofWrappers = []any{}
+	file_millrace_internal_v1_query_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_query_proto_rawDesc), len(file_millrace_internal_v1_query_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   61,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

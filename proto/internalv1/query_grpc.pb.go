@@ -21,6 +21,8 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Query_Progress_FullMethodName   = "/millrace.internal.v1.Query/Progress"
 	Query_Scan_FullMethodName       = "/millrace.internal.v1.Query/Scan"
+	Query_Work_FullMethodName       = "/millrace.internal.v1.Query/Work"
+	Query_Feed_FullMethodName       = "/millrace.internal.v1.Query/Feed"
 	Query_Lookup_FullMethodName     = "/millrace.internal.v1.Query/Lookup"
 	Query_Changes_FullMethodName    = "/millrace.internal.v1.Query/Changes"
 	Query_Records_FullMethodName    = "/millrace.internal.v1.Query/Records"
@@ -50,6 +52,10 @@ type QueryClient interface {
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
 	// Scan runs the first stage of an ad-hoc plan over some of this node's partitions, at one tick.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
+	// Work runs this node's part of the joins and groupings of a large query, until the call ends. Each request has one response.
+	Work(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkRequest, WorkResponse], error)
+	// Feed passes rows to a Work call on this node. It returns when they have been processed.
+	Feed(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[FeedRequest, FeedResponse], error)
 	// Lookup reads single rows by their keys. Each request has one response, and the stream is reused for many statements.
 	Lookup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LookupRequest, LookupResponse], error)
 	// Changes streams a view's output deltas in some of this node's partitions.
@@ -123,9 +129,35 @@ func (c *queryClient) Scan(ctx context.Context, in *ScanRequest, opts ...grpc.Ca
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Query_ScanClient = grpc.ServerStreamingClient[ScanResponse]
 
+func (c *queryClient) Work(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkRequest, WorkResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[1], Query_Work_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WorkRequest, WorkResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Query_WorkClient = grpc.BidiStreamingClient[WorkRequest, WorkResponse]
+
+func (c *queryClient) Feed(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[FeedRequest, FeedResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[2], Query_Feed_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FeedRequest, FeedResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Query_FeedClient = grpc.ClientStreamingClient[FeedRequest, FeedResponse]
+
 func (c *queryClient) Lookup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LookupRequest, LookupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[1], Query_Lookup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[3], Query_Lookup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +170,7 @@ type Query_LookupClient = grpc.BidiStreamingClient[LookupRequest, LookupResponse
 
 func (c *queryClient) Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ChangesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[2], Query_Changes_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[4], Query_Changes_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +189,7 @@ type Query_ChangesClient = grpc.ServerStreamingClient[ChangesResponse]
 
 func (c *queryClient) Records(ctx context.Context, in *RecordsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RecordsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[3], Query_Records_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[5], Query_Records_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -324,6 +356,10 @@ type QueryServer interface {
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
 	// Scan runs the first stage of an ad-hoc plan over some of this node's partitions, at one tick.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
+	// Work runs this node's part of the joins and groupings of a large query, until the call ends. Each request has one response.
+	Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error
+	// Feed passes rows to a Work call on this node. It returns when they have been processed.
+	Feed(grpc.ClientStreamingServer[FeedRequest, FeedResponse]) error
 	// Lookup reads single rows by their keys. Each request has one response, and the stream is reused for many statements.
 	Lookup(grpc.BidiStreamingServer[LookupRequest, LookupResponse]) error
 	// Changes streams a view's output deltas in some of this node's partitions.
@@ -373,6 +409,12 @@ func (UnimplementedQueryServer) Progress(context.Context, *ProgressRequest) (*Pr
 }
 func (UnimplementedQueryServer) Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error {
 	return status.Error(codes.Unimplemented, "method Scan not implemented")
+}
+func (UnimplementedQueryServer) Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error {
+	return status.Error(codes.Unimplemented, "method Work not implemented")
+}
+func (UnimplementedQueryServer) Feed(grpc.ClientStreamingServer[FeedRequest, FeedResponse]) error {
+	return status.Error(codes.Unimplemented, "method Feed not implemented")
 }
 func (UnimplementedQueryServer) Lookup(grpc.BidiStreamingServer[LookupRequest, LookupResponse]) error {
 	return status.Error(codes.Unimplemented, "method Lookup not implemented")
@@ -474,6 +516,20 @@ func _Query_Scan_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Query_ScanServer = grpc.ServerStreamingServer[ScanResponse]
+
+func _Query_Work_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(QueryServer).Work(&grpc.GenericServerStream[WorkRequest, WorkResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Query_WorkServer = grpc.BidiStreamingServer[WorkRequest, WorkResponse]
+
+func _Query_Feed_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(QueryServer).Feed(&grpc.GenericServerStream[FeedRequest, FeedResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Query_FeedServer = grpc.ClientStreamingServer[FeedRequest, FeedResponse]
 
 func _Query_Lookup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(QueryServer).Lookup(&grpc.GenericServerStream[LookupRequest, LookupResponse]{ServerStream: stream})
@@ -829,6 +885,17 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Scan",
 			Handler:       _Query_Scan_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Work",
+			Handler:       _Query_Work_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Feed",
+			Handler:       _Query_Feed_Handler,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "Lookup",

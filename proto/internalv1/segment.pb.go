@@ -186,14 +186,18 @@ func (x *SegmentSummary) GetValue() []byte {
 
 // SegmentBlock is the unit of compression, checksums and reads. Its content is the headers and payloads of its batches as replicas store them.
 type SegmentBlock struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Base          uint64                 `protobuf:"varint,1,opt,name=base,proto3" json:"base,omitempty"`                                  // offset of the first batch
-	StreamBytes   uint64                 `protobuf:"varint,2,opt,name=stream_bytes,json=streamBytes,proto3" json:"stream_bytes,omitempty"` // payload bytes of the stream before it
-	LastHeader    []byte                 `protobuf:"bytes,3,opt,name=last_header,json=lastHeader,proto3" json:"last_header,omitempty"`     // of the last batch
-	Position      uint64                 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`                          // in the object
-	Size          uint32                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`                                  // as stored; equal to raw_size if the block is not compressed, otherwise it is compressed with zstd
-	RawSize       uint32                 `protobuf:"varint,6,opt,name=raw_size,json=rawSize,proto3" json:"raw_size,omitempty"`
-	Crc32C        uint32                 `protobuf:"fixed32,7,opt,name=crc32c,proto3" json:"crc32c,omitempty"` // of the stored bytes
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Base        uint64                 `protobuf:"varint,1,opt,name=base,proto3" json:"base,omitempty"`                                  // offset of the first batch
+	StreamBytes uint64                 `protobuf:"varint,2,opt,name=stream_bytes,json=streamBytes,proto3" json:"stream_bytes,omitempty"` // payload bytes of the stream before it
+	LastHeader  []byte                 `protobuf:"bytes,3,opt,name=last_header,json=lastHeader,proto3" json:"last_header,omitempty"`     // of the last batch
+	Position    uint64                 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`                          // in the object
+	Size        uint32                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`                                  // as stored; equal to raw_size if the block is not compressed, otherwise it is compressed with zstd
+	RawSize     uint32                 `protobuf:"varint,6,opt,name=raw_size,json=rawSize,proto3" json:"raw_size,omitempty"`
+	Crc32C      uint32                 `protobuf:"fixed32,7,opt,name=crc32c,proto3" json:"crc32c,omitempty"` // of the stored bytes
+	// A block with sealed batches is followed by their column file, which has its own checksums. Since cluster version 18.
+	FileSize      uint32 `protobuf:"varint,8,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
+	FileEnd       uint64 `protobuf:"varint,9,opt,name=file_end,json=fileEnd,proto3" json:"file_end,omitempty"`              // of the file's range, which may extend beyond the block
+	RebuiltSize   uint32 `protobuf:"varint,10,opt,name=rebuilt_size,json=rebuiltSize,proto3" json:"rebuilt_size,omitempty"` // of the file's batches
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,6 +277,27 @@ func (x *SegmentBlock) GetRawSize() uint32 {
 func (x *SegmentBlock) GetCrc32C() uint32 {
 	if x != nil {
 		return x.Crc32C
+	}
+	return 0
+}
+
+func (x *SegmentBlock) GetFileSize() uint32 {
+	if x != nil {
+		return x.FileSize
+	}
+	return 0
+}
+
+func (x *SegmentBlock) GetFileEnd() uint64 {
+	if x != nil {
+		return x.FileEnd
+	}
+	return 0
+}
+
+func (x *SegmentBlock) GetRebuiltSize() uint32 {
+	if x != nil {
+		return x.RebuiltSize
 	}
 	return 0
 }
@@ -664,7 +689,7 @@ const file_millrace_internal_v1_segment_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\rR\x05level\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\xc9\x01\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\"\xa4\x02\n" +
 	"\fSegmentBlock\x12\x12\n" +
 	"\x04base\x18\x01 \x01(\x04R\x04base\x12!\n" +
 	"\fstream_bytes\x18\x02 \x01(\x04R\vstreamBytes\x12\x1f\n" +
@@ -673,7 +698,11 @@ const file_millrace_internal_v1_segment_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\x04R\bposition\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\rR\x04size\x12\x19\n" +
 	"\braw_size\x18\x06 \x01(\rR\arawSize\x12\x16\n" +
-	"\x06crc32c\x18\a \x01(\aR\x06crc32c\"\x90\x01\n" +
+	"\x06crc32c\x18\a \x01(\aR\x06crc32c\x12\x1b\n" +
+	"\tfile_size\x18\b \x01(\rR\bfileSize\x12\x19\n" +
+	"\bfile_end\x18\t \x01(\x04R\afileEnd\x12!\n" +
+	"\frebuilt_size\x18\n" +
+	" \x01(\rR\vrebuiltSize\"\x90\x01\n" +
 	"\x12SegmentTransaction\x12\x1a\n" +
 	"\bproducer\x18\x01 \x01(\x04R\bproducer\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x16\n" +

@@ -2,7 +2,6 @@ package grpcserver
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -74,7 +73,8 @@ func (s *Server) finish(method string, start time.Time, panicked any, err error)
 	if panicked != nil {
 		err = s.Scope.Recovered(panicked)
 	}
-	if errors.Is(err, context.Canceled) && s.Scope.Serving().Err() != nil && isOfBackup(method) {
+	// The status is compared, because the error of a canceled call to another node does not wrap context.Canceled.
+	if err != nil && s.Scope.Serving().Err() != nil && endsAtShutdown(method) && fault.Status(err).Code() == codes.Canceled {
 		err = reading.Stopping() // the client has not canceled the call, and may repeat it on another node
 	}
 	if err != nil {
@@ -86,7 +86,11 @@ func (s *Server) finish(method string, start time.Time, panicked any, err error)
 	return nil
 }
 
-func isOfBackup(method string) bool {
+// endsAtShutdown reports whether a stopping node cancels a method's calls, which are safe to repeat.
+func endsAtShutdown(method string) bool {
+	if method == internalv1.Query_VerifySink_FullMethodName || method == internalv1.Query_ResyncSink_FullMethodName {
+		return true
+	}
 	return strings.HasPrefix(method, "/"+millracev1.Backup_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+internalv1.Archives_ServiceDesc.ServiceName+"/")
 }
 

@@ -57,6 +57,12 @@ func (s *Query) Scan(req *internalv1.ScanRequest, stream internalv1.Query_ScanSe
 	return s.Reads.Serve(req, stream)
 }
 
+// Work implements internalv1.QueryServer.
+func (s *Query) Work(stream internalv1.Query_WorkServer) error { return s.Reads.ServeWork(stream) }
+
+// Feed implements internalv1.QueryServer.
+func (s *Query) Feed(stream internalv1.Query_FeedServer) error { return s.Reads.ServeFeed(stream) }
+
 // Lookup implements internalv1.QueryServer.
 func (s *Query) Lookup(stream internalv1.Query_LookupServer) error {
 	return s.Reads.ServeLookups(stream)

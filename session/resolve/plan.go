@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/authz"
@@ -53,6 +54,14 @@ func (g guardedCatalog) Allow(o *sql.Object, want access.Privilege, through *sql
 
 // Locale implements sql.Localized.
 func (g guardedCatalog) Locale() *record.Locale { return g.nr.Locale }
+
+// RowsOf implements sql.SizeCatalog.
+func (g guardedCatalog) RowsOf(object uint64) int64 {
+	if g.nr.Rows == nil {
+		return 0
+	}
+	return g.nr.Rows(ids.StreamID(object))
+}
 
 // Plan is WithCatalog for a client's statement, with its privileges, search_path and locale.
 func Plan[T any](ctx context.Context, nr *Resolver, f func(sql.Catalog) (T, error)) (T, error) {

@@ -7,6 +7,7 @@ package resolve
 import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/authz"
 )
@@ -16,6 +17,8 @@ type Resolver struct {
 	Path   []string         // search_path; nil selects the default
 	Locale *record.Locale   // time zone and date styles; nil selects the defaults
 	System pgcatalog.Source // the content of pg_catalog and information_schema
+	// Rows, if not nil, estimates the rows of a relation.
+	Rows func(ids.StreamID) int64
 
 	catalog *catalogcache.Applied
 	auth    *authz.Principal

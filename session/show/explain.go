@@ -125,6 +125,9 @@ func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan) ([]string, err
 	if l.Placement != "" {
 		head += "; " + l.Placement
 	}
+	if m.Nodes > 0 {
+		head += fmt.Sprintf("; spread over %d nodes", m.Nodes)
+	}
 	op := func(stage, op int) string {
 		if g := m.Stages[stage]; op < len(g) {
 			if scan := m.ScanText(stage); scan != "" && p.Stages[stage].Ops[op].Kind == plan.OpScan {

@@ -40,7 +40,7 @@ func (ex *Executor) collectStats(ctx context.Context) (map[uint64]stats.LogTotal
 	c := ex.catalog.Snapshot()
 	logs, views := map[uint64]stats.LogTotals{}, map[uint64]*stats.ViewTotals{}
 	asked := 0
-	reports, _ := ex.stats.All(ctx, &internalv1.StatsRequest{Dead: true}, ex.tx.Timeout())
+	reports, _ := ex.stats.All(ctx, &internalv1.StatsRequest{Dead: true, Disk: true}, ex.tx.Timeout())
 	for _, st := range reports {
 		asked += len(st.Partitions)
 		for _, f := range st.Streams {
@@ -48,7 +48,7 @@ func (ex *Executor) collectStats(ctx context.Context) (map[uint64]stats.LogTotal
 			x := logs[id]
 			logs[id] = stats.LogTotals{
 				Records: x.Records + f.Records, Bytes: x.Bytes + f.Bytes, Dead: x.Dead + f.Dead, Unread: x.Unread + f.DeadUnread,
-				Evicted: x.Evicted + f.EvictedBytes, Archived: x.Archived + f.ArchivedBytes,
+				Evicted: x.Evicted + f.EvictedBytes, Archived: x.Archived + f.ArchivedBytes, Disk: x.Disk + f.DiskBytes,
 			}
 		}
 		stats.AddViews(views, st)
@@ -88,7 +88,7 @@ func (ex *Executor) showStreams(ctx context.Context, out result.Output) (*result
 		if d.Stream.Key != "" {
 			key = d.Stream.Key
 		}
-		t.Add(d.Stream.Name, d.Stream.Format, key, int64(x.Records), int64(x.Bytes), int64(x.Dead), int64(x.Bytes-x.Evicted), int64(x.Archived), int64(c.PartitionsOf(d.Stream)))
+		t.Add(d.Stream.Name, d.Stream.Format, key, int64(x.Records), int64(x.Bytes), int64(x.Dead), int64(x.Bytes-x.Evicted), int64(x.Archived), int64(c.PartitionsOf(d.Stream)), int64(x.Disk))
 	}
 	return t, nil
 }

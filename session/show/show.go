@@ -107,7 +107,7 @@ func showFields(what string) record.Schema {
 	switch what {
 	case "streams":
 		return record.Schema{result.Text("name"), result.Text("format"), result.Text("key"), result.BigInt("records"), result.BigInt("bytes"), result.BigInt("dead"),
-			result.BigInt("local_bytes"), result.BigInt("archived_bytes"), result.BigInt("partitions")}
+			result.BigInt("local_bytes"), result.BigInt("archived_bytes"), result.BigInt("partitions"), result.BigInt("disk_bytes")}
 	case "tables":
 		return record.Schema{result.Text("name"), result.Text("format"), result.Text("key"), result.BigInt("rows"), result.BigInt("records"), result.BigInt("bytes"), result.BigInt("dead"), result.BigInt("state_bytes"),
 			result.BigInt("partitions")}

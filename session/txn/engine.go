@@ -117,3 +117,6 @@ func (en *Engine) Limits() Limits { return en.limits }
 
 // Configure releases the state of tables and sequences that are no longer in the catalog.
 func (en *Engine) Configure(c *catalogcache.Snapshot) { en.tables.configure(c) }
+
+// EstimateRows is reading.Gateway.EstimateRows.
+func (en *Engine) EstimateRows(object ids.StreamID) int64 { return en.gateway.EstimateRows(object) }

@@ -24,7 +24,9 @@ const (
 
 // numberBlock is a node's current block for one table or sequence.
 type numberBlock struct {
-	mu   sync.Mutex // held while another block is fetched
+	once sync.Once
+	turn chan struct{} // a lock whose wait can be canceled; it is held while another block is fetched
+
 	next int64
 	left int64
 	step int64
@@ -34,8 +36,13 @@ type numberBlock struct {
 
 // take returns the next numbers of a table, by its log, or of a sequence.
 func (b *numberBlock) take(ctx context.Context, en *Engine, of uint64, count int) ([]int64, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.once.Do(func() { b.turn = make(chan struct{}, 1) })
+	select {
+	case b.turn <- struct{}{}:
+		defer func() { <-b.turn }()
+	case <-ctx.Done():
+		return nil, fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "waiting for the next numbers of a sequence")
+	}
 	if step, set := en.catalog.Snapshot().NumberSource(of); set != b.set || step != b.step {
 		b.set, b.step, b.left = set, step, 0 // setval() or ALTER SEQUENCE has invalidated the block
 	}

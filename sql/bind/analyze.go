@@ -44,6 +44,9 @@ func NewAnalyzer(src *syntax.Source, c sql.Catalog, params *typing.Parameters) *
 	if u, ok := c.(sql.UpgradeCatalog); ok {
 		a.Unrevised = u.Upgrading()
 	}
+	if s, ok := c.(sql.SizeCatalog); ok {
+		a.RowsOf = s.RowsOf
+	}
 	return a
 }
 

@@ -44,6 +44,10 @@ func (b *Binder) operator(e *syntax.Operator) (*tree.Node, error) {
 	switch e.Op {
 	case "<@":
 		return b.binary("json_contains", "@>", e.Pos(), e.Right, e.Left)
+	case "@@":
+		if n, err := b.textSearch(e); n != nil || err != nil {
+			return n, err
+		}
 	case "<->", "<=>", "<#>":
 		return b.distance(e)
 	case "!~~", "!~~*", "!~", "!~*":
@@ -96,7 +100,7 @@ func (b *Binder) binary(name, op string, pos int, left, right syntax.Expr) (*tre
 		return nil, err
 	}
 	if op == "@@" && (args[0].Type == record.Text || args[0].Type == record.Unknown) {
-		return nil, b.src.Unsupported(pos, "use LIKE or a regular expression", "text search (operator @@ of text) is not supported")
+		return nil, b.src.Unsupported(pos, "write to_tsvector('simple', x) @@ websearch_to_tsquery('simple', 'words')", "operator @@ between these texts is not supported")
 	}
 	if name == "concat_op" && !args[0].Type.IsArray() && !args[1].Type.IsArray() {
 		if args, err = builtin.ConcatOperands(b.Typer(), args); err != nil {

@@ -71,6 +71,9 @@ func appendExpr(dst []byte, e *plan.Expr, in record.Schema, nested bool) []byte 
 			dst = appendExpr(dst, &e.Args[0], in, true)
 			return append(append(dst, "::"...), e.Args[1].Const.Bytes...)
 		}
+		if e.Func == plan.TextSearch && e.Args[2].Kind == plan.ExprConst {
+			return appendTextSearch(dst, e, in, nested)
+		}
 		if op = infix[e.Func]; op == "" && e.Func == "neg" {
 			op = "-"
 		} else if op == "" {
@@ -108,6 +111,16 @@ func appendList(dst []byte, args []plan.Expr, in record.Schema) []byte {
 		dst = appendExpr(dst, &args[i], in, false)
 	}
 	return append(dst, ')')
+}
+
+// appendTextSearch writes a call of plan.TextSearch in the syntax that it was bound from.
+func appendTextSearch(dst []byte, e *plan.Expr, in record.Schema, nested bool) []byte {
+	if nested {
+		return append(appendTextSearch(append(dst, '('), e, in, false), ')')
+	}
+	dst = appendList(append(dst, "to_tsvector"...), e.Args[:1], in)
+	dst = append(append(dst, " @@ "...), e.Args[2].Const.Bytes...)
+	return appendList(dst, e.Args[1:2], in)
 }
 
 func appendCase(dst []byte, e *plan.Expr, in record.Schema) []byte {

@@ -22,6 +22,7 @@ type sessionCatalog interface {
 	sql.Guard
 	sql.Localized
 	sql.UpgradeCatalog
+	sql.SizeCatalog
 	tree.Folder // computes the same for everybody
 }
 
@@ -32,6 +33,7 @@ type answers struct {
 	made      []nameOf[[]*syntax.Function]
 	allowed   []allowed
 	calls     []answeredCall
+	sizes     []answeredSize
 	locale    *record.Locale
 	upgrading bool
 	others    bool // there were some that aren't kept
@@ -40,6 +42,18 @@ type answers struct {
 type nameOf[T any] struct {
 	name string
 	is   T
+}
+
+type answeredSize struct {
+	object uint64
+	rows   int64
+}
+
+// holds reports whether a relation has changed its size too little to affect the order of joins.
+func (s answeredSize) holds(c sessionCatalog) bool {
+	const factor, slack = 4, 1000
+	now := c.RowsOf(s.object)
+	return now <= factor*s.rows+slack && s.rows <= factor*now+slack
 }
 
 type allowed struct {
@@ -77,6 +91,11 @@ func (a *answers) hold(c sessionCatalog) bool {
 			return false
 		}
 	}
+	for _, s := range a.sizes {
+		if !s.holds(c) {
+			return false
+		}
+	}
 	for _, r := range a.allowed {
 		if c.Allow(r.o, r.want, r.through) != nil {
 			return false
@@ -86,6 +105,11 @@ func (a *answers) hold(c sessionCatalog) bool {
 		now, err := c.SystemFunction(call.name).Call(call.args)
 		return err != nil || !sameValue(now, call.result)
 	})
+}
+
+// withSizes returns a catalog that repeats the sizes among the answers, so that it leads to the same plan.
+func (a *answers) withSizes(c sessionCatalog) sql.Catalog {
+	return asking{c, &answers{sizes: slices.Clone(a.sizes)}}
 }
 
 func sameValue(a, b record.Value) bool {
@@ -115,6 +139,16 @@ func (a asking) Names() []string {
 func (a asking) Upgrading() bool {
 	a.said.upgrading = a.sessionCatalog.Upgrading()
 	return a.said.upgrading
+}
+
+// RowsOf implements SizeCatalog.
+func (a asking) RowsOf(object uint64) int64 {
+	if i := slices.IndexFunc(a.said.sizes, func(s answeredSize) bool { return s.object == object }); i >= 0 {
+		return a.said.sizes[i].rows
+	}
+	rows := a.sessionCatalog.RowsOf(object)
+	a.said.sizes = append(a.said.sizes, answeredSize{object, rows})
+	return rows
 }
 
 // RefusedBy implements SinkCatalog.

@@ -292,8 +292,20 @@ func cached[T any](k *Cache, s syntax.Statement, given []record.Type, c sql.Cata
 
 // checkCached compares what was kept with what would be made now.
 func checkCached[T any](m made[T], c sessionCatalog, makes func(sql.Catalog) (T, error)) {
-	now, err := makes(c)
-	if err == nil && !reflect.DeepEqual(now, m.it) && m.of.hold(c) { // else the session or the cluster has changed meanwhile
+	now, err := makes(m.of.withSizes(c))
+	if err == nil && !reflect.DeepEqual(now, m.it) && !sameEncoding(now, m.it) && m.of.hold(c) { // else the session or the cluster has changed meanwhile
 		invariants.Failed("the cached plan of a statement differs from its current plan: %+v, %+v", m.it, now)
 	}
+}
+
+// sameEncoding reports whether two values are plans with the same encoding. A plan with the constant NaN is not deeply equal to itself.
+func sameEncoding(a, b any) bool {
+	encode := func(v any) (encoded []byte) {
+		if p, ok := v.(*plan.Plan); ok {
+			encoded, _ = plan.Marshal(p) // nil after an error
+		}
+		return encoded
+	}
+	encoded := encode(a)
+	return encoded != nil && slices.Equal(encoded, encode(b))
 }

@@ -369,7 +369,7 @@ func (k *Cache) fromTemplate(s syntax.Statement, c sql.Catalog, makes func(synta
 	if m != nil {
 		out := m.it.with(values)
 		if invariants.Enabled {
-			if now, err := makes(s, c); err == nil && !reflect.DeepEqual(now, out) && m.of.hold(asked) {
+			if now, err := makes(s, m.of.withSizes(asked)); err == nil && !reflect.DeepEqual(now, out) && m.of.hold(asked) {
 				invariants.Failed("the plan from a statement's template differs from its actual plan: %+v, %+v", now, out)
 			}
 		}

@@ -300,7 +300,7 @@ func (p *planner) phase(s *stream, g *groupPlan, phase plan.AggPhase, keys []int
 			schema = append(schema, record.Field{Name: a.Name + partialName(j), Type: t})
 		}
 	}
-	op.Packed = p.live && op.AppendOnly && !g.shaped && slices.ContainsFunc(op.Aggs, plan.Agg.Packs)
+	op.Packed = (p.live || len(keys) == 0) && op.AppendOnly && !g.shaped && slices.ContainsFunc(op.Aggs, plan.Agg.Packs)
 	if phase == plan.AggPartial {
 		g.partial = op.Aggs
 		schema = append(schema, record.Field{Name: "rows", Type: record.BigInt})

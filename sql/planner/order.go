@@ -71,7 +71,7 @@ func (a *rewriter) flatten(r *tree.Rel, preds []*tree.Node) *innerJoins {
 
 // pushInner takes a tree of inner joins apart and puts it together again so that each join has a key where that can be:
 // in the order of FROM, but a relation with one row at most for each row that is there goes first, and one without an
-// equality to those before it waits. What no equality joins is put together at the end.
+// equality to those before it waits. What no equality joins is put together at the end. Row counts may override this; see byRowCounts.
 func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	j := a.flatten(r, preds)
 	// Conditions on one relation go down first: that they fix a key may be why there is one row at most.
@@ -80,12 +80,16 @@ func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 		down, rest := tree.Split(all, tree.SetOf(p.Outs()).Within)
 		all, parts[i] = rest, a.push(p, append(down, a.restrictions(rest, p)...))
 	}
+	choose := nextJoin
+	if ordered := a.byRowCounts(parts, all); ordered != nil {
+		parts, choose = ordered, func(tree.IDSet, []*tree.Rel, []*tree.Node) (int, int) { return 0, 2 }
+	}
 	var trees []*tree.Rel
 	for least := 2; len(parts) > 0; {
 		out := parts[0]
 		parts = parts[1:]
 		for len(parts) > 0 {
-			i, score := nextJoin(tree.SetOf(out.Outs()), parts, all)
+			i, score := choose(tree.SetOf(out.Outs()), parts, all)
 			if score < least {
 				break
 			}

@@ -21,9 +21,11 @@ type Analysis struct {
 	Cols      ColumnTable
 	Shared    []*SharedDef // in the order in which they must be built
 	Orders    Ordered
-	Folder    Folder         // nil: nothing is computed while it is planned
-	Notes     []string       // what was done to the query, for EXPLAIN
-	Client    *record.Locale // of the client; nil: it has set nothing about times
+	Folder    Folder // nil: nothing is computed while it is planned
+	// RowsOf, if not nil, estimates the rows of a stream, table or view.
+	RowsOf func(object uint64) int64
+	Notes  []string       // what was done to the query, for EXPLAIN
+	Client *record.Locale // of the client; nil: it has set nothing about times
 	// Changes says that it changes rows, and so reads its table even where no row can be found.
 	Changes bool
 	Shows   bool // the columns go to a client, and nowhere else: see widthOf of package sql

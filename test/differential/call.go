@@ -6,16 +6,20 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/typing"
 )
 
-// nameless are functions that only casts and other functions mean.
-var nameless = []string{"assign", "array_set", "numeric_fit", "text_fit", "real_text", "time_fit", "div_trunc"}
+// writable reports whether writeCall knows how SQL calls a function: by its name, by an operator, or by a syntax of its own.
+func writable(f *plan.Function) bool {
+	byName := strings.HasPrefix(writeCall(f, make([]string, len(f.Args))), f.Name+"(")
+	return !byName || typing.Callable(f.Name)
+}
 
 // functions is every function that can be called, by its result and name.
 var functions, functionNames = func() (map[record.Type]map[string][]plan.Function, map[record.Type][]string) {
 	out, names := map[record.Type]map[string][]plan.Function{}, map[record.Type][]string{}
 	for _, f := range plan.Functions() {
-		if slices.Contains(nameless, f.Name) {
+		if !writable(&f) {
 			continue
 		}
 		if out[f.Result] == nil {
@@ -231,6 +235,8 @@ func writeCall(f *plan.Function, parts []string) string {
 		return "trim(" + parts[0] + ")"
 	case f.Name == "trim":
 		return "trim(BOTH " + parts[1] + " FROM " + parts[0] + ")"
+	case f.Name == "normalize": // the form is a keyword
+		return "normalize(" + parts[0] + ", NFKC)"
 	case f.Name == "extract":
 		return "extract(" + strings.Trim(parts[0], "'") + " FROM " + parts[1] + ")"
 	case f.Name == "array":

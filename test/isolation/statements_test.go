@@ -145,7 +145,8 @@ func TestBackendsAcrossNodes(t *testing.T) {
 	nodes := startCluster(t, 2)
 	createRoles(nodes[0])
 	root, bob := as(nodes[0], "root"), as(nodes[0], "bob")
-	await(t, as(nodes[1], "ann"), "SELECT 1", one("1"))
+	// Until the node knows the roles, it accepts every connection, and closes it later.
+	await(t, as(nodes[1], "ann"), "SELECT rolname FROM pg_roles WHERE rolname = 'ann'", one("ann"))
 	c := connect(t, as(nodes[1], "ann"))
 	activity := fmt.Sprintf("SELECT usename, state, query, xact_start IS NOT NULL FROM pg_stat_activity WHERE pid = %d", c.PID())
 	ended := c.start("SELECT pg_sleep(1000)")

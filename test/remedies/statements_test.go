@@ -35,6 +35,8 @@ func TestSuggestedStatementsWork(t *testing.T) {
 		{"SELECT (SELECT 1 INTO x)", "CREATE TABLE ... AS SELECT", "CREATE TABLE x AS SELECT 1 AS one"},
 		{"CREATE STREAM derived AS SELECT * FROM s", "CREATE MATERIALIZED VIEW", "CREATE MATERIALIZED VIEW derived AS SELECT * FROM s"},
 		{"SELECT * FROM s EMIT CHANGES", "omit EMIT CHANGES", "SELECT * FROM s"},
+		{"SELECT * FROM t WHERE a::text @@ 'words'", "websearch_to_tsquery('simple', 'words')", "SELECT * FROM t WHERE to_tsvector('simple', a::text) @@ websearch_to_tsquery('simple', 'words')"},
+		{"SELECT * FROM t WHERE to_tsvector(a) @@ to_tsquery('1')", "cast the value to text", "SELECT * FROM t WHERE to_tsvector(a::text) @@ to_tsquery('1')"},
 		{"USE other", "SET search_path", "SET search_path = public"},
 		{"CREATE STREAM more (a BIGINT) WITH (topic = 'absent', format = 'json')", "CREATE STREAM absent WITH (format = 'raw')", "CREATE STREAM absent WITH (format = 'raw'); CREATE STREAM more (a BIGINT) WITH (topic = 'absent', format = 'json')"},
 		{"ALTER STREAM absent RENAME COLUMN value TO v", "CREATE STREAM ... WITH (topic = ", "CREATE STREAM typed (a INT) WITH (topic = 'absent', format = 'json')"},

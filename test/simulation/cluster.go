@@ -122,6 +122,9 @@ func (w *world) start(m *member) *process {
 	if bytes := w.settings.number("compact"); bytes > 0 {
 		cfg.CompactBytes = int64(bytes)
 	}
+	if rows := w.settings.number("seal"); rows > 0 {
+		cfg.ColumnFileRows, cfg.JoinFilterRows, cfg.SpreadRows = rows, 0, 2
+	}
 	if m.number > 0 {
 		cfg.Join = []string{w.members[0].address(gossipPort)}
 	}

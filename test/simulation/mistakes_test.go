@@ -80,6 +80,16 @@ var plantedMistakes = []plantedMistake{
 		needs: []string{`^create-sink .*of=(table\d+)`, `^insert .*into=$1 `, `^sleep`, `^(?:delete|truncate) .*of=$1 `}, caught: []string{"sink"},
 	},
 	{
+		name: "a scan omits the rows of column files", file: "cluster/reading/logwalk_columns.go",
+		from: "return w.scanner.Emit(w.emit)", to: "if MISTAKE {\nreturn nil\n}\nreturn w.scanner.Emit(w.emit)",
+		needs: []string{`^insert .*into=stream`, `^sleep`}, caught: []string{"rows", "restore"},
+	},
+	{
+		name: "a spread query loses the rows for other nodes", file: "cluster/reading/outlet.go",
+		from: "d != nil {\n\t\tsent :=", to: "d != nil && !MISTAKE {\n\t\tsent :=",
+		needs: []string{`^insert .*into=((?:table|stream)\d+)`, `^create-view a=$1 .*new=plain`}, caught: []string{"rows"},
+	},
+	{
 		name: "TRUNCATE skips the partitions of other nodes", file: "cluster/truncate/truncate.go",
 		from: "\tclient, err := t.Peers.QueryClient(node)\n\tif err != nil {", to: "\tclient, err := t.Peers.QueryClient(node)\n\tif err != nil || MISTAKE {",
 		needs: []string{`^insert .*into=(stream\d+)`, `^truncate .*of=$1 `}, caught: []string{"rows", "consumer", "restore", "sink"},

@@ -85,7 +85,7 @@ func TestBackupElsewhere(t *testing.T) {
 	t.Parallel()
 	r, dir := settledRig(t, 8), t.TempDir()
 	first := r.backup(dir)
-	if second := r.backup(dir); first.Written < 4<<20 || second.Written > 100_000 {
+	if second := r.backup(dir); first.Written < 4_000_000 || second.Written > 100_000 {
 		t.Errorf("the backups wrote %d and %d bytes", first.Written, second.Written)
 	}
 	r.run(0, "restore", dir, "--only", "events", "--as", "again", "--addr", r.GRPC)

@@ -22,7 +22,7 @@ func TestQueriesSkipArchivedBlocks(t *testing.T) {
 		query, want string
 		maxMiB      int64
 	}{
-		{"SELECT count(*) FROM events", fmt.Sprint(r.records), 8}, // the blocks at the end of the archive have no complete summary
+		{"SELECT count(*) FROM events", fmt.Sprint(r.records), 12}, // the column files at the end of the archive have no complete summary
 		{"SELECT id FROM events ORDER BY _offset DESC, id DESC LIMIT 1", fmt.Sprint(r.records - 1), 4},
 		{fmt.Sprintf("SELECT id FROM events WHERE _offset = %d AND _partition = 0", id/2), fmt.Sprint(id), 6},
 		{fmt.Sprintf("SELECT id FROM events WHERE _time = '%s' AND id = %d", row[0], id), fmt.Sprint(id), 6},

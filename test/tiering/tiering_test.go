@@ -212,7 +212,7 @@ func TestDamagedSegment(t *testing.T) {
 	name := r.s3.Segments()[0]
 	original := r.s3.Replace(name, nil)
 	changed := slices.Clone(original)
-	changed[100] ^= 1
+	changed[len(changed)/2] ^= 1 // in the column that the query reads
 	for _, content := range [][]byte{nil, changed, original[:50]} {
 		r.s3.Replace(name, content)
 		r.Restart()

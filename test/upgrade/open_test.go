@@ -25,6 +25,22 @@ func TestStoppedNode(t *testing.T) {
 	}
 }
 
+// TestSealedNode seals the last release's records, with a build whose column files are small enough for the fixture.
+func TestSealedNode(t *testing.T) {
+	t.Parallel()
+	n, release := process.New(t), releases[len(releases)-1]
+	n.Program = process.FaultyBinary(t)
+	unpack(t, fixture(release, "node.tar.gz"), n.Dir)
+	n.Restart()
+	process.Eventually(t, func() error {
+		if plan := transcript(t, n, []string{"EXPLAIN ANALYZE SELECT sum(id) FROM pulses"}); !strings.Contains(plan, "column files: 1 read") {
+			return fmt.Errorf("the stream is not sealed: %s", plan)
+		}
+		return nil
+	})
+	checkContents(t, release, n)
+}
+
 // TestGrownNode grows a cluster that an earlier release created. Its objects have no width, and must keep the original count.
 func TestGrownNode(t *testing.T) {
 	for _, release := range releases {

@@ -35,6 +35,9 @@ func (c *chunk) backfillLog() error {
 	c.tick = s.view.Created
 	switch {
 	case !s.view.StartNow || s.plan.Log.NeedsPastTimes: // what is skipped tells the highest event time
+		if c.sealed = c.openColumnFiles(); c.sealed != nil {
+			defer c.sealed.Close()
+		}
 		if err := c.readLog(limit, c.backfillBatch, atEnd); err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ func (c *chunk) bulkCommitted(marker *LogBatch) (more bool, err error) {
 		}
 		return true, own
 	})
-	c.logErr = err != nil && own == nil
+	c.logErr = err != nil && (own == nil || c.logErr)
 	if err == nil && !c.cut && c.tick != 0 && c.tick != marker.Tick {
 		err = c.finish(false, c.tick)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -26,8 +27,9 @@ type chunk struct {
 	scan   *scan
 	closed ids.Tick // what is read is closed; of the history, up to its end
 	stops  map[ids.Offset]bool
-	until  ids.Offset // the chunk ends here, because later batches have not arrived from the archive; 0: no bound
-	waits  bool       // nothing was read for that reason
+	until  ids.Offset         // the chunk ends here, because later batches have not arrived from the archive; 0: no bound
+	sealed *columnscan.Cursor // of a backfill; may be nil
+	waits  bool               // nothing was read for that reason
 
 	steps  []*shuffle.Step
 	tick   ids.Tick // being built; 0: none
@@ -197,8 +199,12 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 			return batch.cost, c.share(batch)
 		}
 	}
+	if cost, ok, err := c.sealedRecords(b); ok {
+		return cost, err
+	}
 	raw, err := b.Raw(s.workspace.buf[:0])
 	if err != nil {
+		c.logErr = true // a sealed batch is read only now
 		return 0, err
 	}
 	if !b.Kafka && cap(raw) > cap(s.workspace.buf) && len(raw) <= 4<<20 {

@@ -39,7 +39,7 @@ func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 		own = err
 		return true, err
 	})
-	c.logErr = err != nil && own == nil
+	c.logErr = err != nil && (own == nil || c.logErr)
 	return cost, err
 }
 

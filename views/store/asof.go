@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -50,12 +49,15 @@ type AsOf struct {
 	later []TickDelta // changes since, which are taken back
 	index *indexRange // nil: by the rows themselves
 	done  func()      // releases the snapshot; nil: the caller does
+
+	rows    *rowStore // only to be compared
+	version uint64    // its changed
 }
 
 // AsOf returns the rows as of a tick from the view's created_tick on, by an index if read isn't nil. All rows must be stored: the snapshot and the
 // deltas to take back in it are of one moment.
 func (p *Partition) AsOf(tick ids.Tick, read *plan.IndexRead) (*AsOf, error) {
-	a := &AsOf{o: &p.o, tick: tick}
+	a := &AsOf{o: &p.o, tick: tick, rows: p.rows, version: p.rows.changed}
 	if p.o.Codec.retention > 0 && tick < p.deltas.floor {
 		return nil, p.deltas.notRetained(tick)
 	}
@@ -138,12 +140,15 @@ func (s *Scan) openRows(a *AsOf) error {
 	}
 	lo := slices.Concat(rows, from)
 	_, hi := storage.PrefixRange(slices.Concat(rows, to))
+	if s.keys.below != nil {
+		hi = slices.Concat(rows, s.keys.below)
+	}
 	if s.codec.layout == appended {
 		lo = binary.BigEndian.AppendUint64(a.o.Prefix(storage.SpaceRows), uint64(s.codec.firstVisible(a.tick)))
 		hi = binary.BigEndian.AppendUint64(a.o.Prefix(storage.SpaceRows), uint64(min(a.tick, math.MaxUint64-1))+1)
 	}
 	var err error
-	if s.undo, err = s.codec.undo(a.later, func(k []byte, _ *record.Delta, _ int) bool { return bytes.HasPrefix(k, s.keys.Prefix) }); err != nil {
+	if s.undo, err = s.codec.undo(a.later, func(k []byte, _ *record.Delta, _ int) bool { return s.keys.have(k) }); err != nil {
 		return err
 	}
 	if s.codec.Order() != nil && s.undo.old.N > 0 {

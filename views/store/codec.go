@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
 
@@ -178,7 +179,16 @@ func (c *Codec) Key(values []record.Value) ([]byte, error) {
 type Keys struct {
 	Prefix    []byte
 	from, to  []byte // the first one, and what the last ones begin with
+	below     []byte // if not nil, what all keys are below
+	exact     bool   // no other rows may be returned
 	Backwards bool   // the highest come first, where they come in order
+	// Skipped, if not nil, marks the columns that the reader ignores. They may then have any number of values.
+	Skipped []bool
+}
+
+// have reports whether a stored key may be wanted. Only the bounds of Ranges are exact.
+func (k *Keys) have(key []byte) bool {
+	return bytes.HasPrefix(key, k.Prefix) && (!k.exact || bytes.Compare(key, k.from) >= 0 && (k.below == nil || bytes.Compare(key, k.below) < 0))
 }
 
 // Keys returns the keys of the rows whose first key columns have these values, and of which the next one is within bounds, if any.
@@ -240,6 +250,21 @@ func (c *Codec) decode(key, value []byte, d *record.Delta) error {
 		d.Weights = append(d.Weights, 1)
 	}
 	return nil
+}
+
+// decodeSome is decode for layout keyed, without the skipped columns. It also reads a table's rows from the state of its operator.
+func (c *Codec) decodeSome(key, value []byte, d *record.Delta, skipped []bool, inState bool) error {
+	d.N++
+	if inState || c.wholeIn {
+		return record.DecodeSome(value, d, c.all, skipped)
+	}
+	err := record.DecodeSome(value, d, c.rest, skipped)
+	if slices.ContainsFunc(c.key, func(col int) bool { return !skipped[col] }) {
+		for i := 0; i < len(c.key) && err == nil; i++ {
+			key, err = record.DecodeOrdered(key, &d.Cols[c.key[i]])
+		}
+	}
+	return err
 }
 
 func (c *Codec) decodeWhole(row []byte, weight int64, d *record.Delta) error {

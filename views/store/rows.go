@@ -44,7 +44,8 @@ type rowStore struct {
 	dropped []uint64 // indexes of which something is stored
 	// changed counts the deltas applied, so that a snapshot knows whether it is still the newest.
 	changed uint64
-	stored  uint64 // changed as of what is stored
+	stored  uint64  // changed as of what is stored
+	ranges  *Ranges // may be nil
 	// watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.
 	watch  func(more int64) error
 	placer placer
@@ -94,7 +95,9 @@ func (r *rowStore) apply(tick ids.Tick, d *record.Delta, own bool) (kept TickDel
 	if d.N == 0 {
 		return kept, nil
 	}
-	r.changed++
+	if r.changed++; r.ranges != nil {
+		r.noteRanges(d)
+	}
 	switch r.codec.layout {
 	case keyed:
 		if err := r.indexKeyed(d); err != nil {

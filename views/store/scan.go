@@ -199,11 +199,7 @@ func (s *Scan) takeStored() error {
 	s.read += len(key) + len(value)
 	since, changed := s.undo.rows[string(key)]
 	if !changed || s.codec.layout != keyed { // else it comes below, if it was there
-		decode := s.codec.decode
-		if s.inState != nil {
-			decode = s.inState.one
-		}
-		if err := decode(key, value, s.out); err != nil {
+		if err := s.decode(key, value); err != nil {
 			return err
 		}
 		s.size += len(key) + len(value)
@@ -217,6 +213,17 @@ func (s *Scan) takeStored() error {
 	}
 	s.stored = s.next()
 	return nil
+}
+
+// decode appends a stored row to out.
+func (s *Scan) decode(key, value []byte) error {
+	switch {
+	case s.keys.Skipped != nil && s.codec.layout == keyed && (s.inState == nil || s.codec.upserted != nil):
+		return s.codec.decodeSome(key, value, s.out, s.keys.Skipped, s.inState != nil)
+	case s.inState != nil:
+		return s.inState.one(key, value, s.out)
+	}
+	return s.codec.decode(key, value, s.out)
 }
 
 // takeGroups takes up to n rows that are groups of an aggregate, in whole columns.

@@ -54,6 +54,7 @@ type Call struct {
 
 	// of one Eval
 	coefs  record.Column
+	parsed []record.Column // by argument, if the kernel accepts coefficients
 	in     *record.Delta
 	scalar bool
 	valid  record.Bitmap
@@ -69,7 +70,9 @@ func NewCall(f Impl, t record.Type, args []Expression, strict bool, errs *Faults
 	c.isSafe = f.Safe || f.SafeFor != nil && f.SafeFor(args)
 	c.Args, c.Out.Type = make([]Vector, len(args)), t
 	if f.coefficients != nil {
-		c.coefficients = f.coefficients()
+		if c.coefficients = f.coefficients(); f.AcceptsCoefficients {
+			c.parsed = make([]record.Column, len(args))
+		}
 	}
 	for _, a := range args {
 		c.isSafe = c.isSafe && a.Safe()

@@ -19,6 +19,9 @@ func WithCoefficients(im Impl, make func() CoefficientFunc) Impl {
 
 // evalCoefficients gives the results as coefficients, or as text; c has its arguments.
 func (c *Call) evalCoefficients(mask int) (v Vector, ok bool) {
+	for i := range c.Args {
+		c.parseArgument(i)
+	}
 	c.coefs.Type = record.BigInt
 	c.coefs.Resize(c.N)
 	scale, ok := c.coefficients(c, c.coefs.Ints)
@@ -35,6 +38,30 @@ func (c *Call) evalCoefficients(mask int) (v Vector, ok bool) {
 	c.Out.Bytes = number.AppendSmalls(c.Out.Bytes, c.Out.Offsets[1:], c.coefs.Ints, scale, c.Out.Validity)
 	c.Account(len(c.Out.Bytes))
 	return Vector{Col: &c.Out, Mask: mask}, true
+}
+
+// parseArgument replaces a NUMERIC argument with its coefficients if they have one scale. The kernel would parse the text anyway.
+func (c *Call) parseArgument(i int) {
+	text := c.Args[i].Col
+	if text.Type != record.Numeric || c.Args[i].Scalar() || c.parsed == nil {
+		return
+	}
+	out, scale := &c.parsed[i], -1
+	out.Type = record.BigInt
+	out.Resize(c.N)
+	for row := range c.N {
+		if text.Null(row) {
+			out.Ints[row] = 0
+			continue
+		}
+		coef, own, ok := number.ParseSmall(text.At(row))
+		if !ok || own != scale && scale >= 0 {
+			return
+		}
+		out.Ints[row], scale = coef, own
+	}
+	out.Validity = text.Validity
+	c.Args[i] = Vector{out, -1, max(scale, 0)}
 }
 
 // SameScale returns the coefficients of two arguments at a common scale, and their row masks. It rescales only a scalar, and

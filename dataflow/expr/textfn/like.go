@@ -18,40 +18,38 @@ var likeImpls = map[string]kernel.Impl{
 	"ilike(text, text)": {New: func() kernel.Func { return likeKernel(true) }},
 }
 
-// likePattern is a pattern as it was seen last: most are constants, and most constants are plain texts with % at
-// their ends.
+// likePattern is the last pattern that a call has seen. Most patterns are constants whose only special character is %.
 type likePattern struct {
 	pattern []byte
 	seen    bool
-	plain   bool // no character means something special, but for % at the ends
-	head    bool // begins with %
-	tail    bool // ends with %
-	text    []byte
+	parts   [][]byte // between the % signs; nil if there are other special characters, or more than maxLikeParts
 }
 
+const maxLikeParts = 64
+
 func (p *likePattern) set(pattern []byte) {
-	p.pattern, p.seen = append(p.pattern[:0], pattern...), true
-	p.text = p.pattern
-	p.head = bytes.HasPrefix(p.text, []byte("%"))
-	p.text = bytes.TrimLeft(p.text, "%")
-	p.tail = bytes.HasSuffix(p.text, []byte("%"))
-	p.text = bytes.TrimRight(p.text, "%")
-	p.plain = !bytes.ContainsAny(p.text, `%_\`)
+	p.pattern, p.seen, p.parts = append(p.pattern[:0], pattern...), true, nil
+	if !bytes.ContainsAny(pattern, `_\`) && bytes.Count(pattern, []byte("%")) < maxLikeParts {
+		p.parts = bytes.Split(p.pattern, []byte("%"))
+	}
 }
 
 func (p *likePattern) match(text []byte) (bool, error) {
-	if !p.plain {
+	switch len(p.parts) {
+	case 0:
 		return like(text, p.pattern)
+	case 1:
+		return bytes.Equal(text, p.pattern), nil
 	}
-	switch {
-	case p.head && (p.tail || len(p.text) == 0):
-		return bytes.Contains(text, p.text), nil
-	case p.head:
-		return bytes.HasSuffix(text, p.text), nil
-	case p.tail:
-		return bytes.HasPrefix(text, p.text), nil
+	last := len(p.parts) - 1
+	text, ok := bytes.CutPrefix(text, p.parts[0])
+	if ok {
+		text, ok = bytes.CutSuffix(text, p.parts[last])
 	}
-	return bytes.Equal(text, p.text), nil
+	for i := 1; i < last && ok; i++ {
+		_, text, ok = bytes.Cut(text, p.parts[i])
+	}
+	return ok, nil
 }
 
 func likeKernel(fold bool) kernel.Func {

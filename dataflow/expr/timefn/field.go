@@ -21,7 +21,7 @@ var fieldImpls = map[string]kernel.Impl{
 	"date_part(text, interval)": fieldFixed(kernel.GetInterval, kernel.SetFloat, func(f field, name string, v record.Interval) (float64, error) {
 		return partOf(extractInterval, f, name, v)
 	}),
-	"date_trunc(text, timestamptz)": fieldFixed(kernel.GetInt, kernel.SetInt, truncTime),
+	"date_trunc(text, timestamptz)": {New: truncKernel},
 	"date_trunc(text, interval)":    fieldFixed(kernel.GetInterval, kernel.SetInterval, truncInterval),
 }
 
@@ -281,26 +281,61 @@ func extractInterval(dst []byte, f field, name string, v record.Interval) ([]byt
 	return strconv.AppendInt(dst, n, 10), nil
 }
 
+// truncKernel is date_trunc of times. Consecutive rows are usually in the same interval, and then need no division.
+func truncKernel() kernel.Func {
+	var memo fieldMemo
+	eachRow := fieldFixed(kernel.GetInt, kernel.SetInt, truncTime).New()
+	return func(c *kernel.Call) {
+		name, times := c.Args[0], c.Args[1]
+		if !name.Scalar() || name.Null(0) {
+			eachRow(c)
+			return
+		}
+		f := memo.of(name.Col.At(0))
+		var start, length int64 // of the last interval
+		for i := range c.N {
+			if c.Null(i) {
+				continue
+			}
+			if t := times.Col.Ints[i&times.Mask]; t < start || uint64(t-start) >= uint64(length) || record.IsInfinite(t) {
+				truncated, err := truncTime(f, memo.name, t)
+				if err != nil {
+					c.Fail(i, err)
+					continue
+				}
+				if start, length = truncated, fixedLength(f); record.IsInfinite(t) {
+					length = 0
+				}
+			}
+			c.Out.Ints[i] = start
+		}
+	}
+}
+
+// fixedLength returns the microseconds of a field up to a day, and 0 for any other.
+func fixedLength(f field) int64 {
+	switch f {
+	case fieldMicrosecond:
+		return 1
+	case fieldMillisecond:
+		return 1000
+	case fieldSecond:
+		return number.MicrosPerSecond
+	case fieldMinute:
+		return number.MicrosPerMinute
+	case fieldHour:
+		return number.MicrosPerHour
+	case fieldDay:
+		return number.MicrosPerDay
+	}
+	return 0
+}
+
 func truncTime(f field, name string, t int64) (int64, error) {
 	if record.IsInfinite(t) {
 		return t, nil
 	}
-	unit := int64(0)
-	switch f {
-	case fieldMicrosecond:
-		return t, nil
-	case fieldMillisecond:
-		unit = 1000
-	case fieldSecond:
-		unit = number.MicrosPerSecond
-	case fieldMinute:
-		unit = number.MicrosPerMinute
-	case fieldHour:
-		unit = number.MicrosPerHour
-	case fieldDay:
-		unit = number.MicrosPerDay
-	}
-	if unit != 0 {
+	if unit := fixedLength(f); unit != 0 {
 		r, ok := number.Widen(t).Add(number.Widen(-number.FloorMod(t, unit))).Int64()
 		if !ok {
 			return 0, number.ErrTimestampRange

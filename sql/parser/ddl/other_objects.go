@@ -23,7 +23,7 @@ const (
 	adviceForeign  = "use CREATE CONNECTION, and a TABLE, STREAM or SINK with a connector"
 	adviceStorage  = "omit it; the cluster places data automatically"
 	adviceText     = "omit it; text is compared bytewise"
-	adviceSearch   = "search with ILIKE or a regular expression"
+	adviceSearch   = "use the built-in configuration 'simple'"
 )
 
 // otherKinds has the longer of two names that begin alike first.

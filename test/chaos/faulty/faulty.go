@@ -55,7 +55,7 @@ func Clear(control, name string) error {
 	return nil
 }
 
-// change replaces text in a source file, everywhere in it, and imports the switches.
+// change replaces text in a source file, everywhere in it, and imports the switches if it uses them.
 type change struct{ file, from, to string }
 
 var changes = []change{
@@ -76,6 +76,9 @@ var changes = []change{
 	{"partition/driver.go", "d.h.cfg.Now().UnixMicro()", "switches.Micros(d.h.cfg.Now())"},
 	{"partition/tiering/config.go", "{DefaultLocalRetention.Microseconds(),", "{switches.Interval(DefaultLocalRetention).Microseconds(),"},
 	{"partition/tiering/config.go", "MinSegmentBytes: 1 << 20", "MinSegmentBytes: 1"},
+	{"node/config.go", "ColumnFileRows: 16384", "ColumnFileRows: 64"},
+	{"node/config.go", "JoinFilterRows: 10_000", "JoinFilterRows: 0"},
+	{"node/config.go", "250_000", "50"},
 	{"partition/retention.go", "h.cfg.Now().UnixMicro()", "switches.Micros(h.cfg.Now())"},
 }
 
@@ -104,7 +107,7 @@ func Build(root, out string) error {
 			if err != nil {
 				return err
 			}
-			text = strings.Replace(string(b), "import (\n", fmt.Sprintf("import (\n\t%q\n", module+"/"+switches), 1)
+			text = string(b)
 		}
 		if !strings.Contains(text, c.from) {
 			return fmt.Errorf("%s has no %q any more: the list of changes in test/chaos/faulty must follow it", c.file, c.from)
@@ -112,6 +115,9 @@ func Build(root, out string) error {
 		texts[c.file] = strings.ReplaceAll(text, c.from, c.to)
 	}
 	for file, text := range texts {
+		if strings.Contains(text, "switches.") {
+			text = strings.Replace(text, "import (\n", fmt.Sprintf("import (\n\t%q\n", module+"/"+switches), 1)
+		}
 		patched := filepath.Join(dir, strings.ReplaceAll(file, "/", "_"))
 		if err := os.WriteFile(patched, []byte(text), 0o644); err != nil {
 			return err

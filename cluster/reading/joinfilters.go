@@ -1,0 +1,62 @@
+package reading
+
+import (
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/dataflow/joinfilter"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
+)
+
+// EstimateRows returns about how many rows a stream or a view has. It extrapolates from this node's partitions, and returns 0 if they have none.
+func (gw Gateway) EstimateRows(object ids.StreamID) int64 {
+	c := gw.n.catalog()
+	var rows, led int64
+	for _, part := range c.State.Partitions {
+		if ids.NodeID(part.Primary) != gw.n.id {
+			continue
+		}
+		led++
+		if def := c.Streams[object]; def == nil {
+			rows += gw.n.runtime.RowsNow(object, ids.PartitionID(part.Id))
+		} else if end, err := gw.n.host.End(ids.PartitionID(part.Id), catalogcache.RecordsOf(def.Stream)); err == nil {
+			rows += int64(end.End - end.Start)
+		}
+	}
+	return rows * int64(c.Partitions()) / max(led, 1)
+}
+
+// scheduleJoins returns the schedule by which a plan's scans filter each other, or nil if they are to run at once.
+func (gw Gateway) scheduleJoins(p *plan.Plan, l *Layout, memoryLimit int64) *joinfilter.Schedule {
+	if l.InOrder || !catalog.Upgraded(gw.n.catalog().State) {
+		return nil
+	}
+	return joinfilter.New(p, gw.scannedRows, gw.n.cfg.JoinFilterRows, joinKeyBytes(memoryLimit))
+}
+
+// scannedRows estimates the rows that a scan reads, or returns 0.
+func (gw Gateway) scannedRows(scan *plan.Scan) int64 {
+	if !readsAll(scan) {
+		return 1
+	}
+	return gw.EstimateRows(ids.StreamID(scan.Object))
+}
+
+// inTurn calls scan for the stages of a schedule, and end for the operators that have received all their rows.
+func inTurn(s *joinfilter.Schedule, l *Layout, end func(ops []int) error, scan func(p *plan.Plan, stages []int) error) error {
+	for {
+		if err := end(s.Complete()); err != nil {
+			return err
+		}
+		stages, filtered := s.Next()
+		if len(stages) == 0 {
+			return nil
+		}
+		if l.Measure != nil {
+			l.Measure.noteFilters(filtered)
+		}
+		if err := scan(filtered, stages); err != nil {
+			return err
+		}
+	}
+}

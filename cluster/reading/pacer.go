@@ -1,0 +1,70 @@
+package reading
+
+import (
+	"context"
+	"time"
+
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition"
+)
+
+const (
+	// Above either rate per second, appends are frequent.
+	busyBytes, busyAppends = 2 << 20, 500
+	// busyShare is the share of the node's processors that background work gets in any case while appends are frequent, and quietShare
+	// the share of one processor otherwise.
+	busyShare, quietShare = 0.01, 0.5
+	// While appends are frequent, it may also use idleShare of the idle processors beyond idleReserve, up to quietShare of one.
+	idleShare, idleReserve = 0.25, 0.75
+	// loadInterval is the least time between two measurements of the load.
+	loadInterval = 250 * time.Millisecond
+)
+
+// pacer limits the processor time of summarizing and sealing, which one goroutine does.
+type pacer struct {
+	host *partition.Host
+	idle func() float64 // see Deps.IdleProcessors
+
+	load     partition.Load // at loadAt
+	loadAt   time.Time
+	share    float64   // of one processor
+	workFrom time.Time // the end of the last pause
+}
+
+// begin starts a piece of work.
+func (p *pacer) begin() { p.workFrom = time.Now() }
+
+// pause sleeps in proportion to the work since the last pause.
+func (p *pacer) pause(ctx context.Context) error {
+	share := p.currentShare()
+	sleep := time.Duration(float64(time.Since(p.workFrom)) * (1 - share) / share)
+	err := retry.Pause(ctx, min(sleep, maintainEvery))
+	p.begin()
+	return err
+}
+
+// currentShare returns the part of one processor that the work may take now.
+func (p *pacer) currentShare() float64 {
+	if time.Since(p.loadAt) >= loadInterval || p.share == 0 {
+		p.measure()
+	}
+	return p.share
+}
+
+func (p *pacer) measure() {
+	load, seconds := p.host.Load(), time.Since(p.loadAt).Seconds()
+	busy := float64(load.AppendBytes-p.load.AppendBytes) > busyBytes*seconds || float64(load.Appends-p.load.Appends) > busyAppends*seconds
+	p.load, p.loadAt = load, time.Now()
+	idle := 0.0
+	if p.idle != nil {
+		idle = p.idle()
+	}
+	switch {
+	case busy:
+		p.share = min(max(busyShare*float64(processors), idleShare*(idle-idleReserve)), quietShare)
+	case idle >= idleReserve:
+		p.share = 1
+	default:
+		p.share = quietShare
+	}
+}

@@ -1,0 +1,43 @@
+package textfn
+
+import (
+	"bytes"
+
+	"github.com/millrace/millrace/dataflow/expr/kernel"
+	"github.com/millrace/millrace/internal/buffer"
+	"github.com/millrace/millrace/internal/textsearch"
+	"github.com/millrace/millrace/plan"
+)
+
+// searchImpls is word search.
+var searchImpls = map[string]kernel.Impl{plan.TextSearch + "(text, text, text)": {New: searchKernel}}
+
+func searchKernel() kernel.Func {
+	var (
+		text, syntax, words []byte // text and syntax are those of query
+		query               *textsearch.Query
+		invalid             error
+		parsed              bool
+	)
+	return func(c *kernel.Call) {
+		document, queries, syntaxes := c.Args[0], c.Args[1], c.Args[2]
+		for i := range c.N {
+			if c.Null(i) {
+				continue
+			}
+			if t, s := queries.Col.At(i&queries.Mask), syntaxes.Col.At(i&syntaxes.Mask); !parsed || !bytes.Equal(t, text) || !bytes.Equal(s, syntax) {
+				query, invalid = textsearch.Parse(string(s), t)
+				text, syntax, parsed = append(text[:0], t...), append(syntax[:0], s...), true
+			}
+			if invalid != nil {
+				c.Fail(i, invalid)
+				continue
+			}
+			words = textsearch.Normalize(words[:0], document.Col.At(i&document.Mask))
+			c.Out.Bools[i] = query.Match(words)
+		}
+		if cap(words)+cap(text) > buffer.KeptBytes {
+			words, text, parsed = nil, nil, false
+		}
+	}
+}

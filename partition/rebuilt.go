@@ -1,0 +1,132 @@
+package partition
+
+import (
+	"io"
+	"math"
+	"runtime"
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/sealing"
+	"github.com/millrace/millrace/storage"
+)
+
+const (
+	// rebuildBytes is how much is rebuilt at once. Each time decodes the file's numbers again, which takes about a third as long.
+	rebuildBytes = 1 << 20
+	// maxRebuiltRanges bounds the entries of a rebuiltCache, which are searched in order.
+	maxRebuiltRanges = 128
+)
+
+// errResealed means that a sealed batch was removed or restored after its stub was read.
+var errResealed = fault.New(fault.Unavailable, "the log has changed while it was read; retry")
+
+// rebuiltCache keeps recently rebuilt batches, because consumers, replica copies and transactions read few batches in each call.
+// A stub has the checksum of its payload, so an entry never has to be invalidated.
+type rebuiltCache struct {
+	limit int64
+	turns chan struct{} // bounds the rebuilds in progress, each of which needs a few megabytes
+
+	mu     sync.Mutex
+	ranges []rebuiltRange // the most recently used one is last
+	bytes  int64
+}
+
+type rebuiltRange struct {
+	log Log
+	*sealing.Rebuilt
+	idle bool // not used since dropIdle
+}
+
+func (c *rebuiltCache) init(limit int64) {
+	c.limit, c.turns = limit, make(chan struct{}, runtime.GOMAXPROCS(0))
+}
+
+func (c *rebuiltCache) get(h *logformat.Header, checksum uint32) *sealing.Rebuilt {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, r := range slices.Backward(c.ranges) {
+		if r.log == (Log{h.Partition, h.Stream}) && r.Payload(h.Base, checksum) != nil {
+			r.idle = false
+			c.ranges = append(slices.Delete(c.ranges, i, i+1), r)
+			return r.Rebuilt
+		}
+	}
+	return nil
+}
+
+func (c *rebuiltCache) put(h *logformat.Header, r *sealing.Rebuilt) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ranges, c.bytes = append(c.ranges, rebuiltRange{log: Log{h.Partition, h.Stream}, Rebuilt: r}), c.bytes+int64(r.Bytes())
+	for len(c.ranges) > 1 && (c.bytes > c.limit || len(c.ranges) > maxRebuiltRanges) {
+		c.dropOldest()
+	}
+}
+
+func (c *rebuiltCache) dropOldest() {
+	c.bytes -= int64(c.ranges[0].Bytes())
+	c.ranges = slices.Delete(c.ranges, 0, 1)
+}
+
+// dropIdle frees what has not been used since the previous call.
+func (c *rebuiltCache) dropIdle() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.ranges) > 0 && c.ranges[0].idle {
+		c.dropOldest()
+	}
+	for i := range c.ranges {
+		c.ranges[i].idle = true
+	}
+}
+
+// rebuildIn returns batches that include a sealed one, whose stub with a checksum is in the snapshot. Errors: those of the store; Corrupted.
+func (h *Host) rebuildIn(snapshot *storage.Snapshot, head *logformat.Header, checksum uint32) (r *sealing.Rebuilt, err error) {
+	if r = h.rebuilt.get(head, checksum); r != nil {
+		return r, nil
+	}
+	h.rebuilt.turns <- struct{}{}
+	defer func() { <-h.rebuilt.turns }()
+	_, err = logformat.NextColumnFile(snapshot, head.Partition, head.Stream, head.Base, func(file io.ReaderAt, size int64) (err error) {
+		r, err = sealing.Rebuild(file, size, head.Base, ids.Offset(math.MaxInt64), rebuildBytes)
+		return err
+	})
+	switch {
+	case err != nil:
+		return nil, fault.Wrap(fault.KindOf(err), err, "partition %d, stream %d, offset %d", head.Partition, head.Stream, head.Base)
+	case r.Payload(head.Base, checksum) == nil:
+		return nil, logformat.MissingColumnFile(head)
+	}
+	h.rebuilt.put(head, r)
+	return r, nil
+}
+
+// rebuildLatest is rebuildIn for a stub that was read at an earlier moment. It stops the replica if the file is damaged. Errors: also errResealed.
+func (h *Host) rebuildLatest(head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
+	if r := h.rebuilt.get(head, checksum); r != nil {
+		return r, nil
+	}
+	hd := h.slot(head.Partition)
+	snapshot := h.store.Snapshot()
+	defer snapshot.Close()
+	now := *head
+	if stub, _ := logformat.ReadPayload(snapshot, &now); stub == nil || now != *head { // the next read reports an error
+		return nil, errResealed
+	}
+	r, err := h.rebuildIn(snapshot, head, checksum)
+	return r, h.damaged(hd, err)
+}
+
+// unseal returns the payload of a sealed batch in the snapshot, in the form that it sets in the header.
+func (h *Host) unseal(snapshot *storage.Snapshot, head *logformat.Header, stub []byte) ([]byte, error) {
+	checksum := logformat.StubChecksum(stub)
+	r, err := h.rebuildIn(snapshot, head, checksum)
+	if err != nil {
+		return nil, err
+	}
+	return head.Unseal(stub, r.Payload(head.Base, checksum))
+}

@@ -1,0 +1,258 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/sealing"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/storage"
+)
+
+// This file maintains one invariant: a sealed batch can be rebuilt from the first column file of its log that ends above its offset.
+// A write that deletes or hides a file therefore restores the batches that its successor lacks.
+
+const (
+	// stubsPerWrite bounds the batches that one write replaces, because appends queue behind it.
+	stubsPerWrite = 1024
+	// smallRecordsBytes is the size up to which the records of a file are stored whatever that saves.
+	smallRecordsBytes = 1 << 10
+)
+
+// NewFile is a column file to be stored.
+type NewFile struct {
+	Content   []byte
+	From, End ids.Offset
+	Replaces  ids.Offset // the end of a file that begins in the range and ends later, or 0
+	// HasRows reports that the file has the rows of its range. Without them, only uncompressed batches get smaller.
+	HasRows bool
+	Format  string // of the stream
+	// MaxBytes bounds the uncompressed batches that the file replaces. They are in memory at once.
+	MaxBytes int
+	// Step is called about every millisecond.
+	Step func()
+}
+
+// Replace stores a file, deletes those that end in its range, seals the batches that it can rebuild, and waits for the disk.
+// Errors: replica.ErrLogChanged if the log has changed in the meantime; as Read; those of a full disk.
+func (c *ColumnFiles) Replace(ctx context.Context, f *NewFile) error {
+	return c.hd.FailIfCorrupt(c.reseal(ctx, f.From, max(f.End, f.Replaces), f))
+}
+
+// Discard restores the batches of the local file that ends at an offset, deletes the file, and waits for the disk. If the file is too
+// damaged for that, it stops the replica. Errors: as Replace.
+func (c *ColumnFiles) Discard(ctx context.Context, end ids.Offset) error {
+	return c.hd.FailIfCorrupt(c.reseal(ctx, end-1, end, &NewFile{}))
+}
+
+// reseal deletes the files that end above `from` and at most at `to`, and stores f unless it is empty.
+func (c *ColumnFiles) reseal(ctx context.Context, from, to ids.Offset, f *NewFile) error {
+	version, err := c.settledVersion(ctx)
+	if err != nil {
+		return err
+	}
+	s := &sealWrite{ColumnFiles: c, file: f, snapshot: c.h.store.Snapshot(), content: f.Content}
+	err = s.prepare(from, to)
+	if err := cmp.Or(err, s.snapshot.Close()); err != nil {
+		return err
+	}
+	// A crash between these writes leaves some batches unsealed beside their file, which only costs space.
+	n := min(len(s.stubs), stubsPerWrite)
+	batches := slices.Concat(s.restored, s.stubs[:n])
+	slices.SortFunc(batches, func(a, b replica.StoredBatch) int { return cmp.Compare(a.Base, b.Base) })
+	for files := s.files; files != nil || len(batches) > 0; files = nil {
+		if version, err = c.write(ctx, version, files, batches); err != nil {
+			return err
+		}
+		s.stubs = s.stubs[n:]
+		n = min(len(s.stubs), stubsPerWrite)
+		batches = s.stubs[:n]
+	}
+	return nil
+}
+
+// settledVersion returns the log's version, once the store shows it.
+func (c *ColumnFiles) settledVersion(ctx context.Context) (replica.LogVersion, error) {
+	l, err := c.hd.Log(c.log)
+	if err == nil && l.Version.Sealing {
+		c.h.awaitWrites(ctx, c.hd)
+		l, err = c.hd.Log(c.log)
+	}
+	if err == nil && (l.Version.Sealing || !l.Version.SameRecords(c.version)) {
+		err = replica.ErrLogChanged
+	}
+	return l.Version, cmp.Or(err, c.h.store.Room(), c.h.writeError())
+}
+
+// write calls Replica.Reseal, waits for the disk, and returns the version that the write has made.
+func (c *ColumnFiles) write(ctx context.Context, read replica.LogVersion, files []logformat.Mutation, batches []replica.StoredBatch) (made replica.LogVersion, err error) {
+	err = replica.ErrLogChanged
+	c.h.do(c.hd, func(r *replica.Replica) {
+		if r.Reseal(c.stream, read, files, batches) {
+			made, err = r.Log(c.log).Version, nil
+		}
+	})
+	c.h.awaitWrites(ctx, c.hd)
+	made.Sealing = false
+	return made, cmp.Or(err, ctx.Err())
+}
+
+// sealWrite prepares the writes of reseal.
+type sealWrite struct {
+	*ColumnFiles
+	file     *NewFile
+	snapshot *storage.Snapshot
+
+	batches []sealing.Batch // that the new file may replace
+	heads   []candidate     // of those
+	bytes   int
+	buf     []byte
+
+	content         []byte
+	replaced        int64 // payload bytes of the batches that it has sealed
+	files           []logformat.Mutation
+	restored, stubs []replica.StoredBatch
+}
+
+type candidate struct {
+	logformat.Header
+	codec recordbatch.Codec
+	stub  []byte // if it is sealed already
+}
+
+func (s *sealWrite) prepare(from, to ids.Offset) error {
+	p, first := s.hd.r.ID(), from
+	for after := from; after < to; {
+		end, err := logformat.NextColumnFile(s.snapshot, p, s.stream, after, func(io.ReaderAt, int64) error { return nil })
+		if err == nil && end != 0 && after == from { // its sealed batches may begin below `from`
+			first, err = logformat.LastColumnFile(s.snapshot, p, s.stream, from)
+		}
+		if err != nil {
+			return err
+		}
+		if after = end; end == 0 || end > to {
+			break
+		}
+		s.files = append(s.files, logformat.Mutation{Key: storage.ColumnFileKey(p, s.stream, end)})
+	}
+	if len(s.files) == 0 && s.content == nil {
+		return nil
+	}
+	if s.stream == s.log {
+		if err := s.collect(first, to); err != nil {
+			return err
+		}
+		if err := s.pack(); err != nil {
+			return err
+		}
+	}
+	if s.content != nil {
+		s.files = append(s.files, logformat.PutColumnFile(p, s.stream, s.file.End, s.content, s.replaced))
+	}
+	return nil
+}
+
+// collect chooses the batches in a range that the new file may replace, and restores the other sealed ones.
+func (s *sealWrite) collect(from, to ids.Offset) error {
+	at := logformat.Cursor{Partition: s.hd.r.ID(), Stream: s.log, Next: from}
+	it, err := s.snapshot.Iter(storage.LogKey(at.Partition, s.log, from), storage.LogKey(at.Partition, s.log, to))
+	if err != nil {
+		return err
+	}
+	defer it.Close()
+	for ok := it.First(); ok; ok = it.Next() {
+		head, err := at.DecodeHeader(it)
+		if err != nil {
+			return err
+		}
+		wanted := head.Base >= s.file.From && head.End() <= s.file.End && !head.Flags.Has(logformat.FlagControl) && s.bytes < s.file.MaxBytes &&
+			(s.file.HasRows || head.Compression == millracev1.Compression_COMPRESSION_NONE)
+		if !wanted && head.Form != logformat.Sealed {
+			continue
+		}
+		_, payload, err := at.Decode(it)
+		if err == nil && wanted {
+			err = s.consider(&head, payload)
+		} else if err == nil {
+			err = s.restore(head, payload)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return it.Error()
+}
+
+// consider adds a batch to s.batches, unless it is not sealed and should stay so.
+func (s *sealWrite) consider(head *logformat.Header, payload []byte) (err error) {
+	var b logformat.Batch
+	head.FillBatch(&b, payload)
+	c, raw := candidate{Header: *head, codec: b.Codec}, []byte(nil)
+	switch {
+	case head.Form == logformat.Sealed:
+		rebuilt, err := s.h.rebuildIn(s.snapshot, head, b.CRC)
+		if err != nil {
+			return err
+		}
+		c.stub, raw = slices.Clone(payload), rebuilt.Payload(head.Base, b.CRC)
+	case b.Kafka:
+		kafka, _ := recordbatch.ParseHead(b.Payload) // AppendUncompressed has the same error
+		if c.codec = kafka.Codec(); c.codec != recordbatch.None && !s.file.HasRows {
+			return nil
+		}
+		raw, err = recordbatch.AppendUncompressed(nil, b.Payload, &s.buf)
+	default:
+		raw, err = formats.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
+	}
+	// A payload that cannot be decompressed has passed its checksum, so it arrived like that.
+	if c.stub != nil || err == nil && len(raw) <= min(sealing.MaxBatchBytes, s.h.cfg.MaxBatchBytes/2) {
+		s.batches, s.heads, s.bytes = append(s.batches, sealing.Batch{Base: head.Base, Kafka: head.Kafka, Raw: raw}), append(s.heads, c), s.bytes+len(raw)
+	}
+	s.file.Step()
+	return nil
+}
+
+// pack adds the records to the new file, if that saves a quarter of their space or some are sealed already.
+func (s *sealWrite) pack() error {
+	if len(s.batches) == 0 {
+		return nil
+	}
+	packed, identical, err := sealing.Pack(s.content, s.file.Format, s.batches, s.file.Step)
+	if err != nil {
+		return fault.New(fault.Internal, "cannot store the records from offset %d: %v", s.file.From, err) // the replica is not to blame
+	}
+	var replaced int64
+	sealed := false
+	for i, c := range s.heads {
+		switch {
+		case identical[i]:
+			if replaced, sealed = replaced+int64(c.PayloadLen), sealed || c.stub != nil; c.stub == nil {
+				s.stubs = append(s.stubs, replica.StoredBatch{Base: c.Base, End: c.End(), Value: c.Seal(s.batches[i].Raw, c.codec)})
+			}
+		case c.stub != nil:
+			if err := s.restore(c.Header, c.stub); err != nil {
+				return err
+			}
+		}
+	}
+	if sealed || int64(len(packed)-len(s.content)) <= max(replaced-replaced/4, smallRecordsBytes) {
+		s.content, s.replaced = packed, replaced
+	} else {
+		s.stubs = nil
+	}
+	return nil
+}
+
+func (s *sealWrite) restore(head logformat.Header, stub []byte) error {
+	payload, err := s.h.unseal(s.snapshot, &head, stub)
+	s.restored = append(s.restored, replica.StoredBatch{Base: head.Base, End: head.End(), Value: append(head.Bytes(len(payload)), payload...)})
+	return err
+}
