@@ -47,6 +47,7 @@ var pages = []page{
 	{path: "/dashboards/{name}/remove", section: "dashboards", template: "dashboard-remove", load: (*Server).loadDashboardRemoval},
 	{path: "/streams", section: "streams", template: "streams", load: (*Server).loadStreams, parts: []string{"list"}},
 	{path: "/streams/{name}", section: "streams", template: "stream", load: (*Server).loadStream, stream: (*Server).followStream},
+	{path: "/streams/{name}/search", section: "streams", template: "search", load: (*Server).loadSearch},
 	{path: "/streams/{name}/seek", section: "streams", template: "seek", load: (*Server).loadSeek},
 	{path: "/streams/{name}/columns", section: "streams", template: "columns", load: (*Server).loadColumns},
 	{path: "/streams/{name}/partitions", section: "streams", template: "partitions", load: (*Server).loadPartitions, parts: []string{"list"}, every: listRefresh},

@@ -11,14 +11,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
 )
 
 // seekRows is the number of records on a page.
 const seekRows = 50
-
-// seekPosition are the columns that precede the stream's own in the page's query.
-const seekPosition = "_partition, _offset, _time"
 
 // seekSpans are the widths of the ranges of offsets that are read, until one has a page of records. Without an upper bound, the query would read
 // the rest of the log. The last range is unbounded.
@@ -29,11 +25,10 @@ var seekPeriods = []time.Duration{time.Second, time.Minute, time.Hour, 24 * time
 
 // seekPage is the records of a stream from an offset or a time.
 type seekPage struct {
-	Stream  *streamHeading
-	Form    url.Values
-	Query   *listing // the statement and its error; nil until the form is submitted
-	Columns record.Schema
-	Rows    []Row
+	Stream *streamHeading
+	Form   url.Values
+	Query  *listing // the statement and its error; nil until the form is submitted
+	recordTable
 	Next    string // the address of the following records; empty at the end
 	Invalid string // what is wrong with the form
 }
@@ -55,7 +50,7 @@ func (s *Server) loadSeek(r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
 	defer cancel()
 	for _, where := range conditions {
-		text := fmt.Sprintf("SELECT %s, * FROM %s WHERE %s ORDER BY %s LIMIT %d", seekPosition, sqlName(heading.Name), where, order, seekRows+1)
+		text := fmt.Sprintf("SELECT %s, * FROM %s WHERE %s ORDER BY %s LIMIT %d", recordPosition, sqlName(heading.Name), where, order, seekRows+1)
 		got, err := s.query(ctx, text, seekRows)
 		switch {
 		case fault.KindOf(err) == fault.Denied:
@@ -70,23 +65,13 @@ func (s *Server) loadSeek(r *http.Request) (any, error) {
 			p.Query = &listing{Statement: text, Error: errorText(err)}
 			return p, nil
 		}
-		if p.take(text, got); got.More {
+		p.Query, p.recordTable = &listing{Statement: text}, recordsOf(heading.Name, "Records, oldest first", got)
+		if got.More {
 			p.Next = p.after(p.Rows[len(p.Rows)-1])
 			break
 		}
 	}
 	return p, nil
-}
-
-// take sets the page's records from the result of its query.
-func (p *seekPage) take(statement string, got *rows) {
-	const position = 3 // the columns of seekPosition
-	p.Query, p.Columns, p.Rows = &listing{Statement: statement}, got.Columns[position:], nil
-	for _, cells := range got.Rows {
-		partition, _ := strconv.ParseUint(cells[0].Text, 10, 32) // both are integers that the node has formatted
-		offset, _ := strconv.ParseUint(cells[1].Text, 10, 64)
-		p.Rows = append(p.Rows, Row{Partition: uint32(partition), Offset: offset, Time: timeOf(cells[2].Text), Cells: cells[position:]})
-	}
 }
 
 // after returns the address of the page that continues after a record.

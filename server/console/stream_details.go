@@ -33,7 +33,7 @@ func (s *Server) streamHeading(r *http.Request, current string) (*streamHeading,
 	path := streamPath(line.Name)
 	tabs := []tab{{Title: "Live", Path: path}}
 	if !line.Table { // SQL reads a table's rows, not its log
-		tabs = append(tabs, tab{Title: "Seek", Path: path + "/seek"})
+		tabs = append(tabs, tab{Title: "Search", Path: path + "/search"}, tab{Title: "Seek", Path: path + "/seek"})
 	}
 	tabs = append(tabs, tab{Title: "Columns and retention", Path: path + "/columns"}, tab{Title: "Partitions", Path: path + "/partitions"},
 		tab{Title: "Readers", Path: path + "/readers"}, tab{Title: "Dead letters", Path: path + "/dead"})

@@ -172,6 +172,7 @@
   // --- Lines, and bars over time
 
   const powersOfTwo = Array.from({ length: 60 }, (_, i) => 2 ** i);
+  const wholeNumbers = Array.from({ length: 15 }, (_, i) => [1, 2, 5].map((n) => n * 10 ** i)).flat();
   const wholeDays = [1, 2, 3, 7, 14, 30, 60, 90, 180, 365, 730, 1825, 3650, 9125, 18250, 36500].map((days) => days * 86400);
 
   // valueRange includes zero, unless that would flatten values that vary little.
@@ -182,15 +183,21 @@
   }
 
   function positionRange(view, low, high) {
-    const { chart: { axis, type, x }, options: { range } } = view;
+    const { chart: { axis, type, x }, options: { range, binWidth } } = view;
+    if (binWidth) return [x[0], x.at(-1) + binWidth];
     if (range && axis.kind === "instant") [low, high] = [range.from, range.open ? Math.max(range.to, high) : range.to];
     const single = low === high ? (axis.kind === "date" ? 86400 : isTime(axis.kind) ? 60 : 1) : 0;
     const margin = single || (type === "bar" ? (x.at(-1) - x[0]) / Math.max(1, x.length - 1) / 2 : 0);
     return [low - margin, high + margin];
   }
 
+  // pointedAt returns the index of the position under the cursor. With the option binWidth, each bar starts at its position and has that width.
+  function pointedAt({ chart, options }, plot, left) {
+    return options.binWidth ? Math.max(0, chart.x.findLastIndex((x) => x <= plot.posToVal(left, "x"))) : plot.cursor.idx;
+  }
+
   function plotTip(view, plot) {
-    const { idx, left, top } = plot.cursor, { chart, options } = view, format = formatter(options), most = 10;
+    const { left, top } = plot.cursor, idx = pointedAt(view, plot, left), { chart, options } = view, format = formatter(options), most = 10;
     if (idx == null || left < 0) return showTip(view);
     const values = chart.series.map((s, i) => ({ name: s.name, slot: view.plotted[i], value: s.values[idx] }))
       .filter((s) => typeof s.value === "number" && !view.muted.has(s.name)).sort((a, b) => b.value - a.value);
@@ -224,16 +231,17 @@
         ...axis, grid: { show: false }, space: 76, size: isTime(kind) ? 38 : 26, lineGap: 1.3, ...(kind === "date" && { incrs: wholeDays }),
         values: (_, ticks, _axis, _space, step) => (isTime(kind) ? timeLabels(ticks, step, kind) : ticks.map((t) => positionText(t, chart.axis))),
       }, {
-        ...axis, grid: { stroke: color("line", 0.7), width: 1 }, space: 30, ...(options.format === "bytes" && { incrs: powersOfTwo }),
+        ...axis, grid: { stroke: color("line", 0.7), width: 1 }, space: 30, ...(options.format === "bytes" && { incrs: powersOfTwo }), ...(options.binWidth && { incrs: wholeNumbers }),
         values: (_, ticks) => axisLabels(ticks, view.options), size: (_, labels) => 12 + 6.8 * Math.max(2, ...(labels ?? []).map((l) => l.length)),
       }],
       series: [{}, ...chart.series.map(({ name }, i) => ({
         show: !view.muted.has(name), stroke: color(seriesColor(slots[i])), dash: slots[i] >= colors ? [6, 4] : [], width: bars ? 0 : 1.75,
         fill: bars ? color(seriesColor(slots[i])) : slots.length === 1 ? color(seriesColor(slots[i]), 0.1) : undefined,
         points: { show: false, filter: bars ? undefined : isolated, size: 5, fill: color(seriesColor(slots[i])) },
-        ...(bars && { paths: uPlot.paths.bars({ size: [0.7, 48, 1] }) }),
+        ...(bars && { paths: uPlot.paths.bars(options.binWidth ? { size: [1, Infinity, 1], gap: 1, align: 1 } : { size: [0.7, 48, 1] }) }),
       }))],
       hooks: {
+        ready: [(plot) => options.pick && plot.over.addEventListener("click", (e) => options.pick(pointedAt(view, plot, e.offsetX)))],
         setCursor: [(plot) => plotTip(view, plot)],
         setSelect: [(plot) => plot.select.width > 0 && options.zoom(plot.posToVal(plot.select.left, "x"), plot.posToVal(plot.select.left + plot.select.width, "x"))],
       },
