@@ -193,6 +193,15 @@ bench-pipeline: build # Nexmark as JSON from a Kafka producer to a visible resul
 bench-files: build # millrace send of 10 million JSON records, and a full scan of them beside DuckDB; needs python3 with pip and 2 GB of disk; FLAGS="-baseline PATH" adds an earlier binary
 	$(GO) run ./test/bench -files -peers $(FLAGS)
 
+.PHONY: bench-history
+bench-history: build # queries over 2 and 20 million sealed records, beside ClickHouse and DuckDB; needs python3 with pip and 10 GB of disk; FLAGS="-events 2000000 -only logs -baseline PATH"
+	$(GO) run ./test/bench -history -peers $(FLAGS)
+	$(if $(FLAGS),,$(MAKE) bench-tpch)
+
+.PHONY: bench-tpch
+bench-tpch: build # TPC-H at scale factor 1 beside DuckDB, with the default memory and with 256 MiB; bench-history includes it unless it has FLAGS; FLAGS="-scale 0.1 -memory 4GiB"
+	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/tpc -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemTPCHBesideDuckDB$$' -scale 1 $(FLAGS)
+
 .PHONY: bench-kafka
 bench-kafka: build # Kafka's own performance tools against Millrace; FLAGS=-peers runs Kafka beside: some twenty minutes; needs a JDK and Maven
 	$(GO) run ./test/bench -kafka $(FLAGS)

@@ -48,6 +48,7 @@ func main() {
 	scale.flags()
 	pipeline := flag.Bool("pipeline", false, "only: Nexmark as JSON from a Kafka producer to a visible result; with -peers beside Kafka and Flink")
 	files := flag.Bool("files", false, "only: millrace send of a JSON file, and a full scan of its records; with -peers beside DuckDB")
+	history := flag.Bool("history", false, "only: the CPU time of queries over 2 and 20 million sealed records; with -peers beside ClickHouse and DuckDB; -only selects logs or samples")
 	var compare comparison
 	compare.flags()
 	var served serving
@@ -73,6 +74,8 @@ func main() {
 			return b.failovers(*rounds, *only, *kafkaRounds)
 		case *files:
 			return b.filesTable(nex, compare)
+		case *history:
+			return b.historyTables(nex, compare, *only)
 		case *pipeline:
 			return b.pipelineTable(nex, compare, *only)
 		case *kafka:

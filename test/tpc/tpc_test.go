@@ -1,7 +1,10 @@
 package tpc
 
 import (
+	"bytes"
+	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"math"
 	"math/big"
@@ -28,13 +31,27 @@ type suite struct {
 }
 
 type query struct {
-	Number int
-	Text   string
-	Floats []bool      // by column: DuckDB computes it in floating point
-	Rows   [][]*string // DuckDB's result
+	Number  int
+	Text    string
+	Floats  []bool      // by column: DuckDB computes it in floating point
+	Rows    [][]*string // DuckDB's result
+	Seconds float64     // of DuckDB's CPU time
 }
 
 func TestSystemTPCH(t *testing.T) { compareWithDuckDB(t, "tpch", 22) }
+
+var scale = flag.Float64("scale", 0.02, "scale factor of TestSystemTPCHSpilling and TestSystemTPCHBesideDuckDB")
+
+// TestSystemTPCHSpilling runs the queries with as much memory per row as scale factor 1 has with --memory 256MiB, or with the minimum.
+func TestSystemTPCHSpilling(t *testing.T) {
+	s := generate(t, "tpch", *scale)
+	memory := fmt.Sprint(max(int64(*scale*(256<<20)/10), 1<<20))
+	conn := s.load(t, process.Start(t, "--memory", "256MiB", "--query-memory", memory, "--query-memory-total", memory))
+	run(t, conn, "SET statement_timeout = '10min'")
+	for _, q := range s.Queries {
+		t.Run(fmt.Sprintf("query%02d", q.Number), func(t *testing.T) { q.check(t, run(t, conn, q.Text)) })
+	}
+}
 
 func TestSystemTPCDS(t *testing.T) {
 	systems.RequireAll(t)
@@ -42,27 +59,12 @@ func TestSystemTPCDS(t *testing.T) {
 }
 
 func compareWithDuckDB(t *testing.T, name string, queries int) {
-	s := generate(t, name)
+	s := generate(t, name, 0.01)
 	if len(s.Queries) != queries {
 		t.Fatalf("the extension has %d queries, want %d", len(s.Queries), queries)
 	}
 	n := process.Start(t, "--memory", "768MiB")
-	conn, err := pgconn.Connect(t.Context(), n.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(t.Context())
-	for _, table := range s.Tables {
-		n.SQL("CREATE TABLE %s (%s)", table.Name, strings.Join(table.Columns, ", "))
-		data, err := os.Open(table.Path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = conn.CopyFrom(t.Context(), data, "COPY "+table.Name+" FROM STDIN (FORMAT csv)")
-		if data.Close(); err != nil {
-			t.Fatalf("loading %s: %v", table.Name, err)
-		}
-	}
+	conn := s.load(t, n)
 	for _, q := range s.Queries {
 		t.Run(fmt.Sprintf("query%02d", q.Number), func(t *testing.T) { q.check(t, run(t, conn, q.Text)) })
 		t.Run(fmt.Sprintf("view%02d", q.Number), func(t *testing.T) {
@@ -78,8 +80,43 @@ func compareWithDuckDB(t *testing.T, name string, queries int) {
 	}
 }
 
-func generate(t *testing.T, name string) (s suite) {
-	cmd := exec.Command(systems.Install(t, "tpc")["TPC_PYTHON"], "testdata/generate.py", name, t.TempDir())
+// copyRows is the number of rows per COPY, which is one transaction.
+const copyRows = 20_000
+
+func connect(t *testing.T, n *process.Node) *pgconn.PgConn {
+	conn, err := pgconn.Connect(t.Context(), n.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close(context.Background()) })
+	return conn
+}
+
+// load creates and fills the tables, and returns a connection to the node.
+func (s *suite) load(t *testing.T, n *process.Node) *pgconn.PgConn {
+	conn := connect(t, n)
+	for _, table := range s.Tables {
+		n.SQL("CREATE TABLE %s (%s)", table.Name, strings.Join(table.Columns, ", "))
+		data, err := os.ReadFile(table.Path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for len(data) > 0 {
+			rest := data
+			for range copyRows { // no generated value contains a line break
+				_, rest, _ = bytes.Cut(rest, []byte("\n"))
+			}
+			if _, err := conn.CopyFrom(t.Context(), bytes.NewReader(data[:len(data)-len(rest)]), "COPY "+table.Name+" FROM STDIN (FORMAT csv)"); err != nil {
+				t.Fatalf("loading %s: %v", table.Name, err)
+			}
+			data = rest
+		}
+	}
+	return conn
+}
+
+func generate(t *testing.T, name string, scale float64) (s suite) {
+	cmd := exec.Command(systems.Install(t, "tpc")["TPC_PYTHON"], "testdata/generate.py", name, t.TempDir(), fmt.Sprint(scale))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err == nil {
