@@ -33,19 +33,27 @@ func TestColumnCopies(t *testing.T) {
 		awaitFiles(t, node, "pairs", 2)
 	}
 	awaitCopies()
-	used := 0
-	for round := range testsize.Pick(24, 300) {
+	connect := func() *pgconn.PgConn {
 		conn, err := pgconn.Connect(ctx, node.URL())
 		if err != nil {
 			t.Fatal(err)
 		}
+		return conn
+	}
+	used := 0
+	for round := range testsize.Pick(24, 300) {
+		conn := connect()
 		const digest = "SELECT count(*), sum(n), sum(price), max(note) FROM items"
-		read := func(sql string) string {
+		read := func(sql string) (lines []string) {
 			results, err := conn.Exec(ctx, sql).ReadAll()
 			if err != nil {
 				t.Fatal(err)
 			}
-			return fmt.Sprintf("%s", results[len(results)-1].Rows)
+			for _, row := range results[len(results)-1].Rows {
+				lines = append(lines, fmt.Sprintf("%q", row))
+			}
+			slices.Sort(lines)
+			return lines
 		}
 		before, id := read("BEGIN ISOLATION LEVEL REPEATABLE READ; "+digest), rng.IntN(rows)
 		node.SQL("%s", choose(rng, fmt.Sprintf("UPDATE items SET n = n + 1, note = 'changed' WHERE id = %d", id), insert(-round, 0), insert(id, id+500),
@@ -53,7 +61,7 @@ func TestColumnCopies(t *testing.T) {
 		if round%4 == 0 {
 			awaitCopies()
 		}
-		if after := read(digest); after != before {
+		if after := read(digest); !slices.Equal(after, before) {
 			t.Fatalf("a transaction read %s, and then %s", before, after)
 		}
 		conn.Close(ctx)
@@ -69,6 +77,9 @@ func TestColumnCopies(t *testing.T) {
 			node.SQL("TRUNCATE items")
 			node.SQL("%s", insert(rows/4, rows))
 		}
+		// Separate sessions may read different ticks while the view lags.
+		conn = connect()
+		read("BEGIN ISOLATION LEVEL REPEATABLE READ")
 		for _, relation := range []string{"items", "pairs"} {
 			query := "SELECT " + choose(rng, "*", "id, note", "count(*), sum(price)") + " FROM " + relation + " WHERE " +
 				choose(rng, "true", "n = 7", "n IS NULL", "note = 'changed'", "note LIKE '%e 89%'", fmt.Sprint("price > ", id/7), fmt.Sprint("id + 0 = ", id))
@@ -77,11 +88,12 @@ func TestColumnCopies(t *testing.T) {
 				order := fmt.Sprint(" ORDER BY ", choose(rng, "n", "n DESC", "n NULLS FIRST", "n DESC NULLS LAST", "x", "x DESC"), ", id LIMIT ", 1+rng.IntN(300))
 				query, byRow = "SELECT * FROM "+relation+order, "SELECT * FROM "+relation+" WHERE id >= -1000000"+order
 			}
-			if got, want := lines(node, query), lines(node, byRow); !slices.Equal(got, want) || len(fileCounts(node, byRow)) > 0 {
+			if got, want := read(query), read(byRow); !slices.Equal(got, want) || len(fileCounts(node, byRow)) > 0 {
 				t.Fatalf("%s returns %d rows, and %d by key: %s", query, len(got), len(want), analyzed(node, byRow))
 			}
 			used += len(fileCounts(node, query))
 		}
+		conn.Close(ctx)
 	}
 	if used < 10 {
 		t.Errorf("only %d queries used column copies", used)
