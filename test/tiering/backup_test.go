@@ -11,15 +11,6 @@ import (
 	"github.com/millrace/millrace/test/process"
 )
 
-// settledRig is coldRig without a tail that could still be uploaded: the history exists before the archive does, and fits in one segment per partition.
-func settledRig(t *testing.T, mib int) *rig {
-	r := newRig(t, "--memory", "1GiB")
-	r.produce(mib * perMiB)
-	r.run(0, "cluster", "archive", r.s3.URL(), "--addr", r.GRPC)
-	r.awaitEviction()
-	return r
-}
-
 func (r *rig) backup(url string) (result backup.Result) {
 	r.t.Helper()
 	if err := json.Unmarshal([]byte(r.run(0, "backup", url, "--addr", r.GRPC, "--json")), &result); err != nil {

@@ -30,12 +30,12 @@ func TestDrillReleasesPins(t *testing.T) {
 		}
 	}
 	err := json.Unmarshal([]byte(r.run(0, "cluster", "archive", "--addr", r.GRPC, "--json")), &status)
-	if err != nil || len(status.Pins) != 1 || status.Pins[0].Segments != len(r.s3.Segments()) || status.Pins[0].Bytes < 100_000 {
+	if err != nil || len(status.Pins) != 1 || status.Pins[0].Segments != len(r.s3.Segments()) || status.Pins[0].Bytes < 1<<20 {
 		t.Fatalf("the status is %+v: %v", status, err)
 	}
 	drill := status.Pins[0].Cluster
 	contains(t, pruned, drill)
-	contains(t, r.run(0, "cluster", "archive", "--addr", r.GRPC), drill, "iB")
+	contains(t, r.run(0, "cluster", "archive", "--addr", r.GRPC), drill, "MiB")
 	contains(t, r.run(1, "backup", "retire", url, original), "may still be running")
 	r.run(0, "backup", "retire", url, drill)
 	r.awaitSegments(0)

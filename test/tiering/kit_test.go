@@ -61,6 +61,21 @@ func coldRig(t testing.TB, mib int, args ...string) *rig {
 	return r
 }
 
+// settledRig is coldRig without a tail that could still be uploaded: the history is sealed before the archive exists, and fits in one segment per partition.
+func settledRig(t *testing.T, mib int) *rig {
+	r := newRig(t, "--memory", "1GiB")
+	r.produce(mib * perMiB)
+	process.Eventually(t, func() error {
+		if records, disk := r.stream("records"), r.stream("disk_bytes"); records < r.records || disk > mib<<20*55/100 {
+			return fmt.Errorf("the stream takes %d bytes", disk)
+		}
+		return nil
+	})
+	r.run(0, "cluster", "archive", r.s3.URL(), "--addr", r.GRPC)
+	r.awaitLocal(lastBatches)
+	return r
+}
+
 // run runs the binary, checks its exit status, and returns its output.
 func (r *rig) run(status int, args ...string) string {
 	r.t.Helper()
@@ -126,11 +141,19 @@ func (r *rig) stream(column string) int {
 // awaitEviction waits until only the tails, which are too small for a segment, are local.
 func (r *rig) awaitEviction() {
 	r.t.Helper()
+	r.awaitLocal(2<<20 + lastBatches)
+}
+
+// lastBatches bounds the bytes of the partitions' last batches, which are never evicted.
+const lastBatches = 300_000
+
+func (r *rig) awaitLocal(maxBytes int) {
+	r.t.Helper()
 	process.Eventually(r.t, func() error {
 		if _, err := r.Try("SHOW STREAMS"); err != nil {
 			return err
 		}
-		if local := r.stream("local_bytes"); local > 2<<20+300_000 {
+		if local := r.stream("local_bytes"); local > maxBytes {
 			return fmt.Errorf("%d bytes are local", local)
 		}
 		return nil
