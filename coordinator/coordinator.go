@@ -50,6 +50,8 @@ type Load struct {
 	DiskShort      bool              // the disk is nearly full: others should lead the partitions that this node leads
 	Detail         []byte            // the node's own, for Overview; up to 1 MiB
 	Appended       map[uint64]uint64 // bytes a second, by role, of those that may append only so many
+
+	Needs *internalv1.ReplicaNeeds // the replicas whose view state this node needs; no newer than Progress
 }
 
 // Held is a replica that has stopped, since its primary's log lacks what is acknowledged here.
@@ -117,6 +119,8 @@ type Coordinator struct {
 	made     atomic.Bool            // this process created the cluster
 	way      atomic.Pointer[string] // see GivesWay
 	repeats  damper                 // of what the leader fails to do, which it tries again at once
+
+	needsChanged atomic.Bool // the leader's own report is due
 }
 
 // New prepares a node's coordinator on its log store: it reads the folder's identity, or makes it. It refuses a

@@ -171,7 +171,7 @@ func (l *leadership) outlook() *outlook {
 	o.slow = l.slowNodes(now)
 	o.severed = l.severedPairs(st, now)
 	l.apart = apartOf(o.severed, l.apart, self)
-	o.apart = l.apart
+	o.apart, o.needs = l.apart, l.replicaNeeds(st)
 	for id, life := range l.tracker.lives {
 		if string(id) != self {
 			d := l.tracker.downFor(id, now)

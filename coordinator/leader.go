@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
@@ -363,9 +364,10 @@ func (l *leadership) take(id ids.NodeID, r *internalv1.NodeReport) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	wasUp, stopping := l.tracker.up(id), l.tracker.life(id).stopping
+	awaited := l.planner.awaitsReport && !proto.Equal(l.tracker.life(id).report.GetNeeds(), r.Needs)
 	l.tracker.reportedBy(id, r, now)
 	l.rates.note(r.Progress, now)
-	if !wasUp || stopping != r.Stopping {
+	if !wasUp || stopping != r.Stopping || awaited {
 		signal(l.kick)
 	}
 	before, known := l.loads[id]

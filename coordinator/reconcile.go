@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +29,8 @@ type outlook struct {
 	progress map[progressKey]*internalv1.ReplicaProgress
 	held     map[progressKey]*internalv1.HeldReplica
 	refusing map[progressKey]bool // by partition and primary: it takes no appends, for want of replicas
+	// needs has each member's last report on view state: with index 0 before the first, and nil if its release does not report that.
+	needs map[string]*internalv1.ReplicaNeeds
 }
 
 type progressKey struct {
@@ -53,12 +56,14 @@ type planner struct {
 	desired   [][]string
 	handovers map[uint32]time.Time // when those under way were first seen
 	copies    map[progressKey]time.Time
-	awaited   map[progressKey]time.Time // replicas that get the state of views before they become the primary
-	haste     map[string]int            // by node: how many copies it may make at once, when more than the setting
+	awaited   map[progressKey]awaitedHandover // replicas that get the state of views before they become the primary
+	haste     map[string]int                  // by node: how many copies it may make at once, when more than the setting
+
+	awaitsReport bool // the last plan omitted a step that waits for view state
 }
 
 func newPlanner(cfg MoveConfig, assign func([]ring.Node, []int, int) [][]ids.NodeID) planner {
-	return planner{cfg: cfg, assign: assign, handovers: map[uint32]time.Time{}, copies: map[progressKey]time.Time{}, awaited: map[progressKey]time.Time{}, haste: map[string]int{}}
+	return planner{cfg: cfg, assign: assign, handovers: map[uint32]time.Time{}, copies: map[progressKey]time.Time{}, awaited: map[progressKey]awaitedHandover{}, haste: map[string]int{}}
 }
 
 // want is the replica sets that the partitions should have, preferred primary first; nil when no member can hold any.
@@ -101,6 +106,10 @@ func (p *planner) plan(st *internalv1.ClusterState, o *outlook) []*internalv1.Pa
 	if desired == nil {
 		return nil
 	}
+	p.awaitsReport = false
+	maps.DeleteFunc(p.awaited, func(k progressKey, _ awaitedHandover) bool {
+		return !slices.Contains(st.Partitions[k.partition].InSync, k.node)
+	})
 	r := planRound{planner: p, st: st, o: o, copying: p.watchCopies(st, o)}
 	for _, cfg := range st.Partitions {
 		if cfg.HandoverTo != "" {
@@ -249,7 +258,7 @@ func (r *planRound) leaveUnfit(cfg *internalv1.PartitionConfig, want []string, n
 func (r *planRound) dropLearners(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
 	absent := absent(r.st, cfg, want, r.o)
 	next.Replicas = slices.DeleteFunc(next.Replicas, func(id string) bool {
-		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id) && !slices.Contains(absent, id)
+		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id) && !slices.Contains(absent, id) && !r.keepsViewState(cfg, id)
 	})
 	return len(next.Replicas) < len(cfg.Replicas)
 }
@@ -315,28 +324,12 @@ func (r *planRound) handOver(cfg *internalv1.PartitionConfig, want []string, nex
 	return false
 }
 
-// awaitViews tells whether a handover waits until the replica has the views' state, which it would have to compute anew
-// otherwise; for a bounded time, as a move must end.
-func (r *planRound) awaitViews(cfg *internalv1.PartitionConfig, id string) bool {
-	key := progressKey{cfg.Id, id}
-	if !r.o.progress[key].GetViewsBehind() {
-		delete(r.awaited, key)
-		return false
-	}
-	began, ok := r.awaited[key]
-	if !ok {
-		began = r.o.now
-		r.awaited[key] = began
-	}
-	return r.o.now.Sub(began) < r.cfg.ViewsLimit
-}
-
 // dropSurplus removes replicas beyond the wanted ones, once these are all in sync. While some are missing it makes room
 // for them, as long as no fewer are in sync than are wanted.
 func (r *planRound) dropSurplus(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
 	room := len(cfg.InSync) - len(want)
 	for _, id := range cfg.InSync {
-		if room > 0 && id != cfg.Primary && !slices.Contains(want, id) {
+		if room > 0 && id != cfg.Primary && !slices.Contains(want, id) && !r.keepsViewState(cfg, id) {
 			next.Replicas, next.InSync = without(next.Replicas, id), without(next.InSync, id)
 			room--
 		}

@@ -84,7 +84,7 @@ func (l *leadership) selfReport(now time.Time) {
 		every = withTick(l.c.cfg.Ticks.ReportQuiet)
 	}
 	l.mu.Unlock()
-	if now.Sub(last) < every {
+	if !l.c.needsChanged.Swap(false) && now.Sub(last) < every {
 		return
 	}
 	l.take(id, l.c.nodeReport())

@@ -242,7 +242,7 @@ func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 			return uint64(at), err
 		},
 		Restart: n.restartView, AvroSource: n.avro.Request, Valid: n.valid.Add, Readable: n.metrics.Readable,
-		Chores: &n.chores,
+		Chores: &n.chores, OnReplicaNeeds: n.coord.NeedsChanged,
 	})
 }
 
@@ -269,6 +269,7 @@ func (n *Node) load() coordinator.Load {
 		TicksBehind: uint32(n.runtime.Delay() / coordinator.DefaultConfig().Ticks.Fast),
 		Waiting:     n.applied.Changed.Waiting.Load() > 0, Subscribed: n.records.Readers.Count() > 0, DiskShort: n.stores.log.Short(), Appended: n.appender.Rates.Report(), Unreached: n.host.Unreached(),
 	}
+	out.Needs = n.runtime.ReplicaNeeds() // before Shipped, which must be at least as new
 	type replica struct {
 		p    ids.PartitionID
 		node ids.NodeID

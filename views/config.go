@@ -196,6 +196,8 @@ type Deps struct {
 	Resources *resource.Governor
 	// OnFailure, if not nil, is called when Runtime.Failures has a new entry. It must not block.
 	OnFailure func()
+	// OnReplicaNeeds, if not nil, is called when Runtime.ReplicaNeeds has changed. It must not block.
+	OnReplicaNeeds func()
 	// Quarantine may be nil.
 	Quarantine Quarantine
 	// Chores says when to flush and the like; nil: a timer does.

@@ -446,8 +446,8 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 					rt.failView(v, err)
 					break
 				}
-				if held == nil && !rt.recovery.recomputing[k] && (first || v.addedAt != st.Index) { // no replica has the state of a new view
-					if l := rt.archiveReplay(st, t); l != nil {
+				if held == nil && !rt.recovery.recomputing[k] {
+					if l := rt.holdBeforeStart(st, t, first); l != nil {
 						t.close()
 						rt.hold(l)
 						continue
@@ -461,6 +461,7 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 						t.lost, t.lastResort = held.lost, held.lastResort
 					}
 					delete(rt.recovery.held, k)
+					rt.recovery.noteUnflushed(p)
 				}
 				delete(rt.recovery.recomputing, k)
 				rt.targets[k] = t
@@ -581,6 +582,7 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID
 	}
 	rt.all.Store(inv)
 	rt.recovery.publish()
+	rt.publishNeeds(st)
 	rt.indexer.notify() // of targets that came
 }
 

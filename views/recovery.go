@@ -27,9 +27,13 @@ type recovery struct {
 	published  atomic.Pointer[[]*heldTarget] // a snapshot of held, for readers
 	recomputed atomic.Int64                  // see Metrics.Redone
 
+	needs   atomic.Pointer[internalv1.ReplicaNeeds] // see Runtime.ReplicaNeeds
+	onNeeds func()                                  // see Deps.OnReplicaNeeds
+
 	// guarded by Runtime.mu
 	held        map[targetKey]*heldTarget // none of them is in Runtime.targets
 	recomputing map[targetKey]bool        // deleted, to be computed again from their inputs
+	unflushed   map[ids.PartitionID]int   // counts the calls of noteUnflushed that no flush has followed
 }
 
 // ReasonLogTruncated is the reason of errors of a view that can't be computed any more from what retention has left.
@@ -60,17 +64,20 @@ type heldTarget struct {
 	recomputed bool // what was here was deleted to be computed again: another replica's is no better
 	resume     bool // it is to be loaded again; guarded by the runtime's mu
 
-	replayAt time.Time // set if the input is in the archive: from then on, the target no longer waits for replicas that do not respond
+	replayAt time.Time // set if the input may still be retained: from then on, the target no longer waits for replicas that do not respond
+	takeover bool      // the input may also be gone, so the target never gives up on state that a replica is known to have
 
 	mu    sync.Mutex // held while state is stored
 	ended bool       // nothing is stored any more
 	final bool       // no replica has what is needed
 	why   string
+
+	lacking []ids.NodeID // the replicas that last answered that they have no usable state; guarded by mu
 }
 
 func (l *heldTarget) key() targetKey { return targetKey{l.plan.View.ID, l.plan.Index, l.p} }
 
-// optional reports whether the target could do without another replica's state, by replaying the archive.
+// optional reports whether the target may be able to do without another replica's state, by replaying its input.
 func (l *heldTarget) optional() bool { return !l.replayAt.IsZero() }
 
 // end gives the shard up: when it returns, nothing more is stored.
@@ -177,7 +184,7 @@ func (rt *Runtime) recoverLoop() {
 			backoff.Reset()
 		case <-again.C:
 		}
-		if rt.recoverAll() {
+		if held := rt.recoverAll(); rt.ctx.Err() == nil && rt.flushAdopted() || held {
 			again.Reset(backoff.Next())
 		}
 	}
@@ -238,6 +245,7 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 	var best ids.NodeID
 	var newest shipping.Mark
 	var waits []string
+	var lacking []ids.NodeID
 	if l.recomputed { // theirs was computed from the same logs
 		nodes = nil
 	}
@@ -251,10 +259,15 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		case silent[node] || err != nil:
 			silent[node] = silent[node] || fault.KindOf(err) != fault.Conflict
 			waits = append(waits, rt.nameOf(node))
-		case m.Tick > 0 && (best == "" || m.Live() && (!newest.Live() || m.Tick > newest.Tick)):
+		case m.Tick == 0:
+			lacking = append(lacking, node)
+		case best == "" || m.Live() && (!newest.Live() || m.Tick > newest.Tick):
 			best, newest = node, m
 		}
 	}
+	l.mu.Lock()
+	l.lacking = lacking
+	l.mu.Unlock()
 	if best != "" {
 		err := rt.ship.Fetch(l.request(rt.store), best)
 		if err == nil {
@@ -263,7 +276,7 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		}
 		l.say(false, "the state on %s cannot be fetched now: %v", rt.nameOf(best), err)
 		rt.log.Info("could not fetch view state from another replica; retrying", "view", l.plan.View.Name, "partition", l.p, "node", best, "error", err)
-		return l.optional() && time.Now().After(l.replayAt)
+		return l.optional() && !l.takeover && time.Now().After(l.replayAt)
 	}
 	if l.optional() {
 		return len(waits) == 0 || time.Now().After(l.replayAt)

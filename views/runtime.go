@@ -151,9 +151,12 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		events:     loopEvents{closed: newWakeup(), output: newWakeup()},
 		pacer:      flushPacer{interval: cfg.FlushInterval},
 		durability: durability{sync: newWakeup(), release: newWakeup()},
-		recovery:   recovery{wake: newWakeup(), held: map[targetKey]*heldTarget{}, recomputing: map[targetKey]bool{}},
-		restarts:   restartQueue{request: d.Restart},
-		indexer:    newWakeup(),
+		recovery: recovery{
+			wake: newWakeup(), onNeeds: d.OnReplicaNeeds,
+			held: map[targetKey]*heldTarget{}, recomputing: map[targetKey]bool{}, unflushed: map[ids.PartitionID]int{},
+		},
+		restarts: restartQueue{request: d.Restart},
+		indexer:  newWakeup(),
 	}
 	rt.sched = scheduler.New(func() { rt.exchange.BecameIdle() })
 	rt.KeepChanges(nil)
@@ -177,6 +180,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	}, inputs)
 	rt.all.Store(&inventory{})
 	rt.recovery.publish()
+	rt.recovery.needs.Store(&internalv1.ReplicaNeeds{})
 	return rt, nil
 }
 

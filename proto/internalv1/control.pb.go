@@ -257,7 +257,7 @@ func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
 func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
@@ -6516,6 +6516,7 @@ type NodeReport struct {
 	AppendBytes    uint64                 `protobuf:"varint,20,opt,name=append_bytes,json=appendBytes,proto3" json:"append_bytes,omitempty"`                                                   // payloads of the batches taken since the process began
 	Unreached      []string               `protobuf:"bytes,21,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                                           // members that hold replicas of what is led here, and that this node hasn't reached for some seconds
 	Asks           bool                   `protobuf:"varint,22,opt,name=asks,proto3" json:"asks,omitempty"`                                                                                    // ticks may come on demand: nobody waits here but for what is appended, and the node asks for those
+	Needs          *ReplicaNeeds          `protobuf:"bytes,23,opt,name=needs,proto3" json:"needs,omitempty"`                                                                                   // absent in the reports of release 0.3 and earlier
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -6704,6 +6705,118 @@ func (x *NodeReport) GetAsks() bool {
 	return false
 }
 
+func (x *NodeReport) GetNeeds() *ReplicaNeeds {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+// ReplicaNeeds lists the replicas that a primary needs for their view state. The leader does not remove them.
+type ReplicaNeeds struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the ClusterState that the node's views have applied; NodeReport.progress is at least as new
+	Replicas      []*NeededReplica       `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaNeeds) Reset() {
+	*x = ReplicaNeeds{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaNeeds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaNeeds) ProtoMessage() {}
+
+func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaNeeds.ProtoReflect.Descriptor instead.
+func (*ReplicaNeeds) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *ReplicaNeeds) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ReplicaNeeds) GetReplicas() []*NeededReplica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+type NeededReplica struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NeededReplica) Reset() {
+	*x = NeededReplica{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NeededReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NeededReplica) ProtoMessage() {}
+
+func (x *NeededReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NeededReplica.ProtoReflect.Descriptor instead.
+func (*NeededReplica) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *NeededReplica) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *NeededReplica) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
 type ReplicaProgress struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -6719,7 +6832,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6731,7 +6844,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6744,7 +6857,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -6808,7 +6921,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6820,7 +6933,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6833,7 +6946,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -6871,7 +6984,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6883,7 +6996,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6896,7 +7009,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -6950,7 +7063,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6962,7 +7075,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6975,7 +7088,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -6995,7 +7108,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7007,7 +7120,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7020,7 +7133,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -7045,7 +7158,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7057,7 +7170,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7070,7 +7183,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 type BarrierResponse struct {
@@ -7084,7 +7197,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7096,7 +7209,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7109,7 +7222,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -7141,7 +7254,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7266,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7279,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 type ClusterOverview struct {
@@ -7183,7 +7296,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7195,7 +7308,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7208,7 +7321,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -7267,7 +7380,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7279,7 +7392,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7292,7 +7405,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -7352,7 +7465,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7364,7 +7477,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7377,7 +7490,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -7440,7 +7553,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7452,7 +7565,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7465,7 +7578,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -7498,7 +7611,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7623,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7636,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -7543,7 +7656,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7555,7 +7668,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7568,7 +7681,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -7601,7 +7714,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7613,7 +7726,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7626,7 +7739,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -7688,7 +7801,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7700,7 +7813,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7713,7 +7826,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -7741,7 +7854,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7753,7 +7866,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7766,7 +7879,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -7855,7 +7968,7 @@ type ControlView struct {
 
 func (x *ControlView) Reset() {
 	*x = ControlView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7867,7 +7980,7 @@ func (x *ControlView) String() string {
 func (*ControlView) ProtoMessage() {}
 
 func (x *ControlView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7880,7 +7993,7 @@ func (x *ControlView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlView.ProtoReflect.Descriptor instead.
 func (*ControlView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ControlView) GetId() uint64 {
@@ -8025,7 +8138,7 @@ type ChangeResourceGroup struct {
 
 func (x *ChangeResourceGroup) Reset() {
 	*x = ChangeResourceGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8037,7 +8150,7 @@ func (x *ChangeResourceGroup) String() string {
 func (*ChangeResourceGroup) ProtoMessage() {}
 
 func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8050,7 +8163,7 @@ func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
 func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
@@ -8092,7 +8205,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8104,7 +8217,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8659,7 +8772,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2\x1d.millrace.internal.v1.CommandR\acommand\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\"N\n" +
 	"\x0fProposeResponse\x12;\n" +
-	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xcb\x06\n" +
+	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\x85\a\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12#\n" +
@@ -8686,10 +8799,17 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\bappended\x18\x13 \x03(\v2..millrace.internal.v1.NodeReport.AppendedEntryR\bappended\x12!\n" +
 	"\fappend_bytes\x18\x14 \x01(\x04R\vappendBytes\x12\x1c\n" +
 	"\tunreached\x18\x15 \x03(\tR\tunreached\x12\x12\n" +
-	"\x04asks\x18\x16 \x01(\bR\x04asks\x1a;\n" +
+	"\x04asks\x18\x16 \x01(\bR\x04asks\x128\n" +
+	"\x05needs\x18\x17 \x01(\v2\".millrace.internal.v1.ReplicaNeedsR\x05needs\x1a;\n" +
 	"\rAppendedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xfc\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"e\n" +
+	"\fReplicaNeeds\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12?\n" +
+	"\breplicas\x18\x02 \x03(\v2#.millrace.internal.v1.NeededReplicaR\breplicas\"A\n" +
+	"\rNeededReplica\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\"\xfc\x01\n" +
 	"\x0fReplicaProgress\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -8851,7 +8971,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -8937,77 +9057,79 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*ProposeRequest)(nil),           // 81: millrace.internal.v1.ProposeRequest
 	(*ProposeResponse)(nil),          // 82: millrace.internal.v1.ProposeResponse
 	(*NodeReport)(nil),               // 83: millrace.internal.v1.NodeReport
-	(*ReplicaProgress)(nil),          // 84: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 85: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 86: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 87: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 88: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 89: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 90: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 91: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 92: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 93: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 94: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 95: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 96: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 97: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 98: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 99: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 100: millrace.internal.v1.GossipMeta
-	(*ControlView)(nil),              // 101: millrace.internal.v1.ControlView
-	(*ChangeResourceGroup)(nil),      // 102: millrace.internal.v1.ChangeResourceGroup
-	nil,                              // 103: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 104: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 105: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 106: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 107: millrace.internal.v1.Retyping.View
-	nil,                              // 108: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 109: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 110: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 111: millrace.internal.v1.TickNotice.AppendSharesEntry
-	nil,                              // 112: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	(*Origin)(nil),                   // 113: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 114: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 115: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 116: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 117: millrace.internal.v1.DropDashboard
-	(*Job)(nil),                      // 118: millrace.internal.v1.Job
-	(*JobError)(nil),                 // 119: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 120: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 121: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 122: millrace.internal.v1.Member
-	(*Access)(nil),                   // 123: millrace.internal.v1.Access
-	(MemberState)(0),                 // 124: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 125: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 126: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 127: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 128: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 129: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 130: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 131: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 132: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 133: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 134: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 135: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 136: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 137: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 138: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 139: millrace.v1.Check
-	(*v1.Column)(nil),                // 140: millrace.v1.Column
-	(v1.Identity)(0),                 // 141: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 142: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 143: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 144: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 145: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 146: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 147: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 148: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 149: millrace.internal.v1.SinkDef
-	(*ViewPause)(nil),                // 150: millrace.internal.v1.ViewPause
-	(*ExpiredRows)(nil),              // 151: millrace.internal.v1.ExpiredRows
+	(*ReplicaNeeds)(nil),             // 84: millrace.internal.v1.ReplicaNeeds
+	(*NeededReplica)(nil),            // 85: millrace.internal.v1.NeededReplica
+	(*ReplicaProgress)(nil),          // 86: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 87: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 88: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 89: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 90: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 91: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 92: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 93: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 94: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 95: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 96: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 97: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 98: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 99: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 100: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 101: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 102: millrace.internal.v1.GossipMeta
+	(*ControlView)(nil),              // 103: millrace.internal.v1.ControlView
+	(*ChangeResourceGroup)(nil),      // 104: millrace.internal.v1.ChangeResourceGroup
+	nil,                              // 105: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 106: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 107: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 108: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 109: millrace.internal.v1.Retyping.View
+	nil,                              // 110: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 111: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 112: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 113: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 114: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	(*Origin)(nil),                   // 115: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 116: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 117: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 118: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 119: millrace.internal.v1.DropDashboard
+	(*Job)(nil),                      // 120: millrace.internal.v1.Job
+	(*JobError)(nil),                 // 121: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 122: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 123: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 124: millrace.internal.v1.Member
+	(*Access)(nil),                   // 125: millrace.internal.v1.Access
+	(MemberState)(0),                 // 126: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 127: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 128: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 129: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 130: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 131: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 132: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 133: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 134: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 135: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 136: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 137: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 138: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 139: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 140: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 141: millrace.v1.Check
+	(*v1.Column)(nil),                // 142: millrace.v1.Column
+	(v1.Identity)(0),                 // 143: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 144: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 145: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 146: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 147: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 148: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 149: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 150: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 151: millrace.internal.v1.SinkDef
+	(*ViewPause)(nil),                // 152: millrace.internal.v1.ViewPause
+	(*ExpiredRows)(nil),              // 153: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	113, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	115, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	16,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	17,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	18,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
@@ -9045,7 +9167,7 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	68,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
 	69,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
 	70,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	114, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	116, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	46,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	45,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	34,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -9064,9 +9186,9 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	14,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	15,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
 	62,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	115, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	116, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	117, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	117, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	118, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	119, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
 	23,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
 	24,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	13,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
@@ -9076,116 +9198,118 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	28,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
 	5,   // 67: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
 	11,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	101, // 69: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
-	102, // 70: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	118, // 71: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	103, // 69: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
+	104, // 70: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	120, // 71: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
 	6,   // 72: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
 	7,   // 73: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	103, // 74: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	105, // 74: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
 	8,   // 75: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
 	9,   // 76: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
 	10,  // 77: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
 	4,   // 78: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
 	4,   // 79: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	119, // 80: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	121, // 80: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
 	1,   // 81: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	120, // 82: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	122, // 82: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
 	4,   // 83: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	119, // 84: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	121, // 84: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
 	2,   // 85: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	121, // 86: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	122, // 87: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	123, // 88: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	122, // 89: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	124, // 90: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	124, // 91: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	125, // 92: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	126, // 93: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	123, // 86: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	124, // 87: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	125, // 88: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	124, // 89: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	126, // 90: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	126, // 91: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	127, // 92: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	128, // 93: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
 	22,  // 94: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	127, // 95: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	104, // 96: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	129, // 95: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	106, // 96: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
 	0,   // 97: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	105, // 98: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	106, // 99: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	128, // 100: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	129, // 101: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	107, // 98: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	108, // 99: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	130, // 100: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	131, // 101: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
 	0,   // 102: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	130, // 103: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	131, // 104: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	131, // 105: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	132, // 106: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	133, // 107: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	134, // 108: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	135, // 109: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	136, // 110: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	136, // 111: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	137, // 112: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	132, // 103: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	133, // 104: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	133, // 105: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	134, // 106: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	135, // 107: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	136, // 108: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	137, // 109: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	138, // 110: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	138, // 111: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	139, // 112: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
 	0,   // 113: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
 	0,   // 114: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
 	50,  // 115: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	138, // 116: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	131, // 117: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	140, // 116: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	133, // 117: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
 	49,  // 118: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	139, // 119: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	141, // 119: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
 	48,  // 120: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	107, // 121: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	140, // 122: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	139, // 123: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	141, // 124: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	142, // 125: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	143, // 126: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	144, // 127: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	108, // 128: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	145, // 129: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	146, // 130: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	147, // 131: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	148, // 132: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	149, // 133: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	109, // 121: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	142, // 122: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	141, // 123: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	143, // 124: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	144, // 125: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	145, // 126: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	146, // 127: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	110, // 128: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	147, // 129: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	148, // 130: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	149, // 131: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	150, // 132: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	151, // 133: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
 	0,   // 134: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	109, // 135: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	125, // 136: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	131, // 137: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	111, // 135: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	127, // 136: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	133, // 137: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
 	0,   // 138: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
 	75,  // 139: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	121, // 140: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	121, // 141: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	121, // 142: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	123, // 140: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	123, // 141: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	123, // 142: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	80,  // 143: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	122, // 144: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	124, // 144: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
 	4,   // 145: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
 	79,  // 146: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	84,  // 147: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	85,  // 148: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	110, // 149: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	111, // 150: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	93,  // 151: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	94,  // 152: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	124, // 153: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	83,  // 154: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	150, // 155: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 156: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	112, // 157: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	151, // 158: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	49,  // 159: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	81,  // 160: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	83,  // 161: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	87,  // 162: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	91,  // 163: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	89,  // 164: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	97,  // 165: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	95,  // 166: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	82,  // 167: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	86,  // 168: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	88,  // 169: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	92,  // 170: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	90,  // 171: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	82,  // 172: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	96,  // 173: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	167, // [167:174] is the sub-list for method output_type
-	160, // [160:167] is the sub-list for method input_type
-	160, // [160:160] is the sub-list for extension type_name
-	160, // [160:160] is the sub-list for extension extendee
-	0,   // [0:160] is the sub-list for field type_name
+	86,  // 147: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	87,  // 148: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	112, // 149: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	84,  // 150: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 151: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	113, // 152: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	95,  // 153: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	96,  // 154: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	126, // 155: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	83,  // 156: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	152, // 157: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 158: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	114, // 159: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	153, // 160: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	49,  // 161: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	81,  // 162: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	83,  // 163: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	89,  // 164: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	93,  // 165: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	91,  // 166: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	99,  // 167: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	97,  // 168: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	82,  // 169: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	88,  // 170: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	90,  // 171: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	94,  // 172: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	92,  // 173: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	82,  // 174: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	98,  // 175: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	169, // [169:176] is the sub-list for method output_type
+	162, // [162:169] is the sub-list for method input_type
+	162, // [162:162] is the sub-list for extension type_name
+	162, // [162:162] is the sub-list for extension extendee
+	0,   // [0:162] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -9285,7 +9409,7 @@ func file_millrace_internal_v1_control_proto_init() {
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[52].OneofWrappers = []any{}
 	file_millrace_internal_v1_control_proto_msgTypes[66].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[97].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[99].OneofWrappers = []any{
 		(*ControlView_Pause)(nil),
 		(*ControlView_Resume)(nil),
 		(*ControlView_Recompute)(nil),
@@ -9299,7 +9423,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   109,
+			NumMessages:   111,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -217,6 +217,7 @@ func (s *Shipper) Prepare(st *internalv1.ClusterState) {
 func (s *Shipper) Configure(st *internalv1.ClusterState, writers []*Writer) {
 	self := string(s.deps.Self)
 	s.in.admit(st)
+	defer s.expireStatus() // after mu is released
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	current := make(map[*Writer]bool, len(writers))

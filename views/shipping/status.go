@@ -32,7 +32,7 @@ type Replica struct {
 const statusAge = 100 * time.Millisecond
 
 // Replicas returns the status of each other replica of the local primaries that have views, in no order. Backfills are ignored. The
-// result may be 100 ms old, and must not be modified.
+// result may be 100 ms old, but not older than the last Configure, and must not be modified.
 func (s *Shipper) Replicas() []Replica {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()
@@ -40,6 +40,12 @@ func (s *Shipper) Replicas() []Replica {
 		s.status, s.statusAt = s.standing(), now
 	}
 	return s.status
+}
+
+func (s *Shipper) expireStatus() {
+	s.statusMu.Lock()
+	defer s.statusMu.Unlock()
+	s.statusAt = time.Time{}
 }
 
 type standingKey struct {

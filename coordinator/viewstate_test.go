@@ -1,0 +1,49 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/catalog"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// TestMoveWaitsForViewState moves the only replica of a partition from a to b.
+func TestMoveWaitsForViewState(t *testing.T) {
+	for _, ending := range []string{"fetched", "fetched after a restart", "gone", "earlier release"} {
+		t.Run(ending, func(t *testing.T) {
+			r := startMoves(t, 1, 1, newRand(t))
+			r.join("b")
+			r.o.needs = map[string]*internalv1.ReplicaNeeds{"a": {Index: r.st.Index}, "b": {Index: r.st.Index}}
+			r.do(setMemberState("a", draining))
+			expect := func(when, primary string, replicas ...string) {
+				t.Helper()
+				for range 60 {
+					r.step()
+				}
+				if p := r.st.Partitions[0]; p.Primary != primary || !slices.Equal(slices.Sorted(slices.Values(p.Replicas)), replicas) {
+					t.Fatalf("%s: %s", when, showPartition(p))
+				}
+			}
+			expect("before the primary reports on the new replica", "a", "a", "b")
+			r.o.needs["a"].Index = r.st.Index
+			expect("before the new primary reports", "b", "a", "b")
+			if ending == "fetched after a restart" || ending == "gone" {
+				next := catalog.ClonePartition(r.st.Partitions[0])
+				next.InSync, r.o.down["a"] = []string{"b"}, true
+				r.do(setPartition(&internalv1.PartitionChange{Config: next, ExpectedEpoch: next.Epoch}))
+			}
+			r.o.needs["b"] = &internalv1.ReplicaNeeds{Index: r.st.Index, Replicas: []*internalv1.NeededReplica{{Node: "a"}}}
+			expect("while the new primary needs the old one", "b", "a", "b")
+			switch ending {
+			case "gone":
+				r.o.gone["a"] = true
+			case "earlier release":
+				r.o.needs["b"] = nil
+			default:
+				r.o.needs["b"].Replicas = nil
+			}
+			expect("in the end", "b", "b")
+		})
+	}
+}
