@@ -198,10 +198,12 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 		}
 	}
 	v.inputs.Free()
+	v.wasHeld = false
 	for k, l := range rt.recovery.held { // it refers to the sources by their numbers, and is found again if it persists
 		if k.view == v.ID {
 			l.end()
 			delete(rt.recovery.held, k)
+			v.wasHeld = true
 		}
 	}
 	for k, t := range rt.targets {
@@ -263,7 +265,9 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamI
 			rt.log.Error("could not start a view", "view", def.Name, "error", err)
 		}
 		rt.views[v.ID], v.addedAt = v, st.Index
-		if old := before[v.ID]; old != nil { // metrics must not go back
+		if old := before[v.ID]; old != nil {
+			v.wasHeld = old.wasHeld
+			// Metrics must not go back.
 			v.errors.Store(old.errors.Load())
 			v.late.Store(old.late.Load())
 			v.tasks.AddBusy(old.tasks.Busy())

@@ -25,7 +25,8 @@ func (rt *Runtime) ReplicaNeeds() *internalv1.ReplicaNeeds { return rt.recovery.
 // if the sources reject a target that lacks its state, which those of a paused view do not. Called with mu held, before publish.
 func (rt *Runtime) takesOver(st *internalv1.ClusterState, t *target) bool {
 	_, wasPrimary := slices.BinarySearch(rt.all.Load().primaries, t.p)
-	return !wasPrimary && rt.followed(t.p) && (t.view.pause.def != nil || losesReplica(st, t.p)) && rt.restartLoses(t.view.View)
+	again := t.view.wasHeld && t.view.addedAt == st.Index // PAUSE, RESUME or a widening has interrupted the search
+	return (!wasPrimary || again) && rt.followed(t.p) && (t.view.pause.def != nil || losesReplica(st, t.p)) && rt.restartLoses(t.view.View)
 }
 
 // losesReplica reports whether the leader is about to remove one of a partition's replicas.

@@ -19,6 +19,7 @@ type view struct {
 	*graph.View
 	rt      *Runtime
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
+	wasHeld bool   // a target was held when the view was last taken down; guarded by Runtime.mu
 	inputs  *source.Set
 
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet

@@ -37,6 +37,12 @@ func TestInterruptedMoveKeepsViewState(t *testing.T) {
 				return nil
 			})
 			first.Stop()
+			first.Restart()
+			if paused { // each statement loads the view again while its state is being fetched
+				second.SQL("ALTER MATERIALIZED VIEW v RESUME")
+				second.SQL("ALTER MATERIALIZED VIEW v PAUSE")
+			}
+			first.Stop()
 			first.Args = nil
 			first.Restart()
 			first.AwaitInSync(1)
