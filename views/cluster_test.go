@@ -102,7 +102,7 @@ func newWrappedCluster(t testing.TB, nodes, partitions int, cfg func(*Config), w
 		tick: streamCreated, model: &model{events: make([][]event, partitions)},
 	}
 	c.state = &internalv1.ClusterState{
-		Version: 1, ClusterId: "test", Index: 1, PartitionCount: uint32(partitions),
+		Version: 1, ClusterId: "test", Index: 1, PartitionCount: uint32(partitions), Replicas: uint32(nodes),
 		Streams: []*internalv1.StreamDef{{Stream: streamDef(), CreatedTick: uint64(streamCreated)}},
 	}
 	for i := range nodes {
@@ -306,7 +306,7 @@ func (c *testCluster) change(fn func(*internalv1.ClusterState)) {
 	old := c.state
 	st := &internalv1.ClusterState{
 		Version: old.Version, ClusterId: old.ClusterId, Index: old.Index + 1, PartitionCount: old.PartitionCount, Members: old.Members, OriginalPartitions: old.OriginalPartitions,
-		Streams: old.Streams, Views: append([]*internalv1.ViewDef(nil), old.Views...),
+		Replicas: old.Replicas, Streams: old.Streams, Views: append([]*internalv1.ViewDef(nil), old.Views...),
 	}
 	for _, p := range old.Partitions {
 		q := &internalv1.PartitionConfig{Id: p.Id, Epoch: p.Epoch, Primary: p.Primary, Replicas: append([]string(nil), p.Replicas...)}

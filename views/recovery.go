@@ -278,8 +278,8 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		rt.log.Info("could not fetch view state from another replica; retrying", "view", l.plan.View.Name, "partition", l.p, "node", best, "error", err)
 		return l.optional() && !l.takeover && time.Now().After(l.replayAt)
 	}
-	if l.optional() {
-		return len(waits) == 0 || time.Now().After(l.replayAt)
+	if l.optional() && (len(waits) == 0 || time.Now().After(l.replayAt)) {
+		return true
 	}
 	// Nobody who answered has it. To compute it again deletes nothing only where the view comes out the same; else a silent node may still
 	// have the one copy, and has to be waited for.
