@@ -280,18 +280,20 @@ func (t *target) points(ctx context.Context, tick ids.Tick, keys [][]byte) (*rec
 	if err := t.lockToRead(ctx); err != nil {
 		return nil, err
 	}
-	return t.pointsAndUnlock(tick, keys)
+	rows, _, err := t.pointsAndUnlock(tick, keys)
+	return rows, err
 }
 
-func (t *target) pointsAndUnlock(tick ids.Tick, keys [][]byte) (*record.Delta, error) {
-	err := t.gone()
+// pointsAndUnlock is points for a caller that holds mu. current is as in store.Points.Rows.
+func (t *target) pointsAndUnlock(tick ids.Tick, keys [][]byte) (rows *record.Delta, current bool, err error) {
+	err = t.gone()
 	var found *store.Points
 	if err == nil {
 		found, err = t.data.Points(tick, keys)
 	}
 	t.mu.Unlock()
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	return found.Rows()
 }

@@ -9,38 +9,47 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// ReadRow returns the row with a key as of a tick, or nil if there is none. It waits for the tick. The caller owns the row.
+// Row is the result of a read by key.
+type Row struct {
+	Values  *record.Delta // nil if there is no such row; the caller owns it
+	Current bool          // no later tick that the partition has processed has changed it
+}
+
+// ReadRow returns the row with a key as of a tick. It waits for the tick.
 //
 // It fails in the cases that only Read handles: the partition's primary is on another node, or the values are not the whole key of a keyed view.
 // Its other errors are those of Read.
-func (rt *Runtime) ReadRow(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (*record.Delta, error) {
+func (rt *Runtime) ReadRow(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (Row, error) {
 	t, key, err := rt.findRow(view, p, tick, values)
 	if err != nil {
-		return nil, err
+		return Row{}, err
 	}
 	if _, err := t.await(ctx, tick); err != nil {
-		return nil, err
+		return Row{}, err
 	}
-	return onlyRow(t.points(ctx, tick, [][]byte{key}))
+	if err := t.lockToRead(ctx); err != nil {
+		return Row{}, err
+	}
+	return t.rowAndUnlock(tick, key)
 }
 
 // peekPatience is how long PeekRow waits for a later tick that is being processed.
 const peekPatience = 10 * time.Millisecond
 
 // PeekRow is ReadRow without the wait. ok is false if ReadRow would wait or fail.
-func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (row *record.Delta, ok bool) {
+func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (row Row, ok bool) {
 	t, key, err := rt.findRow(view, p, tick, values)
 	if err != nil || !t.reached(tick) || t.view.failure() != nil {
-		return nil, false
+		return Row{}, false
 	}
 	if !t.mu.TryLock() {
 		ctx, cancel := context.WithTimeout(context.Background(), peekPatience)
 		defer cancel()
 		if t.lockToRead(ctx) != nil {
-			return nil, false
+			return Row{}, false
 		}
 	}
-	row, err = onlyRow(t.pointsAndUnlock(tick, [][]byte{key}))
+	row, err = t.rowAndUnlock(tick, key)
 	return row, err == nil
 }
 
@@ -64,10 +73,10 @@ func (t *target) reached(tick ids.Tick) bool {
 	return !t.group.ended(t) && t.group.doneOf(t) >= tick
 }
 
-// onlyRow turns an empty result of points into nil.
-func onlyRow(row *record.Delta, err error) (*record.Delta, error) {
-	if err != nil || row.N == 0 {
-		return nil, err
+func (t *target) rowAndUnlock(tick ids.Tick, key []byte) (Row, error) {
+	values, current, err := t.pointsAndUnlock(tick, [][]byte{key})
+	if err != nil || values.N == 0 {
+		values = nil
 	}
-	return row, nil
+	return Row{values, current}, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // A lookup is a plan that reads one row of a table or view by its whole key. It runs without fragments, goroutines or buffering, which would cost
@@ -70,12 +71,17 @@ func (gw Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, o *sql
 	return nil, errNoLookup
 }
 
-// readRow reads the row that a scan names from a local partition, with the scan's columns. heard is as in AsNow, or 0.
+// readRow reads the row that a scan names from a local partition, with the scan's columns. heard is as in AsNow and ViewAsNow, or 0.
 func (pr Partitions) readRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
-	if heard != 0 && !pr.rowUnchanged(c, scan, p, tick, heard) {
+	isTable := o.Kind == syntax.ObjectTable
+	if heard != 0 && isTable && !pr.rowUnchanged(c, scan, p, tick, heard) {
 		return nil, ErrNotAsNow
 	}
-	row, err := pr.n.runtime.ReadRow(ctx, ids.StreamID(o.ID), p, tick, scan.KeyPrefix)
+	found, err := pr.n.runtime.ReadRow(ctx, ids.StreamID(o.ID), p, tick, scan.KeyPrefix)
+	if err == nil && heard != 0 && !isTable && !found.Current {
+		return nil, ErrNotAsNow
+	}
+	row := found.Values
 	if row == nil || err != nil {
 		return nil, err
 	}

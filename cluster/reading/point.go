@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// PointRead is a lookup in a table that only selects columns. It is analyzed once and run with many keys. It is not safe for concurrent use.
+// PointRead is a lookup in a table or view that only selects columns. It is analyzed once and run with many keys. It is not safe for concurrent use.
 type PointRead struct {
 	table   *sql.Object
 	scan    plan.Scan
@@ -27,7 +27,7 @@ func NewPointRead(c *catalogcache.Snapshot, p *plan.Plan) *PointRead {
 	}
 	scan := p.Stages[0].Ops[0].Scan
 	table := c.Objects[ids.StreamID(scan.Object)]
-	if table == nil || table.Kind != syntax.ObjectTable || !ofOneRow(scan, table) {
+	if table == nil || table.Kind != syntax.ObjectTable && !sharesLayouts(table) || !ofOneRow(scan, table) {
 		return nil
 	}
 	var columns []int
@@ -68,17 +68,14 @@ func (gw Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Valu
 	if c.Objects[id] != r.table || ctx.Err() != nil {
 		return nil
 	}
-	p, log, width, hash, ok := rowOf(c, &scan)
-	if !ok {
+	p, l := gw.pointLayout(ctx, c, r.table, &scan, heard)
+	if l == nil {
 		return nil
 	}
-	l := gw.sharedLayout(ctx, r.table)
-	if l == nil || !gw.n.host.Unchanged(p, log, width, hash, l.Tick, heard) {
-		return nil
-	}
-	row, ok := gw.n.runtime.PeekRow(id, p, l.Tick, key)
+	found, ok := gw.n.runtime.PeekRow(id, p, l.Tick, key)
+	row := found.Values
 	switch {
-	case !ok || row != nil && len(row.Cols) < len(r.table.Columns):
+	case !ok || !found.Current || row != nil && len(row.Cols) < len(r.table.Columns):
 		return nil
 	case row == nil:
 		return emit(l.Tick, nil)
@@ -88,4 +85,21 @@ func (gw Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Valu
 	}
 	defer clear(r.result.Cols)
 	return emit(l.Tick, &r.result)
+}
+
+// pointLayout returns the partition of a row, and a shared layout at which to read it. The layout is nil if there is none.
+func (gw Gateway) pointLayout(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, heard ids.Tick) (ids.PartitionID, *Layout) {
+	if o.Kind != syntax.ObjectTable {
+		parts, _ := placedIn(c, scan)
+		if r := gw.recentViewLayout(o, heard); len(parts) == 1 && r != nil && !r.needsRenewal() {
+			return parts[0], r.layout
+		}
+		return 0, nil
+	}
+	if p, log, width, hash, ok := rowOf(c, scan); ok {
+		if l := gw.sharedLayout(ctx, o); l != nil && gw.n.host.Unchanged(p, log, width, hash, l.Tick, heard) {
+			return p, l
+		}
+	}
+	return 0, nil
 }

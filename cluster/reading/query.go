@@ -66,7 +66,7 @@ func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressReque
 	defer func() { resp.PartitionCount = pr.grownCount() }()
 	for _, p := range parts {
 		resp.Partitions = append(resp.Partitions, uint32(p))
-		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.n.host.Unclosed(p, aMoment)))
+		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.n.host.Unclosed(p, aMoment-viewLayoutReuse)))
 	}
 	if req.View {
 		done, err := pr.n.runtime.BeginRead(ctx, object, parts, ids.Tick(req.MinTick))

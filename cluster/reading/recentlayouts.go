@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -15,14 +14,19 @@ import (
 // that its row is unchanged since the layout's tick.
 const layoutReuse = time.Millisecond
 
-// recentLayouts caches the last layout of each table. Tables whose IDs map to the same slot replace each other.
+// recentLayouts caches the last layout of each table or view. Those whose IDs map to the same slot replace each other.
 type recentLayouts [64]atomic.Pointer[recentLayout]
+
+func (r *recentLayouts) slot(o *sql.Object) *atomic.Pointer[recentLayout] {
+	return &r[o.ID%uint64(len(r))]
+}
 
 type recentLayout struct {
 	catalog *catalogcache.Snapshot
 	table   *sql.Object
 	made    time.Time
 	layout  *Layout
+	renewal atomic.Bool // of a view's layout: a statement is looking for the next one
 }
 
 // recentLayout returns a layout at the newest tick that this node has at hand for a table, or nil. The caller may modify it.
@@ -38,7 +42,7 @@ func (gw Gateway) sharedLayout(ctx context.Context, table *sql.Object) *Layout {
 	if table.Kind != syntax.ObjectTable {
 		return nil
 	}
-	c, slot := gw.n.catalog(), &gw.n.recent[ids.StreamID(table.ID)%ids.StreamID(len(gw.n.recent))]
+	c, slot := gw.n.catalog(), gw.n.recent.slot(table)
 	if r := slot.Load(); r != nil && r.catalog == c && r.table == table && time.Since(r.made) < layoutReuse {
 		return r.layout
 	}

@@ -63,7 +63,10 @@ func (rd *Reader) planRead(ctx context.Context, now, zone bool, f func(sql.Catal
 		if zone && rd.readsZone() {
 			l, err = rd.QueryLayout(ctx, p)
 		} else if l = rd.singleRowLayout(ctx, p, now); l == nil {
-			l, err = rd.Layout(ctx, p)
+			c, began := rd.catalog.Snapshot(), time.Now()
+			if l, err = rd.Layout(ctx, p); err == nil && rd.tc.tx.status == txIdle {
+				rd.engine.gateway.ShareViewLayout(c, p, l, began)
+			}
 		}
 		if !reading.IsReplaced(err) || try == 3 {
 			return p, l, err

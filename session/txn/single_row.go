@@ -94,6 +94,8 @@ func (rd *Reader) singleRowLayout(ctx context.Context, p *plan.Plan, now bool) *
 		return rd.unchangedLayout(ctx, table)
 	case !now || !rd.mayReadAsNow() || readsTick(p):
 		return nil
+	case table.Kind != syntax.ObjectTable:
+		return rd.engine.gateway.ViewAsNow(p, rd.newestSeen())
 	}
 	return rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen())
 }

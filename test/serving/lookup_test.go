@@ -42,11 +42,11 @@ var statements = []string{
 	"SELECT price, k FROM TABLE WHERE MATCH ORDER BY n LIMIT 1",
 	"SELECT n FROM TABLE WHERE MATCH LIMIT 0",
 	"SELECT n FROM TABLE WHERE MATCH OFFSET 1",
+	"SELECT * FROM TABLE_view WHERE MATCH",
 	"SELECT 1, NULL::text, 'constant', price * 2, upper(note) FROM TABLE WHERE MATCH",
 	"SELECT 6 / (n % 3) FROM TABLE WHERE MATCH",
 	"SELECT n FROM TABLE WHERE MATCH AND note <> 'even'",
 	"SELECT count(*) FROM TABLE WHERE MATCH",
-	"SELECT * FROM TABLE_view WHERE MATCH",
 	"INSERT INTO TABLE VALUES (KEY, 1, NULL, 2.5) ON CONFLICT DO NOTHING",
 	"INSERT INTO TABLE VALUES (KEY, 2, 'even', 1)",
 	"UPDATE TABLE SET n = n + 1, note = CASE WHEN n % 2 = 1 THEN 'even' ELSE 'odd' END WHERE MATCH",
@@ -66,6 +66,8 @@ func TestLookups(t *testing.T) {
 	t.Run("CheckConstraints", func(t *testing.T) { checkConstraints(t, nodes[0]) })
 	t.Run("SeeOtherSessions", func(t *testing.T) { seeOtherSessions(t, nodes[0]) })
 	t.Run("FollowTheCatalog", func(t *testing.T) { followTheCatalog(t, nodes[0]) })
+	t.Run("FollowChanges", func(t *testing.T) { followChanges(t, nodes) })
+	t.Run("FollowTheView", func(t *testing.T) { followTheView(t, nodes[0]) })
 }
 
 // agreeWithScans runs the same statements on two tables. For one of them, the condition hides the key from the planner.
@@ -120,7 +122,7 @@ func agreeWithScans(c *client, rnd *rand.Rand, number int, key keyType) {
 	}
 	c.exec("COMMIT")
 	// A statement runs directly from its template only from its second execution on, and only outside a transaction.
-	for _, statement := range statements[:5] {
+	for _, statement := range statements[:6] {
 		for _, value := range key.values {
 			want := c.query(sides[1].Replace(statement), value)
 			for range 2 {

@@ -208,17 +208,17 @@ func (p *Partition) Points(tick ids.Tick, keys [][]byte) (*Points, error) {
 	return out, nil
 }
 
-// Rows returns the rows: as they were found, but for those that have changed since the tick.
-func (p *Points) Rows() (*record.Delta, error) {
+// Rows returns the rows as of the tick. current is true if none of them has changed since.
+func (p *Points) Rows() (rows *record.Delta, current bool, err error) {
 	if len(p.later) == 0 {
-		return p.now, nil
+		return p.now, true, nil
 	}
 	u, err := p.codec.undo(p.later, func(k []byte, _ *record.Delta, _ int) bool { _, ok := p.at[string(k)]; return ok })
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if len(u.rows) == 0 {
-		return p.now, nil
+		return p.now, true, nil
 	}
 	out := p.codec.newRows()
 	for _, key := range p.keys {
@@ -235,5 +235,5 @@ func (p *Points) Rows() (*record.Delta, error) {
 			out.AppendRow(p.now, i, 1)
 		}
 	}
-	return out, nil
+	return out, false, nil
 }
