@@ -46,6 +46,13 @@ func (rt *Runtime) Announce(st *internalv1.ClusterState) {
 	}
 }
 
+// AppliedIndex returns the Raft index of the last state for which Configure has finished.
+func (rt *Runtime) AppliedIndex() uint64 {
+	rt.fence.mu.Lock()
+	defer rt.fence.mu.Unlock()
+	return rt.fence.configured
+}
+
 // advance notes a tick that was closed here, or a state whose sources all groups now have. The other argument is 0.
 func (f *fence) advance(closed ids.Tick, configured uint64) {
 	f.mu.Lock()

@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views"
 )
 
 // ScanRows is how many rows go through a fragment at a time, and ScanBytes about how many bytes of them.
@@ -69,7 +70,7 @@ func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressReque
 		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.n.host.Unclosed(p, aMoment-viewLayoutReuse)))
 	}
 	if req.View {
-		done, err := pr.n.runtime.BeginRead(ctx, object, parts, ids.Tick(req.MinTick))
+		done, err := pr.beginRead(ctx, object, parts, ids.Tick(req.MinTick))
 		if err != nil {
 			return nil, notServedYet(err)
 		}
@@ -106,6 +107,23 @@ func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressReque
 	})
 	resp.Tick, resp.Unchanged = least(closed), pr.unchanged(req, parts)
 	return resp, err
+}
+
+// beginRead is views.Runtime.BeginRead. It reports a paused or failed view only once the runtime has applied the catalog of minTick, which
+// may have resumed the view.
+func (pr Partitions) beginRead(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, minTick ids.Tick) ([]ids.Tick, error) {
+	done, err := pr.n.runtime.BeginRead(ctx, view, parts, minTick)
+	if !fault.HasReason(err, views.ReasonViewPaused) && !fault.HasReason(err, views.ReasonViewFailed) {
+		return done, err
+	}
+	c, err := pr.n.Covering(ctx, minTick)
+	if err != nil {
+		return nil, err
+	}
+	if err := pr.n.Await(ctx, func(*catalogcache.Snapshot) (bool, error) { return pr.n.runtime.AppliedIndex() >= c.State.Index, nil }); err != nil {
+		return nil, err
+	}
+	return pr.n.runtime.BeginRead(ctx, view, parts, minTick)
 }
 
 func least(ticks []ids.Tick) uint64 {

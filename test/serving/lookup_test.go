@@ -68,6 +68,7 @@ func TestLookups(t *testing.T) {
 	t.Run("FollowTheCatalog", func(t *testing.T) { followTheCatalog(t, nodes[0]) })
 	t.Run("FollowChanges", func(t *testing.T) { followChanges(t, nodes) })
 	t.Run("FollowTheView", func(t *testing.T) { followTheView(t, nodes[0]) })
+	t.Run("ReadAfterResume", func(t *testing.T) { readAfterResume(t, nodes[0]) })
 }
 
 // agreeWithScans runs the same statements on two tables. For one of them, the condition hides the key from the planner.

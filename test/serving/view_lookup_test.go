@@ -73,3 +73,22 @@ func followTheView(t *testing.T, n *process.Node) {
 		}
 	}
 }
+
+// readAfterResume reads a view as soon as RESUME has returned, which may be before the nodes have loaded the view again.
+func readAfterResume(t *testing.T, n *process.Node) {
+	c := connect(t, n)
+	c.exec("CREATE STREAM clicks (id bigint); CREATE MATERIALIZED VIEW clicked AS SELECT id, count(*) AS n FROM clicks GROUP BY id")
+	const lookup = "SELECT n FROM clicked WHERE id = $1"
+	for round := 1; round <= 5; round++ {
+		c.exec("ALTER MATERIALIZED VIEW clicked PAUSE")
+		process.Eventually(t, func() error {
+			if got := c.query(lookup, 1); got != "error 55000" {
+				return fmt.Errorf("the paused view returns %s", got)
+			}
+			return nil
+		})
+		c.exec("INSERT INTO clicks VALUES (1)")
+		c.exec("ALTER MATERIALIZED VIEW clicked RESUME")
+		expect(t, c.query(lookup, 1), fmt.Sprint("SELECT 1; ", round))
+	}
+}
