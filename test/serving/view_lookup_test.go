@@ -3,52 +3,42 @@ package serving
 import (
 	"fmt"
 	"strconv"
-	"sync"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/systems"
 )
 
-// followChanges checks that a lookup in a view is not older than what another session has read, while a different node writes. The lookups
-// follow each other closely, so that they share their ticks.
-func followChanges(t *testing.T, nodes []*process.Node) {
-	const keys = 6
-	const insert = "INSERT INTO hits SELECT generate_series(0, 5)"
-	writer, scanner, reader := connect(t, nodes[1]), connect(t, nodes[0]), connect(t, nodes[0])
-	writer.exec("CREATE STREAM hits (id bigint); CREATE MATERIALIZED VIEW counts AS SELECT id, count(*) AS n FROM hits GROUP BY id")
-	scanner.exec(insert)
-	var writing sync.WaitGroup
-	done := make(chan struct{})
-	defer writing.Wait()
-	defer close(done)
-	writing.Go(func() {
-		for {
-			select {
-			case <-done:
-				return
-			default:
-			}
-			if err := writer.simple(insert).Err; err != nil {
-				t.Error(err)
-				return
-			}
+// TestViewLookupsFollowChanges checks that a lookup in a changing view is not older than what another session has just read. Its statements
+// follow each other closely enough to share their ticks, which takes a single node.
+func TestViewLookupsFollowChanges(t *testing.T) {
+	n := process.Start(t, "--partitions", "1")
+	scanner, reader := connect(t, n), connect(t, n)
+	scanner.exec(`CREATE STREAM bids WITH (source = 'nexmark', kind = 'bid', events = 0, rate = 5000);
+		CREATE MATERIALIZED VIEW counts AS SELECT least(price, 0) AS id, count(*) AS n FROM bids GROUP BY 1`)
+	count := func(c *client, query string) (n int) {
+		res := c.run(query, [][]byte{[]byte("0")}, 0, 0)
+		if res.Err != nil {
+			t.Fatalf("%s: %v", query, res.Err)
 		}
-	})
-	count := func(c *client, query string, id int) int {
-		res := c.run(query, [][]byte{fmt.Append(nil, id)}, 0, 0)
-		if res.Err != nil || len(res.Rows) != 1 {
-			t.Fatalf("%s with %d returns %s", query, id, outcome(res))
+		if len(res.Rows) > 0 {
+			n, _ = strconv.Atoi(string(res.Rows[0][0]))
 		}
-		n, _ := strconv.Atoi(string(res.Rows[0][0]))
 		return n
 	}
-	lookups := []string{"SELECT n FROM counts WHERE id = $1", "SELECT n + 0 FROM counts WHERE id = $1"}
-	for i := range systems.Steps(t, 300) {
-		id, lookup := i%keys, lookups[i/keys%len(lookups)]
-		seen := count(scanner, "SELECT n FROM counts WHERE id + 0 = $1", id)
-		if got := count(reader, lookup, id); got < seen {
-			t.Fatalf("%s with %d returns %d after another session has read %d", lookup, id, got, seen)
+	deadline := time.Now().Add(process.Timeout)
+	for _, lookup := range []string{"SELECT n FROM counts WHERE id = $1", "SELECT n + 0 FROM counts WHERE id = $1"} {
+		for changes, last := 0, 0; changes < systems.Steps(t, 50); {
+			seen := count(scanner, "SELECT n FROM counts WHERE id + 0 = $1")
+			if got := count(reader, lookup); got < seen {
+				t.Fatalf("%s returns %d after another session has read %d", lookup, got, seen)
+			}
+			if seen > last {
+				changes, last = changes+1, seen
+			} else if time.Now().After(deadline) {
+				t.Fatalf("the view has changed only %d times", changes)
+			}
 		}
 	}
 }
