@@ -132,6 +132,7 @@ func replace(w *world, s Step) {
 		return
 	}
 	w.swap(o, "CREATE OR REPLACE "+w.definition(o))
+	w.replan(o) // the new query calls the current definition of its function
 }
 
 func rebuild(w *world, _ Step) {
@@ -146,7 +147,11 @@ func (w *world) swap(o *object, sql string) {
 		if d.kind == sink {
 			d.loose = d.loose || d.how == "keyless" && o.kind != recent
 		} else if d.kind != changelog {
+			before := d.plan
 			w.replan(d)
+			if before != nil { // a stored query keeps the definition of the function that it calls
+				d.plan.added = before.added
+			}
 		}
 	}
 }
