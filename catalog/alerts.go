@@ -38,6 +38,9 @@ func (a *application) checkAlert(v *internalv1.ViewDef) (done bool, err error) {
 
 // displaceBuiltInAlert drops the built-in alert if a user wants its name, because users did not choose that name. The alert is not recreated.
 func (a *application) displaceBuiltInAlert(name string) {
+	if !slices.ContainsFunc(a.st.Views, func(v *internalv1.ViewDef) bool { return v.Alert != nil && v.Name == name }) { // cheaper than findObject
+		return
+	}
 	o, ok, _ := findObject(a.st, name)
 	if !ok || o.kind != kindAlert || !a.st.Views[a.view(o.id)].Alert.BuiltIn || len(a.graph().Readers(o.id)) > 0 {
 		return

@@ -30,7 +30,7 @@ func (a *application) keyNamed(name string) bool {
 
 // relationNamed reports whether a relation, an index or a primary key has the name.
 func (a *application) relationNamed(name string) bool {
-	_, taken := objectNamed(objects(a.st), name)
+	_, taken, _ := findObject(a.st, name)
 	return taken || a.indexNamed(name) != nil || a.keyNamed(name)
 }
 

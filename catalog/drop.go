@@ -25,10 +25,10 @@ func (d dropSet) add(nodes []depgraph.Node) {
 
 // toDrop returns the objects that a DROP names, and checks their kind. missing is the SQLSTATE for an unknown name.
 func (a *application) toDrop(names []string, kind internalv1.ObjectKind, missing string, ifExists bool) (dropSet, error) {
-	drop, objs := dropSet{}, objects(a.st)
+	drop := dropSet{}
 	var notices []string
 	for _, name := range names {
-		o, ok := objectNamed(objs, name)
+		o, ok, _ := findObject(a.st, name)
 		switch {
 		case !ok && ifExists:
 			notices = append(notices, kindWord(kind)+" "+quote(OneLine(name))+" does not exist, skipping")
@@ -132,7 +132,7 @@ func (a *application) remove(g *depgraph.Graph, drop dropSet, cascade bool) erro
 	if err := a.dropReferencesTo(g, drop, cascade); err != nil {
 		return err
 	}
-	a.st.Streams = slices.DeleteFunc(slices.Clone(a.st.Streams), func(s *internalv1.StreamDef) bool { return drop[s.Stream.Id] })
+	a.st.Streams = exceptByID(a.st.Streams, drop, streamID)
 	a.st.Views, a.st.PlainViews = except(a.st.Views, drop), except(a.st.PlainViews, drop)
 	a.st.Sinks, a.st.Silences = except(a.st.Sinks, drop), except(a.st.Silences, drop)
 	for _, id := range drop.ids() {
@@ -146,5 +146,15 @@ func (a *application) remove(g *depgraph.Graph, drop dropSet, cascade bool) erro
 
 // except returns a copy of a list without the dropped definitions.
 func except[T interface{ GetId() uint64 }](defs []T, drop dropSet) []T {
-	return slices.DeleteFunc(slices.Clone(defs), func(def T) bool { return drop[def.GetId()] })
+	return exceptByID(defs, drop, T.GetId)
+}
+
+func exceptByID[T any](defs []T, drop dropSet, idOf func(T) uint64) []T {
+	defs = slices.Clone(defs)
+	for id := range drop {
+		if at := indexByID(defs, id, idOf); at >= 0 {
+			defs = slices.Delete(defs, at, at+1)
+		}
+	}
+	return defs
 }

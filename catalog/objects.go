@@ -144,11 +144,21 @@ func (a *application) viewObject(id uint64) object { return objectOf(a.st.Views[
 
 // findObject returns the oldest visible object with the name, and the number of all objects.
 func findObject(st *internalv1.ClusterState, name string) (found object, ok bool, count int) {
-	eachObject(st, func(o object) {
-		count++
+	visit := func(o object) {
 		if o.name == name && !o.hidden() && (!ok || o.id < found.id) {
 			found, ok = o, true
 		}
+	}
+	for _, v := range st.Views { // reading only the name is much faster in a large catalog
+		if v.Name == name {
+			visit(objectOf(v))
+		}
+	}
+	others := fork(st)
+	others.Views, count = nil, len(st.Views)
+	eachObject(others, func(o object) {
+		count++
+		visit(o)
 	})
 	return found, ok, count
 }
@@ -357,3 +367,13 @@ func (a *application) setNotices(notices []string) {
 		a.res.Notices = notices
 	}
 }
+
+// indexByID returns the index of a definition in a list of the state, or -1. The lists are ordered by ID.
+func indexByID[T any](defs []T, id uint64, idOf func(T) uint64) int {
+	if at, ok := slices.BinarySearchFunc(defs, id, func(def T, id uint64) int { return cmp.Compare(idOf(def), id) }); ok {
+		return at
+	}
+	return -1
+}
+
+func streamID(s *internalv1.StreamDef) uint64 { return s.Stream.Id }

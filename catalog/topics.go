@@ -36,7 +36,7 @@ const ReasonFewerPartitions = "FEWER_PARTITIONS"
 func isLane(s *internalv1.StreamDef) bool { return s.Stream.Topic.GetLaneOf() != 0 }
 
 func (a *application) stream(id uint64) int {
-	return slices.IndexFunc(a.st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Id == id })
+	return indexByID(a.st.Streams, id, streamID)
 }
 
 // addStream adds a stream and its lanes to the state. The stream already has its ID.

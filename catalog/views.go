@@ -16,7 +16,7 @@ const ReasonBeingReplaced = "BEING_REPLACED"
 
 // view returns the index of the view with an ID, or -1.
 func (a *application) view(id uint64) int {
-	return slices.IndexFunc(a.st.Views, func(v *internalv1.ViewDef) bool { return v.Id == id })
+	return indexByID(a.st.Views, id, (*internalv1.ViewDef).GetId)
 }
 
 // editView replaces the view at an index with a copy that the caller may modify.
@@ -73,7 +73,7 @@ func (a *application) createIndex(c *internalv1.CreateIndex) error {
 	if at < 0 || a.st.Views[at].Name != c.On || a.st.Views[at].ReplacedBy != 0 {
 		return fault.SQL(fault.NotFound, sqlUndefined, "%q was dropped or replaced concurrently; run the statement again", OneLine(c.On))
 	}
-	o, taken := objectNamed(objects(a.st), name)
+	o, taken, _ := findObject(a.st, name)
 	if v := a.indexNamed(name); v != nil || taken || a.keyNamed(name) {
 		if !taken && c.IfNotExists {
 			a.res.Notice = "relation " + quote(name) + " already exists, skipping"

@@ -151,7 +151,10 @@ var deliberateFaults = []mistakes.Mistake{
 		"../catalog/drop.go", "if len(users) == 0 {", `if len(users) == 0 || mistake("dropped with users") {`,
 	), Caught: []string{"depends", "lanes"}},
 	{Name: "a table's log left behind", Edits: mistakes.In(
-		"../catalog/drop.go", "{ return drop[s.Stream.Id] }", `{ return drop[s.Stream.Id] && !(mistake("a table's log left behind") && len(s.Stream.PrimaryKey) > 0) }`,
+		"../catalog/drop.go", "	a.st.Streams = exceptByID(", `	if mistake("a table's log left behind") {
+		maps.DeleteFunc(drop, func(id uint64, _ bool) bool { return g.Node(id).Class == depgraph.TableLog })
+	}
+	a.st.Streams = exceptByID(`,
 	), Caught: []string{"tables"}},
 	{Name: "an entry that can't be decoded skipped", Edits: mistakes.In(
 		"fsm.go", "	cmd, err := catalog.DecodeCommand(l.Data)\n	if err != nil {\n",

@@ -125,10 +125,11 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 
 // checkDefinitions implements coordinator.Config.Check. It rejects new definitions in st on which configure would fail on every node.
 func (n *Node) checkDefinitions(was, st *internalv1.ClusterState) error {
-	if err := catalogcache.Check(was, st, n.applied.Snapshot()); err != nil {
+	c, err := catalogcache.Check(was, st, n.applied.Snapshot())
+	if err != nil {
 		return err
 	}
-	err := n.runtime.Check(was, st)
+	err = n.runtime.Check(was, st, c.Streams)
 	switch fault.KindOf(err) {
 	case fault.Corrupted, fault.Internal, fault.NotFound: // these kinds describe stored data, but here the input is at fault
 		if err != nil {

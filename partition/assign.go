@@ -20,10 +20,7 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 		last.Archive != st.Archive || !slices.Equal(last.Views, st.Views) ||
 		last.Version != st.Version
 	if newCatalog {
-		before := h.cat
-		h.cat = replica.NewCatalog(st)
-		h.cat.NoteWidenings(before, st.Index)
-		h.cat.NoteRedefinitions(before, st.Index)
+		h.cat = h.cat.Next(last, st)
 		h.counts.forget(h.cat)
 	}
 	h.resize(len(st.Partitions))

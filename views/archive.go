@@ -35,7 +35,7 @@ func (rt *Runtime) LowWaters(p ids.PartitionID) (lows map[ids.StreamID]ids.Offse
 				continue
 			}
 			low := ids.Offset(0)
-			if s := inv.sources[sourceKey{id, plan.Index, p}]; s != nil {
+			if s := inv.source(sourceKey{id, plan.Index, p}); s != nil {
 				low = s.LowWater()
 			}
 			if other, ok := lows[plan.Log.StoredIn()]; !ok || low < other {

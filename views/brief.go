@@ -102,7 +102,7 @@ func (rt *Runtime) Usages() []Usage {
 // Briefs returns the figures of all views that have partitions here, by id.
 func (rt *Runtime) Briefs() []Brief {
 	inv := rt.all.Load()
-	for _, s := range inv.sources {
+	for _, s := range inv.sources() {
 		s.UpdateBusy()
 	}
 	for _, t := range inv.targets {

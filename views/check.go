@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -11,11 +12,19 @@ import (
 )
 
 // Check compiles the views that st has and was hasn't, as Configure will. Its error is that of one which no node can run.
-func (rt *Runtime) Check(was, st *internalv1.ClusterState) error {
+// streams indexes those of st.
+func (rt *Runtime) Check(was, st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef) error {
+	inv := rt.all.Load()
+	d, ok := catalog.DiffOf(inv.state, st)
+	defs := d.CreatedViews
+	if !ok || inv.views == nil {
+		defs = graph.InputsFirst(st)
+	}
 	views := map[ids.StreamID]*view{}
-	maps.Copy(views, rt.all.Load().views)
-	streams := graph.StreamsByID(st)
-	for _, def := range graph.InputsFirst(st) {
+	if inv.views != nil && len(defs) > 0 {
+		views = maps.Clone(inv.views)
+	}
+	for _, def := range defs {
 		if v := views[ids.StreamID(def.Id)]; v != nil && v.CompiledFrom(def) {
 			continue
 		}

@@ -1,13 +1,11 @@
 package views
 
 import (
-	"cmp"
 	"errors"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -33,18 +31,32 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	if rt.state != nil && st.Index != 0 && st.Index == rt.state.Index {
 		return // only ticks or numbers were reserved: with thousands of views all that follows takes long
 	}
+	if d, ok := rt.diffTo(st); ok {
+		rt.configureDiff(st, d)
+	} else {
+		rt.configureAll(st)
+	}
+	rt.recovery.wake.notify() // other replicas may be there
+	rt.closed.KeepStreams(func(s ids.StreamID) bool {
+		return rt.streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
+	})
+	rt.fence.advance(0, st.Index)
+	rt.events.closed.notify()
+}
+
+// configureAll applies any state, and visits all sources and targets for that.
+func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
 	first := rt.state == nil
 	moved := movedPrimaries(rt.state, st)
-	rt.state = st
+	rt.state, rt.reaped = st, false
 	rt.inputs.Configure(st)
 	rt.closed.Resize(int(st.PartitionCount))
 	rt.exchange.Configure(st)
 	rt.ship.Prepare(st)
 	here := rt.primaryEpochs(st)
 	rt.dropHeld(st, here)
-	streams := graph.StreamsByID(st)
-	before := rt.dropViews(st, streams)
-	rt.addViews(st, streams, before)
+	rt.streams = graph.StreamsByID(st)
+	rt.addViews(st, rt.dropViews(st, rt.streams))
 	rt.releaseSuspects()
 	rt.noteWidenings(st)
 	if first {
@@ -58,20 +70,15 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	}
 	rt.configureTargets(st, here, first)
 	rt.connect(st, here)
-	rt.recovery.wake.notify() // other replicas may be there
-	rt.closed.KeepStreams(func(s ids.StreamID) bool {
-		return streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
-	})
-	rt.fence.advance(0, st.Index)
-	rt.events.closed.notify()
 }
 
 // connect connects what has changed with what hasn't.
 func (rt *Runtime) connect(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
 	rt.configureShipping(st)
 	rt.configureSources(here)
-	rt.publish(st, here)
-	rt.configureFeeds(st)
+	rt.publish(st, rt.newInventory(st, here))
+	rt.indexer.notify() // of targets that came
+	rt.configureFeeds(st, rt.groups)
 }
 
 // redo takes down targets that have to be computed again from their inputs, and groups that have to begin again at what
@@ -191,11 +198,10 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 	} else {
 		v.usage.Close()
 	}
-	for k, s := range rt.sources {
-		if k.view == v.ID {
-			s.Stop("the view was dropped")
-			delete(rt.sources, k)
-		}
+	parts := rt.partsOf(v, rt.all.Load().primaries)
+	for k, s := range parts.sources {
+		s.Stop("the view was dropped")
+		delete(rt.sources, k)
 	}
 	v.inputs.Free()
 	v.wasHeld = false
@@ -206,23 +212,21 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 			v.wasHeld = true
 		}
 	}
-	for k, t := range rt.targets {
-		if k.view == v.ID && store {
+	if store {
+		for _, t := range parts.targets {
 			rt.removeTarget(t)
 		}
 	}
 	rt.groups = slices.DeleteFunc(rt.groups, func(g *group) bool {
-		if g.view.ID != v.ID {
+		if g.view != v {
 			return false
 		}
 		closeFeeds(g.stop())
 		return true
 	})
-	for k, t := range rt.targets {
-		if k.view == v.ID {
-			t.close()
-			delete(rt.targets, k)
-		}
+	for k, t := range parts.targets {
+		t.close()
+		delete(rt.targets, k)
 	}
 }
 
@@ -236,49 +240,46 @@ func (rt *Runtime) deleteRange(lo, hi []byte) {
 }
 
 // addViews compiles the views that do not run yet. before has the earlier compilations of those that continue from their state.
-func (rt *Runtime) addViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef, before map[ids.StreamID]*view) {
-	owners := map[string]uint64{}
-	for _, o := range st.Access.GetObjects() {
-		if o.Class == access.Relation {
-			owners[o.Name] = o.Owner
-		}
-	}
-	assign := func(v *view, def *internalv1.ViewDef) {
-		v.usage.Assign(def.Name, owners[def.Name], def.ResourceGroup)
-		v.pauses.Store(catalog.MayPause(st, def))
-	}
+func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID]*view) {
+	owners := relationOwners(st)
 	for _, def := range graph.InputsFirst(st) {
 		if v := rt.views[ids.StreamID(def.Id)]; v != nil {
-			assign(v, def)
+			v.assign(st, def, owners)
 			if v.setIndexes(def) {
 				rt.indexer.notify()
 			}
 			continue
 		}
-		v, err := rt.compileView(def, streams, rt.views, st)
-		assign(v, def)
-		if err == nil && rt.quarantine != nil && catalog.Upgraded(st) && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
-			err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
-		}
-		if err != nil {
-			v.markFailed(err)
-			rt.log.Error("could not start a view", "view", def.Name, "error", err)
-		}
-		rt.views[v.ID], v.addedAt = v, st.Index
-		if old := before[v.ID]; old != nil {
-			v.wasHeld = old.wasHeld
-			// Metrics must not go back.
-			v.errors.Store(old.errors.Load())
-			v.late.Store(old.late.Load())
-			v.tasks.AddBusy(old.tasks.Busy())
-			v.usage.Inherit(old.usage.Usage())
-		}
-		for _, id := range v.Uses {
-			if err == nil && v.OutdatedBy(rt.views[id].View) {
-				rt.wantRestart(v) // what it reads has begun anew
-			}
+		rt.addView(st, def, owners, before[ids.StreamID(def.Id)])
+	}
+}
+
+// addView compiles a view. old is its earlier compilation, or nil.
+func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) *view {
+	v, err := rt.compileView(def, rt.streams, rt.views, st)
+	v.assign(st, def, owners)
+	if err == nil && rt.quarantine != nil && catalog.Upgraded(st) && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
+		err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
+	}
+	if err != nil {
+		v.markFailed(err)
+		rt.log.Error("could not start a view", "view", def.Name, "error", err)
+	}
+	rt.views[v.ID], v.addedAt = v, st.Index
+	if old != nil {
+		v.wasHeld = old.wasHeld
+		// Metrics must not go back.
+		v.errors.Store(old.errors.Load())
+		v.late.Store(old.late.Load())
+		v.tasks.AddBusy(old.tasks.Busy())
+		v.usage.Inherit(old.usage.Usage())
+	}
+	for _, id := range v.Uses {
+		if err == nil && v.OutdatedBy(rt.views[id].View) {
+			rt.wantRestart(v) // what it reads has begun anew
 		}
 	}
+	return v
 }
 
 // dropOrphans deletes the state of views that were dropped, and of partitions that left, while this node was down.
@@ -360,7 +361,7 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 		there[s.Plan().View]++
 	}
 	ordered := slices.Sorted(maps.Keys(here))
-	for id, v := range rt.views {
+	for _, v := range rt.views {
 		wanted := 0
 		for _, plan := range v.Sources {
 			wanted += len(below(ordered, plan.Span))
@@ -368,20 +369,25 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 		if !v.runs() || len(v.Uses) == 0 && there[v.View] == wanted {
 			continue
 		}
-		for _, plan := range v.Sources {
-			if up := rt.views[plan.InputView]; plan.InputView != 0 && (up == nil || up.failed.Load() != nil) {
-				rt.failView(v, fault.New(fault.Conflict, "view %q reads a view that has failed", v.Name))
-				break
-			}
-			for _, p := range below(ordered, plan.Span) {
-				k := sourceKey{id, plan.Index, p}
-				if up := rt.upstream(plan, p); rt.sources[k] == nil && (plan.Log != nil || up != nil) {
-					rt.sources[k] = v.inputs.NewSource(plan, p, here[p], up)
-				}
+		rt.startSources(v, here, ordered)
+	}
+	rt.connectOutputs()
+}
+
+// startSources creates the missing sources of a view. ordered has the sorted keys of here.
+func (rt *Runtime) startSources(v *view, here map[ids.PartitionID]ids.Epoch, ordered []ids.PartitionID) {
+	for _, plan := range v.Sources {
+		if up := rt.views[plan.InputView]; plan.InputView != 0 && (up == nil || up.failed.Load() != nil) {
+			rt.failView(v, fault.New(fault.Conflict, "view %q reads a view that has failed", v.Name))
+			break
+		}
+		for _, p := range below(ordered, plan.Span) {
+			k := sourceKey{v.ID, plan.Index, p}
+			if up := rt.upstream(plan, p); rt.sources[k] == nil && (plan.Log != nil || up != nil) {
+				rt.sources[k] = v.inputs.NewSource(plan, p, here[p], up)
 			}
 		}
 	}
-	rt.connectOutputs()
 }
 
 // connectOutputs tells the targets who reads them.
@@ -428,52 +434,55 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 	for _, t := range rt.targets {
 		there[t.view]++
 	}
-	for id, v := range rt.views {
-		occupied := below(ordered, v.Partitions)
-		if !v.runs() || there[v] == len(v.Targets)*len(occupied) {
-			continue
+	for _, v := range rt.views {
+		if v.runs() && there[v] != len(v.Targets)*len(below(ordered, v.Partitions)) {
+			rt.startTargets(st, v, ordered, first)
 		}
-		for _, plan := range v.Targets {
-			var fresh []*target
-			for _, p := range occupied {
-				k := targetKey{id, plan.Index, p}
-				held := rt.recovery.held[k]
-				if rt.targets[k] != nil || held != nil && !held.resume {
+	}
+}
+
+// startTargets loads the missing targets of a view in the sorted partitions whose primary is here.
+func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []ids.PartitionID, first bool) {
+	for _, plan := range v.Targets {
+		var fresh []*target
+		for _, p := range below(ordered, v.Partitions) {
+			k := targetKey{v.ID, plan.Index, p}
+			held := rt.recovery.held[k]
+			if rt.targets[k] != nil || held != nil && !held.resume {
+				continue
+			}
+			if err := rt.ship.DiscardUnusable(shipping.KeyOf(plan, p), v.Created); err != nil {
+				rt.failView(v, err)
+				break
+			}
+			t, err := loadTarget(rt, v, plan, p)
+			if err != nil {
+				rt.failView(v, err)
+				break
+			}
+			if held == nil && !rt.recovery.recomputing[k] {
+				if l := rt.holdBeforeStart(st, t, first); l != nil {
+					t.close()
+					rt.hold(l)
 					continue
 				}
-				if err := rt.ship.DiscardUnusable(shipping.KeyOf(plan, p), v.Created); err != nil {
-					rt.failView(v, err)
-					break
-				}
-				t, err := loadTarget(rt, v, plan, p)
-				if err != nil {
-					rt.failView(v, err)
-					break
-				}
-				if held == nil && !rt.recovery.recomputing[k] {
-					if l := rt.holdBeforeStart(st, t, first); l != nil {
-						t.close()
-						rt.hold(l)
-						continue
-					}
-				}
-				t.diskBytes.Store(t.data.StoredBytes())
-				t.recomputed = rt.recovery.recomputing[k]
-				t.lastResort = t.recomputed // what others have doesn't do: so the stages before it are to be computed again too
-				if held != nil {
-					if !held.optional() {
-						t.lost, t.lastResort = held.lost, held.lastResort
-					}
-					delete(rt.recovery.held, k)
-					rt.recovery.noteUnflushed(p)
-				}
-				delete(rt.recovery.recomputing, k)
-				rt.targets[k] = t
-				fresh = append(fresh, t)
 			}
-			if v.failed.Load() == nil {
-				rt.addGroups(plan, fresh, first)
+			t.diskBytes.Store(t.data.StoredBytes())
+			t.recomputed = rt.recovery.recomputing[k]
+			t.lastResort = t.recomputed // what others have doesn't do: so the stages before it are to be computed again too
+			if held != nil {
+				if !held.optional() {
+					t.lost, t.lastResort = held.lost, held.lastResort
+				}
+				delete(rt.recovery.held, k)
+				rt.recovery.noteUnflushed(p)
 			}
+			delete(rt.recovery.recomputing, k)
+			rt.targets[k] = t
+			fresh = append(fresh, t)
+		}
+		if v.failed.Load() == nil {
+			rt.addGroups(plan, fresh, first)
 		}
 	}
 }
@@ -542,57 +551,9 @@ func (rt *Runtime) dropReplica(p ids.PartitionID) {
 	}
 }
 
-// publish makes the new inventory.
-func (rt *Runtime) publish(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
-	inv := &inventory{
-		clusterID: st.ClusterId, partitions: int(st.PartitionCount), next: ids.StreamID(st.NextObjectId), groups: slices.Clone(rt.groups), views: maps.Clone(rt.views), find: maps.Clone(rt.targets),
-		sources:  maps.Clone(rt.sources),
-		byStream: map[ids.StreamID][][]*source.Source{},
-	}
-	for p := range here {
-		inv.primaries = append(inv.primaries, p)
-	}
-	for p := range ids.PartitionID(len(st.Partitions)) {
-		if rt.replicaHere(p) {
-			rt.stored[p] = true
-		}
-	}
-	slices.Sort(inv.primaries)
-	inv.alone = len(here) == len(st.Partitions) && !slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) > 1 })
-	for _, g := range rt.groups {
-		inv.targets = append(inv.targets, g.targets...)
-		inv.feeds += len(g.sources)
-	}
-	slices.SortFunc(inv.groups, func(a, b *group) int {
-		return cmp.Or(compareViews(a.view, b.view), cmp.Compare(a.plan.Index, b.plan.Index))
-	})
-	for _, g := range inv.groups {
-		if g.plan.Derived {
-			inv.derived = append(inv.derived, g)
-		}
-	}
-	for k, s := range rt.sources {
-		if s.Upstream() != nil {
-			inv.outputs = append(inv.outputs, s)
-			continue
-		}
-		stream := s.Plan().Log.StoredIn()
-		parts := inv.byStream[stream]
-		if parts == nil {
-			parts = make([][]*source.Source, st.PartitionCount)
-			inv.byStream[stream] = parts
-		}
-		parts[k.p], inv.youngest = append(parts[k.p], s), max(inv.youngest, s.Plan().View.Created)
-	}
-	rt.all.Store(inv)
-	rt.recovery.publish()
-	rt.publishNeeds(st)
-	rt.indexer.notify() // of targets that came
-}
-
-// configureFeeds opens a feed for every source of every group, from where the source is now.
-func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
-	for _, g := range rt.groups {
+// configureFeeds opens a feed for every source of some groups, from where the source is now.
+func (rt *Runtime) configureFeeds(st *internalv1.ClusterState, groups []*group) {
+	for _, g := range groups {
 		if !g.view.runs() { // one that is about to begin anew gets no new sources either
 			continue
 		}
@@ -620,10 +581,13 @@ func (rt *Runtime) configureFeeds(st *internalv1.ClusterState) {
 // stage's output need the closed ticks of all partitions; see graph.Silence.
 func (rt *Runtime) otherPrimaries(st *internalv1.ClusterState) (nodes []ids.NodeID) {
 	inv, narrow := rt.all.Load(), false
+	if inv.alone || len(inv.derived)+len(inv.outputs) == 0 {
+		return nil
+	}
 	for _, v := range rt.views {
 		narrow = narrow || !v.FillsCluster(len(st.Partitions))
 	}
-	if !narrow || len(inv.derived)+len(inv.outputs) == 0 {
+	if !narrow {
 		return nodes
 	}
 	for _, p := range st.Partitions {

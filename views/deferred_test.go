@@ -46,7 +46,7 @@ func (r *deferredRun) awaitDone() {
 	if _, err := awaitAll(ctx, r.rt.all.Load().targets, r.tick); err != nil {
 		r.t.Fatal(err)
 	}
-	for _, s := range r.rt.all.Load().sources { // each notes how much it has read after it has sent it
+	for _, s := range r.rt.all.Load().sources() { // each notes how much it has read after it has sent it
 		eventually(r.t.(*testing.T), "the source rests", func() bool { return s.Idle() })
 	}
 }

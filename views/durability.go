@@ -145,7 +145,7 @@ func (inv *inventory) lowWater(v *view, stream ids.StreamID, p ids.PartitionID) 
 		if plan.Log == nil || plan.Log.StoredIn() != stream || v.pause.def.GetReleased() {
 			continue
 		}
-		s := inv.sources[sourceKey{v.ID, plan.Index, p}]
+		s := inv.source(sourceKey{v.ID, plan.Index, p})
 		if s == nil {
 			return 0, true
 		}

@@ -83,7 +83,7 @@ func (t *target) eachReader(inv *inventory, fn func(r *target, src int)) {
 					if !in.Local {
 						at += int(t.p)
 					}
-					fn(inv.find[targetKey{s.Plan().View.ID, plan.Index, p}], at)
+					fn(inv.target(targetKey{s.Plan().View.ID, plan.Index, p}), at)
 				}
 			}
 		}

@@ -87,6 +87,7 @@ func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
 func (rt *Runtime) reap() {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+	rt.reaped = true
 	for k, s := range rt.sources {
 		if rt.views[k.view].failed.Load() != nil {
 			s.Stop("the view has failed")

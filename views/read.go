@@ -45,7 +45,7 @@ func (rt *Runtime) find(id ids.StreamID, p ids.PartitionID) (*target, error) {
 			return nil, l.err()
 		}
 	}
-	t := inv.find[targetKey{id, v.Last().Index, p}]
+	t := inv.target(targetKey{id, v.Last().Index, p})
 	if t == nil || t.group == nil {
 		return nil, fault.New(fault.NotPrimary, "partition %d of view %q is served by another node; retry", p, v.Name)
 	}

@@ -78,7 +78,7 @@ func (rt *Runtime) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Ti
 	if len(v.Targets) == 0 {
 		return 0, "the view has failed"
 	}
-	if t := inv.find[targetKey{v.ID, v.Last().Index, p}]; t != nil && t.group != nil {
+	if t := inv.target(targetKey{v.ID, v.Last().Index, p}); t != nil && t.group != nil {
 		t.group.mu.Lock()
 		defer t.group.mu.Unlock()
 		if done := t.group.doneOf(t); done >= v.Created {

@@ -84,11 +84,13 @@ type Runtime struct {
 
 	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
 	state   *internalv1.ClusterState
+	streams map[ids.StreamID]*internalv1.StreamDef // of state
 	views   map[ids.StreamID]*view
 	sources map[sourceKey]*source.Source
 	targets map[targetKey]*target // each is in one of groups, unless its view has failed
 	groups  []*group
 	stored  map[ids.PartitionID]bool // partitions that have, or may have, state here
+	reaped  bool                     // a view may have failed since configureAll, which then also stops the views that read it
 	stopped bool
 }
 
@@ -110,25 +112,6 @@ type (
 		p     ids.PartitionID
 	}
 )
-
-// inventory is an immutable list of what runs.
-type inventory struct {
-	clusterID  string
-	next       ids.StreamID      // objects from here on aren't known
-	partitions int               // of the cluster
-	primaries  []ids.PartitionID // here
-	alone      bool              // all partitions are here, and nowhere else
-	groups     []*group
-	feeds      int // of all groups
-	targets    []*target
-	views      map[ids.StreamID]*view
-	derived    []*group         // of groups, those that read outputs of stages; in an order in which these come first
-	outputs    []*source.Source // that read outputs here
-	find       map[targetKey]*target
-	sources    map[sourceKey]*source.Source
-	byStream   map[ids.StreamID][][]*source.Source // that read a stream's log, by partition
-	youngest   ids.Tick                            // the highest created_tick of their views
-}
 
 // New returns a runtime without views. It does nothing before Run.
 func New(cfg Config, d Deps) (*Runtime, error) {
@@ -225,7 +208,7 @@ func (rt *Runtime) shut() {
 	rt.cancel()
 	rt.ship.Follower().Stop()
 	inv := *rt.all.Load()
-	inv.views, inv.find, inv.byStream = nil, nil, nil
+	inv.views, inv.byStream, inv.byAge = nil, nil, nil
 	rt.all.Store(&inv)
 	for _, s := range rt.sources {
 		s.Stop("the node is stopping")
@@ -304,12 +287,12 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 	if int(c.Partition) >= inv.partitions { // the cluster has grown, and Configure will start its sources
 		inv = &inventory{}
 	}
-	if first || before < inv.youngest { // there may be histories, and records that nobody told of
-		for stream, parts := range inv.byStream {
-			news := first || slices.ContainsFunc(c.Data, func(d ticks.Data) bool { return d.Stream == stream })
-			rt.inputs.Wake(parts[c.Partition], before, c.Tick, news)
+	if first { // there may be records that nobody told of
+		for _, parts := range inv.byStream {
+			rt.inputs.Wake(parts[c.Partition], before, c.Tick, true)
 		}
 	} else {
+		rt.wakeBackfills(inv, c.Partition, before)
 		for _, d := range c.Data {
 			if parts := inv.byStream[d.Stream]; parts != nil {
 				rt.inputs.Wake(parts[c.Partition], before, c.Tick, true)
@@ -319,6 +302,17 @@ func (rt *Runtime) OnClosed(c ticks.Closing) {
 	rt.inputs.WakeDeferred(c.Tick)
 	rt.events.closed.notify()
 	rt.exchange.ReportClosed(c.Tick)
+}
+
+// wakeBackfills schedules the sources that wait for a partition to close their view's created_tick, which is above closed.
+func (rt *Runtime) wakeBackfills(inv *inventory, p ids.PartitionID, closed ids.Tick) {
+	for _, v := range inv.createdAfter(closed) {
+		for _, plan := range v.Sources {
+			if s := inv.source(sourceKey{v.ID, plan.Index, p}); s != nil && s.Upstream() == nil {
+				rt.sched.Wake(s)
+			}
+		}
+	}
 }
 
 // Delay is how long views' live work waits for a worker now. Ticks that follow each other faster than they are worked on only make more work:

@@ -19,7 +19,7 @@ func (rt *Runtime) restScratch(now time.Time) {
 	for _, v := range inv.views {
 		v.inputs.FreeIdle(now)
 	}
-	for _, s := range inv.sources {
+	for _, s := range inv.sources() {
 		s.FreeIdle(now)
 	}
 }

@@ -44,7 +44,7 @@ func (rt *Runtime) LiveLowWater(stream ids.StreamID, p ids.PartitionID) ids.Offs
 			if plan.Log == nil || plan.Log.StoredIn() != stream {
 				continue
 			}
-			switch s := inv.sources[sourceKey{id, plan.Index, p}]; {
+			switch s := inv.source(sourceKey{id, plan.Index, p}); {
 			case v.halted():
 			case s == nil:
 				return 0 // this node has just become the primary

@@ -3,6 +3,8 @@ package views
 import (
 	"sync/atomic"
 
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -91,3 +93,20 @@ func (v *view) Restart() { v.rt.wantRestart(v) }
 
 // Watched implements source.Owner.
 func (v *view) Watched() bool { return v.watchers.any() }
+
+// relationOwners returns the IDs of the roles that own relations, by the relation's name.
+func relationOwners(st *internalv1.ClusterState) map[string]uint64 {
+	owners := map[string]uint64{}
+	for _, o := range st.Access.GetObjects() {
+		if o.Class == access.Relation {
+			owners[o.Name] = o.Owner
+		}
+	}
+	return owners
+}
+
+// assign applies the name, the owner and the resource group of the view's current definition.
+func (v *view) assign(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64) {
+	v.usage.Assign(def.Name, owners[def.Name], def.ResourceGroup)
+	v.pauses.Store(catalog.MayPause(st, def))
+}

@@ -108,7 +108,7 @@ func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.
 // HighestEventTime returns the highest event time that a view is known to have read from a stream's log in a partition up to a tick. The record may
 // have been removed from the log since.
 func (rt *Runtime) HighestEventTime(stream ids.StreamID, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool) {
-	for k, s := range rt.all.Load().sources {
+	for k, s := range rt.all.Load().sources() {
 		if k.p != p || s.Plan().Log == nil || s.Plan().Log.ID != stream {
 			continue
 		}

@@ -80,6 +80,7 @@ type Graph struct {
 	alerts    func() map[string]uint64
 	functions func() *functionIndex
 	reverse   [len(indexed)]func() map[uint64][]Edge
+	scans     scanResults
 }
 
 var indexed = [...]Kind{Reads | Owns | BoundCall, References, textCalls}
@@ -124,13 +125,22 @@ func (g *Graph) To(id uint64, kinds Kind) (out []Edge) {
 	if _, isFunction := find(g.functionDefs, id); !isFunction {
 		kinds &^= textCalls
 	}
-	for i, covered := range indexed {
-		if kinds&covered == 0 {
-			continue
+	add := func(e Edge) {
+		if e.Target == id && e.Kind&kinds != 0 {
+			out = append(out, e)
 		}
-		for _, e := range g.reverse[i]()[id] {
-			if e.Kind&kinds != 0 {
-				out = append(out, e)
+	}
+	referrers, scanned := g.referrers(id)
+	for i, covered := range indexed {
+		switch {
+		case kinds&covered == 0:
+		case scanned:
+			for _, def := range referrers {
+				g.edgesOf(def, kinds&covered, add)
+			}
+		default:
+			for _, e := range g.reverse[i]()[id] {
+				add(e)
 			}
 		}
 	}

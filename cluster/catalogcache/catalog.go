@@ -42,6 +42,8 @@ type Snapshot struct {
 	Keys      map[string]string           // tables by the name of the primary key that they were made with
 	Referrers map[ids.StreamID][]Referrer // foreign keys, by the log of the table that they refer to
 
+	sharedKeyName bool // an entry of Keys hides that of another table
+
 	Incomplete map[uint64]*internalv1.ViewDef // by the ID of a view whose result may lack keys: the view that sets them aside
 
 	checkedReads map[*internalv1.ViewDef][]*internalv1.CheckedRead // see setCheckedReads
@@ -63,6 +65,14 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 		}
 		return &c, nil
 	}
+	if d, ok := prev.diffTo(st); ok {
+		return prev.withDiff(st, d)
+	}
+	return derive(st, prev, clock)
+}
+
+// derive indexes all definitions of a state.
+func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*Snapshot, error) {
 	c := &Snapshot{
 		State:   st,
 		Graph:   depgraph.Of(st),
@@ -78,10 +88,7 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 		c.Types[t.Name], c.typeIDs[t.Name] = userTypeOf(t), t.Id
 	}
 	c.setFunctions(prev)
-	c.Sequences = make(map[string]*internalv1.SequenceDef, len(st.Sequences))
-	for _, s := range st.Sequences {
-		c.Sequences[s.Name] = s
-	}
+	c.Sequences = sequencesOf(st)
 	for _, s := range st.Schemas {
 		c.Schemas[s.Name] = s
 	}
@@ -90,40 +97,11 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 	changelogs := map[uint64]string{}
 	for _, s := range st.Streams {
 		changelogs[s.ChangelogOf] = s.Stream.Name
-		c.Streams[ids.StreamID(s.Stream.Id)] = s
-		if len(s.Stream.PrimaryKey) > 0 {
-			continue // a table's log: its rows stand for it below
-		}
-		if IsLane(s) {
-			continue
-		}
-		o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Configs: s.Configs, Connector: ConnectorOf(s.Connector), Functions: c.functions.all}
-		o.LaterFunctions = laterFunctions(s)
-		if t := c.Streams[ids.StreamID(s.Stream.Log)]; t != nil { // topics have lower ids than what reads them
-			o.Topic = t.Stream.Name
-		}
-		c.ByName[s.Stream.Name] = o
+		c.addStream(s)
 	}
 	for _, v := range st.Views {
-		c.Views[ids.StreamID(v.Id)] = v
-		o, err := c.object(v, prev)
-		if err != nil {
+		if err := c.addView(v, changelogs[v.Id], prev); err != nil {
 			return nil, err
-		}
-		narrower := c.Objects[ids.StreamID(v.Widening.GetFrom())] // it has a lower ID
-		if o.Changelog != changelogs[v.Id] || o.Narrower != narrower || narrower != nil && o.WidenedAt != v.FirstTick {
-			changed := *o // earlier snapshots may share o
-			changed.Changelog, changed.Narrower, changed.WidenedAt, o = changelogs[v.Id], narrower, v.FirstTick, &changed
-		}
-		c.Objects[ids.StreamID(v.Id)] = o
-		if !Hidden(v) {
-			c.ByName[v.Name] = o
-			if key, name := o.PrimaryKey(); key != nil && !slices.ContainsFunc(o.Uniques, func(u sql.Unique) bool { return u.Primary }) {
-				c.Keys[syntax.StoredName(o.Schema, name)] = v.Name
-			}
-			for _, ix := range v.Indexes {
-				c.indexes[ix.Name] = true
-			}
 		}
 	}
 	for _, v := range st.PlainViews {
@@ -131,12 +109,72 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 	}
 	c.remember()
 	c.rememberCalls()
+	c.setPrivileges(prev)
+	return c, nil
+}
+
+func sequencesOf(st *internalv1.ClusterState) map[string]*internalv1.SequenceDef {
+	out := make(map[string]*internalv1.SequenceDef, len(st.Sequences))
+	for _, s := range st.Sequences {
+		out[s.Name] = s
+	}
+	return out
+}
+
+// isNamedStream reports whether statements find a stream by its name. A table is found through its rows.
+func isNamedStream(s *internalv1.StreamDef) bool { return len(s.Stream.PrimaryKey) == 0 && !IsLane(s) }
+
+func (c *Snapshot) addStream(s *internalv1.StreamDef) {
+	if c.Streams[ids.StreamID(s.Stream.Id)] = s; !isNamedStream(s) {
+		return
+	}
+	o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Configs: s.Configs, Connector: ConnectorOf(s.Connector), Functions: c.functions.all}
+	o.LaterFunctions = laterFunctions(s)
+	if t := c.Streams[ids.StreamID(s.Stream.Log)]; t != nil { // topics have lower ids than what reads them
+		o.Topic = t.Stream.Name
+	}
+	c.ByName[s.Stream.Name] = o
+}
+
+// addView adds a view or a table's rows. changelog is the name of its change stream, if it has one.
+func (c *Snapshot) addView(v *internalv1.ViewDef, changelog string, prev *Snapshot) error {
+	c.Views[ids.StreamID(v.Id)] = v
+	o, err := c.object(v, prev)
+	if err != nil {
+		return err
+	}
+	narrower := c.Objects[ids.StreamID(v.Widening.GetFrom())] // it has a lower ID
+	if o.Changelog != changelog || o.Narrower != narrower || narrower != nil && o.WidenedAt != v.FirstTick {
+		changed := *o // earlier snapshots may share o
+		changed.Changelog, changed.Narrower, changed.WidenedAt, o = changelog, narrower, v.FirstTick, &changed
+	}
+	if c.Objects[ids.StreamID(v.Id)] = o; Hidden(v) {
+		return nil
+	}
+	c.ByName[v.Name] = o
+	if key, ok := keyNameOf(o); ok {
+		c.sharedKeyName = c.sharedKeyName || c.Keys[key] != ""
+		c.Keys[key] = v.Name
+	}
+	for _, ix := range v.Indexes {
+		c.indexes[ix.Name] = true
+	}
+	return nil
+}
+
+// keyNameOf returns a table's entry in Snapshot.Keys.
+func keyNameOf(o *sql.Object) (string, bool) {
+	key, name := o.PrimaryKey()
+	return syntax.StoredName(o.Schema, name), key != nil && !slices.ContainsFunc(o.Uniques, func(u sql.Unique) bool { return u.Primary })
+}
+
+// setPrivileges derives the checked reads and the policy after definitions have changed.
+func (c *Snapshot) setPrivileges(prev *Snapshot) {
 	c.setCheckedReads(prev)
-	if len(st.Access.GetRoles()) > 0 { // the policy then depends on the definitions too; see derived
+	if len(c.State.Access.GetRoles()) > 0 { // the policy then depends on the definitions too; see derived
 		prev = nil
 	}
 	c.setPolicy(prev)
-	return c, nil
 }
 
 // sameObjects tells whether two states have the same definitions, which never change.

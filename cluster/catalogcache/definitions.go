@@ -12,8 +12,20 @@ import (
 	"github.com/millrace/millrace/sql"
 )
 
-// Check does with what is new in st what every node will do with it once it is published; prev is the newest one here.
-func Check(was, st *internalv1.ClusterState, prev *Snapshot) error {
+// Check does with what is new in st what every node will do with it once it is published; prev is the newest one here. It returns
+// the snapshot of st.
+func Check(was, st *internalv1.ClusterState, prev *Snapshot) (*Snapshot, error) {
+	if err := checkAdded(was, st); err != nil {
+		return nil, err
+	}
+	c, err := New(st, prev, time.Now)
+	if err != nil {
+		return nil, fault.Wrap(fault.Invalid, err, "an object definition is invalid")
+	}
+	return c, nil
+}
+
+func checkAdded(was, st *internalv1.ClusterState) error {
 	for _, s := range added(was.Streams, st.Streams) {
 		if err := knownTypes(s.Stream.Name, s.Stream.Columns); err != nil {
 			return err
@@ -32,9 +44,6 @@ func Check(was, st *internalv1.ClusterState, prev *Snapshot) error {
 			return err
 		}
 	}
-	if _, err := New(st, prev, time.Now); err != nil {
-		return fault.Wrap(fault.Invalid, err, "an object definition is invalid")
-	}
 	return nil
 }
 
@@ -49,6 +58,9 @@ func knownTypes(of string, columns []*millracev1.Column) error {
 
 // added returns the definitions of st that was hasn't; those that stay are the same pointers.
 func added[T comparable](was, st []T) []T {
+	for len(was) > 0 && len(st) > 0 && was[0] == st[0] {
+		was, st = was[1:], st[1:]
+	}
 	old := make(map[T]bool, len(was))
 	for _, d := range was {
 		old[d] = true

@@ -11,6 +11,31 @@ import (
 	"github.com/millrace/millrace/ring"
 )
 
+// Next returns the catalog of a later state. was is the state of c, or nil if c is empty.
+func (c *Catalog) Next(was, st *internalv1.ClusterState) *Catalog {
+	d, ok := catalog.DiffOf(was, st)
+	if !ok || was.Replicas != st.Replicas || was.Archive != st.Archive {
+		next := NewCatalog(st)
+		next.NoteWidenings(c, st.Index)
+		next.NoteRedefinitions(c, st.Index)
+		return next
+	}
+	next := *c
+	next.NextID, next.insertOnly = max(c.NextID, ids.StreamID(st.NextObjectId)), insertOnlyTables(st)
+	if len(d.CreatedStreams)+len(d.DroppedStreams) > 0 {
+		next.Streams = maps.Clone(c.Streams)
+	}
+	for _, s := range d.DroppedStreams {
+		delete(next.Streams, ids.StreamID(s.Stream.Id))
+	}
+	for _, s := range d.CreatedStreams {
+		next.Streams[ids.StreamID(s.Stream.Id)] = s
+		next.NextID = max(next.NextID, ids.StreamID(s.Stream.Id)+1)
+	}
+	next.updateDefinitions(d, st.Index)
+	return &next
+}
+
 // NewCatalog extracts the catalog from a cluster state.
 func NewCatalog(st *internalv1.ClusterState) *Catalog {
 	c := &Catalog{Streams: make(map[ids.StreamID]*internalv1.StreamDef, len(st.Streams)), NextID: ids.StreamID(st.NextObjectId), target: int(st.Replicas)}

@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -52,6 +54,20 @@ func (c *Catalog) NoteRedefinitions(before *Catalog, index uint64) {
 			d.since = was.since
 		}
 		c.redefinedAt = max(c.redefinedAt, d.since)
+	}
+}
+
+// updateDefinitions applies the tables that were created or dropped up to a Raft index. It does not modify the map, which earlier catalogs share.
+func (c *Catalog) updateDefinitions(d catalog.Diff, index uint64) {
+	if !slices.ContainsFunc(slices.Concat(d.CreatedViews, d.DroppedViews), func(v *internalv1.ViewDef) bool { return v.Table != 0 }) {
+		return
+	}
+	c.definitions = maps.Clone(c.definitions)
+	for _, v := range d.DroppedViews {
+		delete(c.definitions, ids.StreamID(v.Table))
+	}
+	for log, def := range definitionsOf(&internalv1.ClusterState{Streams: d.CreatedStreams, Views: d.CreatedViews}, c.Streams) {
+		c.definitions[log], def.since, c.redefinedAt = def, index, index
 	}
 }
 

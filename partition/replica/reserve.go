@@ -41,6 +41,9 @@ func insertOnlyTables(st *internalv1.ClusterState) map[ids.StreamID]bool {
 			names[o.Name] = true
 		}
 	}
+	if len(names) == 0 {
+		return nil
+	}
 	logs := map[ids.StreamID]bool{}
 	for _, s := range st.Streams {
 		if len(s.Stream.PrimaryKey) > 0 && names[s.Stream.Name] {

@@ -276,6 +276,9 @@ func (r *Runner) retainChanges(c *catalogcache.Snapshot) {
 		}
 	}
 	for _, v := range c.State.Views { // a lagging sink still reads the views that were replaced
+		if len(low) == 0 || v.ReplacedBy == 0 {
+			continue
+		}
 		if at, ok := low[ids.StreamID(c.Newest(v.Id))]; ok {
 			low[ids.StreamID(v.Id)] = at
 		}

@@ -2,6 +2,7 @@ package shipping
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
@@ -64,16 +65,8 @@ func (in *Follower) configure(st *internalv1.ClusterState) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for id, created := range in.views {
-		if views[id] == created {
-			continue
-		}
-		delete(in.views, id)
-		for _, part := range in.parts {
-			for k := range part.shards {
-				if k.View == id {
-					delete(part.shards, k)
-				}
-			}
+		if views[id] != created {
+			in.forgetView(id)
 		}
 	}
 	parts := map[ids.PartitionID]*inPart{}
@@ -84,6 +77,30 @@ func (in *Follower) configure(st *internalv1.ClusterState) {
 		}
 	})
 	in.parts = parts
+}
+
+// forgetView stops applying the shards of a view. Called with mu held.
+func (in *Follower) forgetView(id ids.StreamID) {
+	delete(in.views, id)
+	for _, part := range in.parts {
+		maps.DeleteFunc(part.shards, func(k Key, _ *inShard) bool { return k.View == id })
+	}
+}
+
+func (in *Follower) dropViews(dropped map[ids.StreamID]bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for id := range dropped {
+		in.forgetView(id)
+	}
+}
+
+func (in *Follower) admitViews(created []*internalv1.ViewDef) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, def := range created {
+		in.views[ids.StreamID(def.Id)] = ids.Tick(def.CreatedTick)
+	}
 }
 
 // admit adds what is new in a state that configure was called with.

@@ -215,7 +215,6 @@ func (s *Shipper) Prepare(st *internalv1.ClusterState) {
 // Configure starts shipping for exactly these writers, and accepts the shards of the partitions that this node follows. Call it after
 // Prepare, when departing targets have flushed and before new ones run.
 func (s *Shipper) Configure(st *internalv1.ClusterState, writers []*Writer) {
-	self := string(s.deps.Self)
 	s.in.admit(st)
 	defer s.expireStatus() // after mu is released
 	s.mu.Lock()
@@ -225,7 +224,41 @@ func (s *Shipper) Configure(st *internalv1.ClusterState, writers []*Writer) {
 		current[w] = true
 	}
 	s.dismiss(func(_ Key, l *shard) bool { return !current[l.writer] })
+	s.addWriters(st, writers, map[ids.NodeID]map[Key]wantedShard{})
+}
+
+// PrepareDrop is Prepare for a state that keeps the placement of all partitions, and the created_tick of all views but the dropped ones.
+func (s *Shipper) PrepareDrop(dropped map[ids.StreamID]bool) {
+	if len(dropped) == 0 {
+		return
+	}
+	s.in.dropViews(dropped)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dismiss(func(k Key, _ *shard) bool { return dropped[k.View] })
+}
+
+// ConfigureDiff is Configure after PrepareDrop. writers are those of the created views.
+func (s *Shipper) ConfigureDiff(st *internalv1.ClusterState, created []*internalv1.ViewDef, dropped map[ids.StreamID]bool, writers []*Writer) {
+	s.in.admitViews(created)
+	defer s.expireStatus() // after mu is released
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	wanted := map[ids.NodeID]map[Key]wantedShard{}
+	for node, link := range s.links {
+		link.mu.Lock()
+		kept := maps.Clone(link.wanted) // the link's session may be reading the original
+		link.mu.Unlock()
+		if maps.DeleteFunc(kept, func(k Key, _ wantedShard) bool { return dropped[k.View] }); len(kept) > 0 {
+			wanted[node] = kept
+		}
+	}
+	s.addWriters(st, writers, wanted)
+}
+
+// addWriters adds the shards of writers to those that each node is to get, and passes the result to the links. Called with mu held.
+func (s *Shipper) addWriters(st *internalv1.ClusterState, writers []*Writer, wanted map[ids.NodeID]map[Key]wantedShard) {
+	self := string(s.deps.Self)
 	for _, w := range writers {
 		k := w.key
 		l := s.shards[k]

@@ -1,0 +1,203 @@
+package views
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/source"
+)
+
+// inventory lists what runs. It is immutable once it is published.
+type inventory struct {
+	state      *internalv1.ClusterState
+	clusterID  string
+	next       ids.StreamID      // objects from here on aren't known
+	partitions int               // of the cluster
+	primaries  []ids.PartitionID // here
+	alone      bool              // all partitions are here, and nowhere else
+	groups     []*group          // each follows those that it reads
+	feeds      int               // of all groups
+	targets    []*target
+	views      map[ids.StreamID]*view // nil before the first state, and once the runtime stops
+	parts      map[ids.StreamID]viewParts
+	derived    []*group                            // the groups that read outputs of stages, in the same order
+	outputs    []*source.Source                    // that read outputs here
+	byStream   map[ids.StreamID][][]*source.Source // that read a stream's log, by partition
+	byAge      []*view                             // in the order of their created_tick
+}
+
+// viewParts is the targets and sources of one view.
+type viewParts struct {
+	targets map[targetKey]*target
+	sources map[sourceKey]*source.Source
+}
+
+func (inv *inventory) target(k targetKey) *target {
+	if inv.views == nil {
+		return nil
+	}
+	return inv.parts[k.view].targets[k]
+}
+
+func (inv *inventory) source(k sourceKey) *source.Source { return inv.parts[k.view].sources[k] }
+
+func (inv *inventory) sources() iter.Seq2[sourceKey, *source.Source] {
+	return func(yield func(sourceKey, *source.Source) bool) {
+		for _, parts := range inv.parts {
+			for k, s := range parts.sources {
+				if !yield(k, s) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// createdAfter returns the views whose created_tick is above a tick.
+func (inv *inventory) createdAfter(tick ids.Tick) []*view {
+	from := len(inv.byAge)
+	for from > 0 && inv.byAge[from-1].Created > tick {
+		from--
+	}
+	return inv.byAge[from:]
+}
+
+// partsOf returns what runs of a view in some partitions. Called with mu held.
+func (rt *Runtime) partsOf(v *view, primaries []ids.PartitionID) viewParts {
+	out := viewParts{map[targetKey]*target{}, map[sourceKey]*source.Source{}}
+	for _, plan := range v.Targets {
+		for _, p := range below(primaries, v.Partitions) {
+			if k := (targetKey{v.ID, plan.Index, p}); rt.targets[k] != nil {
+				out.targets[k] = rt.targets[k]
+			}
+		}
+	}
+	for _, plan := range v.Sources {
+		for _, p := range below(primaries, plan.Span) {
+			if k := (sourceKey{v.ID, plan.Index, p}); rt.sources[k] != nil {
+				out.sources[k] = rt.sources[k]
+			}
+		}
+	}
+	return out
+}
+
+// newInventory lists everything that runs. Called with mu held.
+func (rt *Runtime) newInventory(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) *inventory {
+	inv := &inventory{
+		clusterID: st.ClusterId, partitions: int(st.PartitionCount), primaries: slices.Sorted(maps.Keys(here)),
+		views: make(map[ids.StreamID]*view, len(rt.views)), parts: make(map[ids.StreamID]viewParts, len(rt.views)), byStream: map[ids.StreamID][][]*source.Source{},
+	}
+	inv.alone = len(here) == len(st.Partitions) && !slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) > 1 })
+	for _, v := range slices.SortedFunc(maps.Values(rt.views), func(a, b *view) int { return cmp.Compare(a.Created, b.Created) }) {
+		inv.addView(v, rt.partsOf(v, inv.primaries))
+	}
+	inv.addGroups(rt.groups)
+	return inv
+}
+
+// publish makes an inventory the current one. Called with mu held.
+func (rt *Runtime) publish(st *internalv1.ClusterState, inv *inventory) {
+	inv.state, inv.next = st, ids.StreamID(st.NextObjectId)
+	for p := range ids.PartitionID(len(st.Partitions)) {
+		if rt.replicaHere(p) {
+			rt.stored[p] = true
+		}
+	}
+	rt.all.Store(inv)
+	rt.recovery.publish()
+	rt.publishNeeds(st)
+}
+
+// successor returns a copy to which views can be added, and from which they can be removed. The two share their lists. Appending is safe, because
+// an inventory has only one successor and does not see elements beyond its own length.
+func (inv *inventory) successor() *inventory {
+	next := *inv
+	next.views, next.parts, next.byStream = maps.Clone(inv.views), maps.Clone(inv.parts), maps.Clone(inv.byStream)
+	return &next
+}
+
+func (inv *inventory) addView(v *view, parts viewParts) {
+	inv.views[v.ID], inv.parts[v.ID] = v, parts
+	if later := len(inv.createdAfter(v.Created)); later == 0 {
+		inv.byAge = append(inv.byAge, v)
+	} else {
+		inv.byAge = slices.Insert(slices.Clip(inv.byAge), len(inv.byAge)-later, v)
+	}
+	copied := map[ids.StreamID]bool{}
+	for k, s := range parts.sources {
+		if s.Upstream() != nil {
+			inv.outputs = append(inv.outputs, s)
+			continue
+		}
+		readers := inv.readersOf(s.Plan().Log.StoredIn(), copied)
+		readers[k.p] = append(readers[k.p], s)
+	}
+}
+
+// readersOf returns a stream's entry of byStream, in memory that no published inventory has. copied has the streams for which that is already so.
+func (inv *inventory) readersOf(stream ids.StreamID, copied map[ids.StreamID]bool) [][]*source.Source {
+	if !copied[stream] {
+		readers := make([][]*source.Source, inv.partitions)
+		copy(readers, inv.byStream[stream])
+		inv.byStream[stream], copied[stream] = readers, true
+	}
+	return inv.byStream[stream]
+}
+
+// addGroups adds groups that none of the listed ones reads.
+func (inv *inventory) addGroups(groups []*group) {
+	inputsFirst := func(a, b *group) int {
+		return cmp.Or(compareViews(a.view, b.view), cmp.Compare(a.plan.Index, b.plan.Index))
+	}
+	for _, g := range slices.SortedFunc(slices.Values(groups), inputsFirst) {
+		inv.groups, inv.targets = append(inv.groups, g), append(inv.targets, g.targets...)
+		if inv.feeds += len(g.sources); g.plan.Derived {
+			inv.derived = append(inv.derived, g)
+		}
+	}
+}
+
+// removeViews removes views with all their parts.
+func (inv *inventory) removeViews(views []*view) {
+	targets, groups, outputs, copied := map[*target]bool{}, map[*group]bool{}, map[*source.Source]bool{}, map[ids.StreamID]bool{}
+	gone := map[*view]bool{}
+	for _, v := range views {
+		gone[v] = true
+		for _, t := range inv.parts[v.ID].targets {
+			if targets[t] = true; t.group != nil && !groups[t.group] {
+				groups[t.group] = true
+				inv.feeds -= len(t.group.sources)
+			}
+		}
+		for k, s := range inv.parts[v.ID].sources {
+			if s.Upstream() != nil {
+				outputs[s] = true
+				continue
+			}
+			readers := inv.readersOf(s.Plan().Log.StoredIn(), copied)
+			readers[k.p] = without(readers[k.p], map[*source.Source]bool{s: true})
+		}
+		delete(inv.views, v.ID)
+		delete(inv.parts, v.ID)
+	}
+	for stream := range copied {
+		if len(slices.Concat(inv.byStream[stream]...)) == 0 {
+			delete(inv.byStream, stream)
+		}
+	}
+	inv.targets, inv.outputs = without(inv.targets, targets), without(inv.outputs, outputs)
+	inv.groups, inv.derived, inv.byAge = without(inv.groups, groups), without(inv.derived, groups), without(inv.byAge, gone)
+}
+
+// without returns a list without some elements. It does not modify the list.
+func without[T comparable](list []T, gone map[T]bool) []T {
+	if len(gone) == 0 {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(x T) bool { return gone[x] })
+}
