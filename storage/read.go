@@ -63,6 +63,9 @@ func (i *Iter) SeekGE(key []byte) bool { return i.err == nil && i.it.SeekGE(key)
 // SeekLT goes to the last key below key.
 func (i *Iter) SeekLT(key []byte) bool { return i.err == nil && i.it.SeekLT(key) }
 
+// NextRewritten is Next for keys that may have been overwritten many times. It seeks past their old versions, which Next would visit one by one.
+func (i *Iter) NextRewritten() bool { return i.err == nil && i.it.NextPrefix() }
+
 // Next goes one key up.
 func (i *Iter) Next() bool { return i.err == nil && i.it.Next() }
 

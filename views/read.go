@@ -280,22 +280,17 @@ func (t *target) points(ctx context.Context, tick ids.Tick, keys [][]byte) (*rec
 	if err := t.lockToRead(ctx); err != nil {
 		return nil, err
 	}
-	rows, _, err := t.pointsAndUnlock(tick, keys)
-	return rows, err
-}
-
-// pointsAndUnlock is points for a caller that holds mu. current is as in store.Points.Rows.
-func (t *target) pointsAndUnlock(tick ids.Tick, keys [][]byte) (rows *record.Delta, current bool, err error) {
-	err = t.gone()
+	err := t.gone()
 	var found *store.Points
 	if err == nil {
 		found, err = t.data.Points(tick, keys)
 	}
 	t.mu.Unlock()
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	return found.Rows()
+	rows, _, err := found.Rows()
+	return rows, err
 }
 
 // gone tells whether the target was closed meanwhile. Called with mu held.

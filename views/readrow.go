@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/store"
 )
 
 // Row is the result of a read by key.
@@ -30,26 +31,32 @@ func (rt *Runtime) ReadRow(ctx context.Context, view ids.StreamID, p ids.Partiti
 	if err := t.lockToRead(ctx); err != nil {
 		return Row{}, err
 	}
-	return t.rowAndUnlock(tick, key)
+	return t.rowAndUnlock(tick, key, nil)
 }
 
-// peekPatience is how long PeekRow waits for a later tick that is being processed.
-const peekPatience = 10 * time.Millisecond
+// Peek holds the options of PeekRow.
+type Peek struct {
+	Patience time.Duration // how long to wait for a later tick that is being processed
+	Buffer   *record.Delta // memory for the row, which is empty or has been used with the same view; may be nil
+}
 
 // PeekRow is ReadRow without the wait. ok is false if ReadRow would wait or fail.
-func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (row Row, ok bool) {
+func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value, o Peek) (row Row, ok bool) {
 	t, key, err := rt.findRow(view, p, tick, values)
 	if err != nil || !t.reached(tick) || t.view.failure() != nil {
 		return Row{}, false
 	}
 	if !t.mu.TryLock() {
-		ctx, cancel := context.WithTimeout(context.Background(), peekPatience)
+		if o.Patience == 0 {
+			return Row{}, false
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), o.Patience)
 		defer cancel()
 		if t.lockToRead(ctx) != nil {
 			return Row{}, false
 		}
 	}
-	row, err = t.rowAndUnlock(tick, key)
+	row, err = t.rowAndUnlock(tick, key, o.Buffer)
 	return row, err == nil
 }
 
@@ -73,8 +80,24 @@ func (t *target) reached(tick ids.Tick) bool {
 	return !t.group.ended(t) && t.group.doneOf(t) >= tick
 }
 
-func (t *target) rowAndUnlock(tick ids.Tick, key []byte) (Row, error) {
-	values, current, err := t.pointsAndUnlock(tick, [][]byte{key})
+// rowAndUnlock reads a row into buffer, unless that is nil. The caller holds mu.
+func (t *target) rowAndUnlock(tick ids.Tick, key []byte, buffer *record.Delta) (Row, error) {
+	if buffer == nil {
+		buffer = &record.Delta{}
+	}
+	var found store.Points
+	err := t.gone()
+	if err == nil {
+		// Reads fill only half of the cache, so that they never displace state that ticks need.
+		found, err = t.data.Point(tick, key, buffer, t.rt.usage.total.Load() < t.rt.cfg.CacheBytes/2)
+		if t.data.Memory() != t.counted {
+			t.countTables()
+		}
+	}
+	if t.mu.Unlock(); err != nil {
+		return Row{}, err
+	}
+	values, current, err := found.Rows()
 	if err != nil || values.N == 0 {
 		values = nil
 	}

@@ -155,10 +155,10 @@ func rowOf(c *catalogcache.Snapshot, s *plan.Scan) (p ids.PartitionID, log ids.S
 		values = append(values, s.KeyPrefix[at])
 	}
 	of := record.AppendKey(nil, values)
-	parts, ok := placedIn(c, s)
+	rows, ok := partitionOfKey(c, table, s.KeyPrefix)
 	width = c.PartitionsOf(table.Stream)
 	p, log, there := c.Place(table.Stream, int(ring.Partition(of, width)))
-	return p, log, width, logformat.KeyHash(of), ok && there && len(parts) == 1 && parts[0] == p
+	return p, log, width, logformat.KeyHash(of), ok && there && rows == p
 }
 
 // asNow tells whether the row that a stage looks for in some partitions is as it was at l's tick.

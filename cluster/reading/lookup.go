@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/views"
 )
 
 // A lookup is a plan that reads one row of a table or view by its whole key. It runs without fragments, goroutines or buffering, which would cost
@@ -55,29 +56,45 @@ func (gw Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit func
 
 // fetchRow reads the row that a scan names from its partition's node. It returns nil if there is no such row.
 func (gw Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, leaf *plan.Op, l *Layout) (*record.Delta, error) {
-	parts, ok := placedIn(c, leaf.Scan)
-	if !ok || len(parts) != 1 {
+	p, ok := partitionOfKey(c, o, leaf.Scan.KeyPrefix)
+	if !ok {
 		return nil, errNoLookup
 	}
-	for node, held := range l.nodes {
-		switch {
-		case !slices.Contains(held, parts[0]):
-		case node == gw.n.id:
-			return gw.n.reads.readRow(ctx, c, o, leaf.Scan, parts[0], l.Tick, l.asNow)
-		default:
-			return gw.askForRow(ctx, c, node, leaf, parts[0], l)
-		}
+	switch node := l.nodeOf(p); node {
+	case "":
+		return nil, errNoLookup
+	case gw.n.id:
+		return gw.n.reads.readRow(gw.n.reads.waiting(ctx), c, o, leaf.Scan, p, l.Tick, l.asNow)
+	default:
+		return gw.askForRow(ctx, c, remoteRow{node, leaf.Scan, leaf.Schema, p, l.Tick, l.asNow}, true)
 	}
-	return nil, errNoLookup
+}
+
+// rowReader reads a row of a local partition.
+type rowReader func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error)
+
+// waiting returns a rowReader that waits for the tick until ctx ends.
+func (pr Partitions) waiting(ctx context.Context) rowReader {
+	return func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
+		return pr.n.runtime.ReadRow(ctx, view, p, tick, key)
+	}
+}
+
+// peek is a rowReader that never waits.
+func (pr Partitions) peek(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
+	if row, ok := pr.n.runtime.PeekRow(view, p, tick, key, views.Peek{}); ok {
+		return row, nil
+	}
+	return views.Row{}, errNoLookup
 }
 
 // readRow reads the row that a scan names from a local partition, with the scan's columns. heard is as in AsNow and ViewAsNow, or 0.
-func (pr Partitions) readRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
+func (pr Partitions) readRow(read rowReader, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
 	isTable := o.Kind == syntax.ObjectTable
 	if heard != 0 && isTable && !pr.rowUnchanged(c, scan, p, tick, heard) {
 		return nil, ErrNotAsNow
 	}
-	found, err := pr.n.runtime.ReadRow(ctx, ids.StreamID(o.ID), p, tick, scan.KeyPrefix)
+	found, err := read(ids.StreamID(o.ID), p, tick, scan.KeyPrefix)
 	if err == nil && heard != 0 && !isTable && !found.Current {
 		return nil, ErrNotAsNow
 	}

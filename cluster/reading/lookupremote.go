@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -23,34 +24,54 @@ const (
 	maxIdleLookups = 64
 )
 
-// askForRow is readRow on another node.
-func (gw Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, node ids.NodeID, leaf *plan.Op, p ids.PartitionID, l *Layout) (*record.Delta, error) {
-	key := &record.Delta{N: 1, Cols: make([]record.Column, len(leaf.Scan.KeyPrefix))}
-	for i, v := range leaf.Scan.KeyPrefix {
+// remoteRow holds the arguments of readRow for another node.
+type remoteRow struct {
+	node        ids.NodeID
+	scan        *plan.Scan
+	schema      record.Schema // of the scan
+	p           ids.PartitionID
+	tick, heard ids.Tick
+}
+
+// askForRow is readRow on another node. Unless wait is set, it fails if the row cannot be read at once.
+func (gw Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r remoteRow, wait bool) (*record.Delta, error) {
+	key := &record.Delta{N: 1, Cols: make([]record.Column, len(r.scan.KeyPrefix))}
+	for i, v := range r.scan.KeyPrefix {
 		key.Cols[i] = record.NewColumn(v.Type, 1)
 		key.Cols[i].AppendValue(v)
 	}
 	if key.Bytes() > maxLookupBytes {
 		return nil, errNoLookup
 	}
-	conn, err := gw.n.peers.QueryConn(node)
-	if err != nil {
-		return nil, err
+	req := &internalv1.LookupRequest{
+		View: r.scan.Object, Partition: uint32(r.p), Tick: uint64(r.tick), AsNow: uint64(r.heard), Key: record.MarshalDelta(nil, key), Columns: r.scan.Columns,
 	}
-	resp, err := gw.n.lookups.call(ctx, node, conn, &internalv1.LookupRequest{
-		View: leaf.Scan.Object, Partition: uint32(p), Tick: uint64(l.Tick), AsNow: uint64(l.asNow), Key: record.MarshalDelta(nil, key), Columns: leaf.Scan.Columns,
-	})
+	call := func(ctx context.Context, req *internalv1.LookupRequest) (*internalv1.LookupResponse, error) {
+		conn, err := gw.n.peers.QueryConn(r.node)
+		if err != nil {
+			return nil, err
+		}
+		return gw.n.lookups.call(ctx, r.node, conn, req)
+	}
+	var resp *internalv1.LookupResponse
+	var err error
+	if catalog.Upgraded(c.State) && len(req.Key) <= maxBatchKeyBytes {
+		resp = gw.n.lookups.batcherOf(r.node).ask(ctx, req, call)
+	}
+	if wait && resp.GetOutcome() == internalv1.LookupResponse_OUTCOME_UNSPECIFIED {
+		resp, err = call(ctx, req)
+	}
 	switch {
 	case err != nil:
 		return nil, err
-	case resp.Outcome == internalv1.LookupResponse_OUTCOME_CHANGED:
+	case resp.GetOutcome() == internalv1.LookupResponse_OUTCOME_CHANGED:
 		return nil, ErrNotAsNow
-	case resp.Outcome != internalv1.LookupResponse_OUTCOME_READ:
+	case resp.GetOutcome() != internalv1.LookupResponse_OUTCOME_READ:
 		return nil, errNoLookup
 	case len(resp.Row) == 0:
 		return nil, nil
 	}
-	return record.UnmarshalDelta(resp.Row, leaf.Schema)
+	return record.UnmarshalDelta(resp.Row, r.schema)
 }
 
 // ServeLookups answers another node's lookups until it closes the stream.
@@ -63,15 +84,11 @@ func (pr Partitions) ServeLookups(stream internalv1.Query_LookupServer) error {
 		if err != nil {
 			return err
 		}
-		resp := &internalv1.LookupResponse{}
-		switch row, err := pr.requestedRow(stream.Context(), req); {
-		case NotAsNow(err):
-			resp.Outcome = internalv1.LookupResponse_OUTCOME_CHANGED
-		case err != nil: // the caller's Scan reports it
-		case row == nil:
-			resp.Outcome = internalv1.LookupResponse_OUTCOME_READ
-		case row.Bytes() <= maxLookupBytes:
-			resp.Outcome, resp.Row = internalv1.LookupResponse_OUTCOME_READ, record.MarshalDelta(nil, row)
+		var resp *internalv1.LookupResponse
+		if len(req.Batch) > 0 {
+			resp = pr.answerBatch(req.Batch)
+		} else {
+			resp = pr.answerLookup(req, pr.waiting(stream.Context()))
 		}
 		if err := stream.Send(resp); err != nil {
 			return err
@@ -79,7 +96,21 @@ func (pr Partitions) ServeLookups(stream internalv1.Query_LookupServer) error {
 	}
 }
 
-func (pr Partitions) requestedRow(ctx context.Context, req *internalv1.LookupRequest) (*record.Delta, error) {
+func (pr Partitions) answerLookup(req *internalv1.LookupRequest, read rowReader) *internalv1.LookupResponse {
+	resp := &internalv1.LookupResponse{}
+	switch row, err := pr.requestedRow(req, read); {
+	case NotAsNow(err):
+		resp.Outcome = internalv1.LookupResponse_OUTCOME_CHANGED
+	case err != nil: // the caller's Scan reports it
+	case row == nil:
+		resp.Outcome = internalv1.LookupResponse_OUTCOME_READ
+	case row.Bytes() <= maxLookupBytes:
+		resp.Outcome, resp.Row = internalv1.LookupResponse_OUTCOME_READ, record.MarshalDelta(nil, row)
+	}
+	return resp
+}
+
+func (pr Partitions) requestedRow(req *internalv1.LookupRequest, read rowReader) (*record.Delta, error) {
 	c := pr.n.catalog()
 	o := c.Objects[ids.StreamID(req.View)]
 	if o == nil || len(o.Key) == 0 || int(req.Partition) >= c.Partitions() {
@@ -97,13 +128,14 @@ func (pr Partitions) requestedRow(ctx context.Context, req *internalv1.LookupReq
 	for i := range schema {
 		scan.KeyPrefix[i] = key.Cols[i].Value(0)
 	}
-	return pr.readRow(ctx, c, o, scan, ids.PartitionID(req.Partition), ids.Tick(req.Tick), ids.Tick(req.AsNow))
+	return pr.readRow(read, c, o, scan, ids.PartitionID(req.Partition), ids.Tick(req.Tick), ids.Tick(req.AsNow))
 }
 
-// lookupStreams keeps streams to other nodes for reuse, because opening one costs more than a lookup. A stream carries one lookup at a time.
+// lookupStreams keeps streams to other nodes for reuse, because opening one costs more than a lookup. A stream carries one request at a time.
 type lookupStreams struct {
-	mu   sync.Mutex
-	idle map[ids.NodeID][]*lookupStream
+	mu       sync.Mutex
+	idle     map[ids.NodeID][]*lookupStream
+	batchers map[ids.NodeID]*lookupBatcher
 }
 
 type lookupStream struct {

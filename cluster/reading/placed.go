@@ -73,13 +73,32 @@ func placedIn(c *catalogcache.Snapshot, scan *plan.Scan) (parts []ids.PartitionI
 	return parts, true
 }
 
+// partitionOfKey is placedIn for one key of a view or table.
+func partitionOfKey(c *catalogcache.Snapshot, o *sql.Object, key []record.Value) (ids.PartitionID, bool) {
+	by, ok := placedBy(o)
+	if !ok {
+		return 0, false
+	}
+	return placeOf(c, o, by, key)
+}
+
+// nodeOf returns the node that is asked for a partition, or "".
+func (l *Layout) nodeOf(p ids.PartitionID) ids.NodeID {
+	for node, parts := range l.nodes {
+		if slices.Contains(parts, p) {
+			return node
+		}
+	}
+	return ""
+}
+
 // placedBy returns by which columns an exchange has brought the rows of a view or table where they are; of each, those that are equal in all rows.
 func placedBy(o *sql.Object) (by [][]int, ok bool) {
 	if o.Plan != nil && o.Plan.Placed != nil {
 		return o.Plan.Placed.Cols, true
 	}
-	for _, k := range o.Key {
-		by = append(by, []int{k})
+	for i := range o.Key {
+		by = append(by, o.Key[i:i+1])
 	}
 	return by, o.Kind == syntax.ObjectTable && len(by) > 0
 }

@@ -3,6 +3,7 @@ package reading
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
@@ -10,15 +11,25 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/views"
 )
 
 // PointRead is a lookup in a table or view that only selects columns. It is analyzed once and run with many keys. It is not safe for concurrent use.
 type PointRead struct {
-	table   *sql.Object
-	scan    plan.Scan
-	columns []int // of the table, for each column of the result
-	result  record.Delta
+	table       *sql.Object
+	scan        plan.Scan
+	schema      record.Schema // of the scan
+	scanned     []int         // for each column of the result, its position in the scan
+	stored      []int         // and in the table
+	row, result record.Delta
 }
+
+const (
+	// peekPatience is how long a PointRead waits for a later tick that is being processed.
+	peekPatience = 10 * time.Millisecond
+	// keptRowBytes bounds the row whose memory a PointRead reuses.
+	keptRowBytes = 1 << 10
+)
 
 // NewPointRead returns nil unless the plan is such a lookup.
 func NewPointRead(c *catalogcache.Snapshot, p *plan.Plan) *PointRead {
@@ -31,8 +42,8 @@ func NewPointRead(c *catalogcache.Snapshot, p *plan.Plan) *PointRead {
 		return nil
 	}
 	var columns []int
-	for _, name := range scan.Columns {
-		columns = append(columns, table.Columns.Index(name))
+	for i := range scan.Columns {
+		columns = append(columns, i)
 	}
 	for s, stage := range p.Stages {
 		for i, op := range stage.Ops {
@@ -53,53 +64,77 @@ func NewPointRead(c *catalogcache.Snapshot, p *plan.Plan) *PointRead {
 			}
 		}
 	}
-	if slices.Contains(columns, -1) {
+	n := len(p.Output) // further columns are only for ordering
+	r := &PointRead{table: table, scan: *scan, schema: p.Stages[0].Ops[0].Schema, scanned: columns[:n], result: record.Delta{N: 1, Cols: make([]record.Column, n)}}
+	for _, col := range r.scanned {
+		r.stored = append(r.stored, table.Columns.Index(scan.Columns[col]))
+	}
+	if slices.Contains(r.stored, -1) {
 		return nil
 	}
-	n := len(p.Output) // further columns are only for ordering
-	return &PointRead{table: table, scan: *scan, columns: columns[:n], result: record.Delta{N: 1, Cols: make([]record.Column, n)}}
+	return r
 }
 
 // ReadPoint reads the current row with a key, and calls emit once with its tick and the row, which is nil if there is none. heard is as in AsNow.
-// It does not call emit if the row is on another node, has just changed, or cannot be read yet. Query must then run the plan.
+// It does not call emit if the row has just changed, or cannot be read at once. Query must then run the plan.
 func (gw Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Value, heard ids.Tick, emit func(ids.Tick, *record.Delta) error) error {
-	c, id, scan := gw.n.catalog(), ids.StreamID(r.table.ID), r.scan
-	scan.KeyPrefix = key
-	if c.Objects[id] != r.table || ctx.Err() != nil {
+	c := gw.n.catalog()
+	if c.Objects[ids.StreamID(r.table.ID)] != r.table || ctx.Err() != nil {
 		return nil
 	}
-	p, l := gw.pointLayout(ctx, c, r.table, &scan, heard)
-	if l == nil {
+	p, placed := partitionOfKey(c, r.table, key)
+	l := gw.pointLayout(ctx, r.table, heard)
+	node, led := c.Primary(p)
+	if !placed || l == nil || !led {
 		return nil
 	}
-	found, ok := gw.n.runtime.PeekRow(id, p, l.Tick, key)
-	row := found.Values
+	r.scan.KeyPrefix = key
+	defer r.release()
+	var row *record.Delta
+	var err error
+	columns := r.stored
+	if node == gw.n.id {
+		row, err = gw.readLocalPoint(c, r, p, l.Tick, heard)
+	} else {
+		row, err = gw.askForRow(ctx, c, remoteRow{node, &r.scan, r.schema, p, l.Tick, heard}, false)
+		columns = r.scanned
+	}
 	switch {
-	case !ok || !found.Current || row != nil && len(row.Cols) < len(r.table.Columns):
+	case err != nil: // Query retries or reports it
 		return nil
 	case row == nil:
 		return emit(l.Tick, nil)
 	}
-	for i, col := range r.columns {
+	for i, col := range columns {
 		r.result.Cols[i] = row.Cols[col]
 	}
-	defer clear(r.result.Cols)
 	return emit(l.Tick, &r.result)
 }
 
-// pointLayout returns the partition of a row, and a shared layout at which to read it. The layout is nil if there is none.
-func (gw Gateway) pointLayout(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, heard ids.Tick) (ids.PartitionID, *Layout) {
-	if o.Kind != syntax.ObjectTable {
-		parts, _ := placedIn(c, scan)
-		if r := gw.recentViewLayout(o, heard); len(parts) == 1 && r != nil && !r.needsRenewal() {
-			return parts[0], r.layout
-		}
-		return 0, nil
+// readLocalPoint returns all columns of the row, or nil if there is no such row.
+func (gw Gateway) readLocalPoint(c *catalogcache.Snapshot, r *PointRead, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
+	if r.table.Kind == syntax.ObjectTable && !gw.n.reads.rowUnchanged(c, &r.scan, p, tick, heard) {
+		return nil, ErrNotAsNow
 	}
-	if p, log, width, hash, ok := rowOf(c, scan); ok {
-		if l := gw.sharedLayout(ctx, o); l != nil && gw.n.host.Unchanged(p, log, width, hash, l.Tick, heard) {
-			return p, l
-		}
+	found, ok := gw.n.runtime.PeekRow(ids.StreamID(r.table.ID), p, tick, r.scan.KeyPrefix, views.Peek{Patience: peekPatience, Buffer: &r.row})
+	if !ok || !found.Current || found.Values != nil && len(found.Values.Cols) < len(r.table.Columns) {
+		return nil, errNoLookup
 	}
-	return 0, nil
+	return found.Values, nil
+}
+
+// release drops the references to the last key and row.
+func (r *PointRead) release() {
+	clear(r.result.Cols)
+	if r.scan.KeyPrefix = nil; r.row.Bytes() > keptRowBytes {
+		r.row = record.Delta{}
+	}
+}
+
+// pointLayout returns a shared layout at which to read a row, or nil.
+func (gw Gateway) pointLayout(ctx context.Context, o *sql.Object, heard ids.Tick) *Layout {
+	if o.Kind == syntax.ObjectTable {
+		return gw.sharedLayout(ctx, o)
+	}
+	return gw.sharedViewLayout(o, heard)
 }

@@ -90,6 +90,7 @@ type reading struct {
 	reached  reachedTicks
 	zoned    zoneCounts
 	recent   recentLayouts
+	sought   recentLayouts // of views: the layouts that statements have begun to find
 	lookups  lookupStreams
 	gateway  Gateway
 	reads    Partitions

@@ -12,7 +12,7 @@ import (
 
 // layoutReuse is how long single-row statements share a layout. Its age cannot make a result stale, because each statement has the primary confirm
 // that its row is unchanged since the layout's tick.
-const layoutReuse = time.Millisecond
+const layoutReuse = 4 * time.Millisecond
 
 // recentLayouts caches the last layout of each table or view. Those whose IDs map to the same slot replace each other.
 type recentLayouts [64]atomic.Pointer[recentLayout]
@@ -26,7 +26,7 @@ type recentLayout struct {
 	table   *sql.Object
 	made    time.Time
 	layout  *Layout
-	renewal atomic.Bool // of a view's layout: a statement is looking for the next one
+	found   chan struct{} // of a view: closed when layout has been set, or stays nil
 }
 
 // recentLayout returns a layout at the newest tick that this node has at hand for a table, or nil. The caller may modify it.

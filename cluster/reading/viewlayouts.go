@@ -16,7 +16,7 @@ import (
 
 // viewLayoutReuse is how long lookups share a view's layout, from the moment at which Readable began. Readable waits for writes that are
 // this much younger than aMoment, so that the last of these lookups still sees all that it must.
-const viewLayoutReuse = 5 * time.Millisecond
+const viewLayoutReuse = 15 * time.Millisecond
 
 // sharesLayouts reports whether o is a view whose rows change only by deltas. Retention removes rows without one.
 func sharesLayouts(o *sql.Object) bool {
@@ -39,41 +39,58 @@ func lookedUpView(c *catalogcache.Snapshot, p *plan.Plan) *sql.Object {
 	return view
 }
 
-// ShareViewLayout offers the result of Readable to later statements, if the plan is a lookup in a view. c and began are from before that call.
-func (gw Gateway) ShareViewLayout(c *catalogcache.Snapshot, p *plan.Plan, l *Layout, began time.Time) {
+// ShareViewLayout returns the result of find, which calls Readable. If the plan is a lookup in a view, other statements may use that result.
+func (gw Gateway) ShareViewLayout(p *plan.Plan, find func() (*Layout, error)) (*Layout, error) {
+	c := gw.n.catalog()
 	view := lookedUpView(c, p)
-	if view == nil || l.Alone || time.Since(began) >= viewLayoutReuse || gw.n.TickAge(l.Tick) > ofOne-viewLayoutReuse {
-		return
+	if view == nil {
+		return find()
 	}
-	shared := &Layout{Tick: l.Tick, nodes: maps.Clone(l.nodes), unasked: true, maxStaleness: gw.n.cfg.MaxStaleness}
-	gw.n.recent.slot(view).Store(&recentLayout{catalog: c, table: view, made: began, layout: shared})
+	r := &recentLayout{catalog: c, table: view, made: time.Now(), found: make(chan struct{})}
+	defer close(r.found)
+	gw.n.sought.slot(view).Store(r)
+	l, err := find()
+	if err == nil && !l.Alone && gw.n.TickAge(l.Tick) <= ofOne-viewLayoutReuse {
+		r.layout = &Layout{Tick: l.Tick, nodes: maps.Clone(l.nodes), unasked: true, maxStaleness: gw.n.cfg.MaxStaleness}
+		gw.n.recent.slot(view).Store(r)
+	}
+	return l, err
 }
 
-// ViewAsNow is AsNow for a lookup in a view, outside a transaction. If it returns nil, call Readable and ShareViewLayout.
+// ViewAsNow is AsNow for a lookup in a view, outside a transaction. If it returns nil, call ShareViewLayout.
 func (gw Gateway) ViewAsNow(p *plan.Plan, heard ids.Tick) *Layout {
 	view := lookedUpView(gw.n.catalog(), p)
 	if view == nil {
 		return nil
 	}
-	r := gw.recentViewLayout(view, heard)
-	if r == nil || r.needsRenewal() && !r.renewal.Swap(true) {
+	shared := gw.sharedViewLayout(view, heard)
+	if shared == nil {
 		return nil
 	}
-	l := *r.layout
+	l := *shared
 	l.asNow = heard
 	return &l
 }
 
-// recentViewLayout returns a view's shared layout if it is valid and includes a tick, and otherwise nil.
-func (gw Gateway) recentViewLayout(view *sql.Object, heard ids.Tick) *recentLayout {
+// sharedViewLayout returns a view's shared layout if it includes a tick, and otherwise nil. If that layout has expired and another statement is
+// finding the next one, it waits for the result: otherwise all concurrent lookups would call Readable.
+func (gw Gateway) sharedViewLayout(view *sql.Object, heard ids.Tick) *Layout {
+	valid := func(r *recentLayout) bool {
+		return r != nil && r.catalog == gw.n.catalog() && r.table == view && time.Since(r.made) < viewLayoutReuse
+	}
 	r := gw.n.recent.slot(view).Load()
-	if r == nil || r.catalog != gw.n.catalog() || r.table != view || r.layout.Tick < heard || time.Since(r.made) >= viewLayoutReuse {
+	if !valid(r) {
+		if r = gw.n.sought.slot(view).Load(); !valid(r) {
+			return nil
+		}
+		select {
+		case <-r.found:
+		case <-time.After(viewLayoutReuse - time.Since(r.made)): // that statement may be waiting for a tick that this one does not need
+			return nil
+		}
+	}
+	if r.layout == nil || r.layout.Tick < heard {
 		return nil
 	}
-	return r
-}
-
-// needsRenewal reports whether one statement should find the next layout now, so that not all have to when this one expires.
-func (r *recentLayout) needsRenewal() bool {
-	return !r.renewal.Load() && time.Since(r.made) >= viewLayoutReuse/2
+	return r.layout
 }

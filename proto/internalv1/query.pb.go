@@ -1180,13 +1180,15 @@ func (*FeedResponse) Descriptor() ([]byte, []int) {
 }
 
 type LookupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	View          uint64                 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
-	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Tick          uint64                 `protobuf:"varint,3,opt,name=tick,proto3" json:"tick,omitempty"`
-	AsNow         uint64                 `protobuf:"varint,4,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"` // as in ScanRequest
-	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                   // record.MarshalDelta of one row with the view's key columns
-	Columns       []string               `protobuf:"bytes,6,rep,name=columns,proto3" json:"columns,omitempty"`           // to return
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	View      uint64                 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
+	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Tick      uint64                 `protobuf:"varint,3,opt,name=tick,proto3" json:"tick,omitempty"`
+	AsNow     uint64                 `protobuf:"varint,4,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"` // as in ScanRequest
+	Key       []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                   // record.MarshalDelta of one row with the view's key columns
+	Columns   []string               `protobuf:"bytes,6,rep,name=columns,proto3" json:"columns,omitempty"`           // to return
+	// Instead of the other fields, from cluster version 18 on: lookups that are answered only if that needs no wait.
+	Batch         []*LookupRequest `protobuf:"bytes,7,rep,name=batch,proto3" json:"batch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1263,10 +1265,18 @@ func (x *LookupRequest) GetColumns() []string {
 	return nil
 }
 
+func (x *LookupRequest) GetBatch() []*LookupRequest {
+	if x != nil {
+		return x.Batch
+	}
+	return nil
+}
+
 type LookupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Outcome       LookupResponse_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=millrace.internal.v1.LookupResponse_Outcome" json:"outcome,omitempty"`
-	Row           []byte                 `protobuf:"bytes,2,opt,name=row,proto3" json:"row,omitempty"` // record.MarshalDelta; empty if there is no such row
+	Row           []byte                 `protobuf:"bytes,2,opt,name=row,proto3" json:"row,omitempty"`     // record.MarshalDelta; empty if there is no such row
+	Batch         []*LookupResponse      `protobuf:"bytes,3,rep,name=batch,proto3" json:"batch,omitempty"` // for the first lookups of a batch, in their order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1311,6 +1321,13 @@ func (x *LookupResponse) GetOutcome() LookupResponse_Outcome {
 func (x *LookupResponse) GetRow() []byte {
 	if x != nil {
 		return x.Row
+	}
+	return nil
+}
+
+func (x *LookupResponse) GetBatch() []*LookupResponse {
+	if x != nil {
+		return x.Batch
 	}
 	return nil
 }
@@ -4935,17 +4952,19 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x02op\x18\x03 \x01(\rR\x02op\x12\x14\n" +
 	"\x05delta\x18\x04 \x01(\fR\x05delta\x12\x12\n" +
 	"\x04more\x18\x05 \x01(\bR\x04more\"\x0e\n" +
-	"\fFeedResponse\"\x98\x01\n" +
+	"\fFeedResponse\"\xd3\x01\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04tick\x18\x03 \x01(\x04R\x04tick\x12\x15\n" +
 	"\x06as_now\x18\x04 \x01(\x04R\x05asNow\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\fR\x03key\x12\x18\n" +
-	"\acolumns\x18\x06 \x03(\tR\acolumns\"\xb5\x01\n" +
+	"\acolumns\x18\x06 \x03(\tR\acolumns\x129\n" +
+	"\x05batch\x18\a \x03(\v2#.millrace.internal.v1.LookupRequestR\x05batch\"\xf1\x01\n" +
 	"\x0eLookupResponse\x12F\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2,.millrace.internal.v1.LookupResponse.OutcomeR\aoutcome\x12\x10\n" +
-	"\x03row\x18\x02 \x01(\fR\x03row\"I\n" +
+	"\x03row\x18\x02 \x01(\fR\x03row\x12:\n" +
+	"\x05batch\x18\x03 \x03(\v2$.millrace.internal.v1.LookupResponseR\x05batch\"I\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fOUTCOME_READ\x10\x01\x12\x13\n" +
@@ -5406,80 +5425,82 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	63, // 3: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
 	21, // 4: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
 	64, // 5: millrace.internal.v1.WorkRequest.start:type_name -> millrace.internal.v1.WorkRequest.Start
-	0,  // 6: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
-	23, // 7: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
-	31, // 8: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
-	32, // 9: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
-	37, // 10: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
-	30, // 11: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	34, // 12: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
-	33, // 13: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	65, // 14: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
-	36, // 15: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
-	35, // 16: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
-	32, // 17: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	44, // 18: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
-	30, // 19: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	43, // 20: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	42, // 21: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
-	67, // 22: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
-	40, // 23: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
-	66, // 24: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
-	41, // 25: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
-	47, // 26: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	52, // 27: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
-	59, // 28: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
-	55, // 29: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
-	58, // 30: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
-	58, // 31: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
-	58, // 32: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
-	8,  // 33: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	14, // 34: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	15, // 35: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
-	17, // 36: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
-	19, // 37: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
-	24, // 38: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	26, // 39: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	10, // 40: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
-	12, // 41: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
-	28, // 42: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	38, // 43: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	45, // 44: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	6,  // 45: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	4,  // 46: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	1,  // 47: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 48: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	48, // 49: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	50, // 50: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	53, // 51: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	60, // 52: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	56, // 53: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
-	9,  // 54: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	22, // 55: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	16, // 56: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
-	18, // 57: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
-	20, // 58: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	25, // 59: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	27, // 60: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	11, // 61: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	13, // 62: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	29, // 63: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	39, // 64: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	46, // 65: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 66: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 67: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	2,  // 68: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 69: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	49, // 70: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	51, // 71: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	54, // 72: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	61, // 73: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	57, // 74: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
-	54, // [54:75] is the sub-list for method output_type
-	33, // [33:54] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	19, // 6: millrace.internal.v1.LookupRequest.batch:type_name -> millrace.internal.v1.LookupRequest
+	0,  // 7: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
+	20, // 8: millrace.internal.v1.LookupResponse.batch:type_name -> millrace.internal.v1.LookupResponse
+	23, // 9: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
+	31, // 10: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
+	32, // 11: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
+	37, // 12: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
+	30, // 13: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	34, // 14: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
+	33, // 15: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
+	65, // 16: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
+	36, // 17: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
+	35, // 18: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
+	32, // 19: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
+	44, // 20: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	30, // 21: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	43, // 22: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	42, // 23: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
+	67, // 24: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
+	40, // 25: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
+	66, // 26: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
+	41, // 27: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
+	47, // 28: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	52, // 29: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
+	59, // 30: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
+	55, // 31: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
+	58, // 32: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
+	58, // 33: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
+	58, // 34: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
+	8,  // 35: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	14, // 36: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	15, // 37: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
+	17, // 38: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
+	19, // 39: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
+	24, // 40: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	26, // 41: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	10, // 42: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
+	12, // 43: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
+	28, // 44: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	38, // 45: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	45, // 46: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	6,  // 47: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	4,  // 48: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	1,  // 49: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 50: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	48, // 51: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	50, // 52: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	53, // 53: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	60, // 54: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	56, // 55: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 56: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	22, // 57: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	16, // 58: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
+	18, // 59: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
+	20, // 60: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	25, // 61: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	27, // 62: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	11, // 63: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	13, // 64: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	29, // 65: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	39, // 66: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	46, // 67: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 68: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 69: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	2,  // 70: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 71: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	49, // 72: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	51, // 73: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	54, // 74: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	61, // 75: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	57, // 76: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	56, // [56:77] is the sub-list for method output_type
+	35, // [35:56] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }

@@ -62,11 +62,10 @@ func (rd *Reader) planRead(ctx context.Context, now, zone bool, f func(sql.Catal
 		var l *reading.Layout
 		if zone && rd.readsZone() {
 			l, err = rd.QueryLayout(ctx, p)
-		} else if l = rd.singleRowLayout(ctx, p, now); l == nil {
-			c, began := rd.catalog.Snapshot(), time.Now()
-			if l, err = rd.Layout(ctx, p); err == nil && rd.tc.tx.status == txIdle {
-				rd.engine.gateway.ShareViewLayout(c, p, l, began)
-			}
+		} else if l = rd.singleRowLayout(ctx, p, now); l == nil && rd.tc.tx.status == txIdle {
+			l, err = rd.engine.gateway.ShareViewLayout(p, func() (*reading.Layout, error) { return rd.Layout(ctx, p) })
+		} else if l == nil {
+			l, err = rd.Layout(ctx, p)
 		}
 		if !reading.IsReplaced(err) || try == 3 {
 			return p, l, err

@@ -65,6 +65,7 @@ func TestLookups(t *testing.T) {
 	t.Run("PlaceParameters", func(t *testing.T) { placeParameters(t, nodes[0]) })
 	t.Run("CheckConstraints", func(t *testing.T) { checkConstraints(t, nodes[0]) })
 	t.Run("SeeOtherSessions", func(t *testing.T) { seeOtherSessions(t, nodes[0]) })
+	t.Run("Concurrently", func(t *testing.T) { lookUpConcurrently(t, nodes[0]) })
 	t.Run("FollowTheCatalog", func(t *testing.T) { followTheCatalog(t, nodes[0]) })
 	t.Run("FollowTheView", func(t *testing.T) { followTheView(t, nodes[0]) })
 	t.Run("ReadAfterResume", func(t *testing.T) { readAfterResume(t, nodes[0]) })

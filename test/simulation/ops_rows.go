@@ -211,5 +211,17 @@ func selectRows(w *world, s Step) {
 	case "explain":
 		w.query(fmt.Sprintf("EXPLAIN %s; DESCRIBE %s; SHOW CREATE %[2]s", sql, w.qualified(o)))
 	}
-	w.checkRows(o, w.query(sql).rows())
+	rows := w.query(sql).rows()
+	if w.checkRows(o, rows); s.text("how") == "all" && o.kind != alert {
+		w.checkRows(o, w.readAgainByID(o, rows))
+	}
+}
+
+// readAgainByID replaces some rows by the results of lookups. Those that follow the first can use its cached plan and its tick.
+func (w *world) readAgainByID(o *object, rows []row) []row {
+	for _, r := range slices.Clone(rows[:min(len(rows), 4)]) {
+		rows = slices.DeleteFunc(rows, func(other row) bool { return other.id == r.id })
+		rows = append(rows, w.query(fmt.Sprintf("%s WHERE id = %d", w.selectStatement(o), r.id)).rows()...)
+	}
+	return rows
 }

@@ -194,7 +194,7 @@ func (p *Partition) Points(tick ids.Tick, keys [][]byte) (*Points, error) {
 	}
 	for _, key := range keys {
 		before := out.now.N
-		if err := p.rows.get(key, out.now); err != nil {
+		if err := p.rows.get(key, out.now, false); err != nil {
 			return nil, err
 		}
 		if out.at == nil {
@@ -206,6 +206,27 @@ func (p *Partition) Points(tick ids.Tick, keys [][]byte) (*Points, error) {
 		}
 	}
 	return out, nil
+}
+
+// Point is Points for one key. It reads into row, which is empty or has been used with this view before. With cache, a row that has to be read from
+// the store stays in memory, if the limit allows it.
+func (p *Partition) Point(tick ids.Tick, key []byte, row *record.Delta, cache bool) (Points, error) {
+	if row.Reset(); row.Cols == nil {
+		*row = *p.o.Codec.newRows()
+	}
+	if _, inState := p.o.Codec.inState(); cache && !inState && !p.cachesRows {
+		p.cachesRows = true
+		p.SetLimit(p.state.limit)
+	}
+	later, err := p.o.later(&p.deltas, p.o.Store, tick)
+	if err == nil {
+		err = p.rows.get(key, row, cache)
+	}
+	out := Points{codec: p.o.Codec, now: row, later: later}
+	if len(later) > 0 {
+		out.keys, out.at = [][]byte{key}, map[string]int{string(key): min(row.N-1, 0)}
+	}
+	return out, err
 }
 
 // Rows returns the rows as of the tick. current is true if none of them has changed since.

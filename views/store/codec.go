@@ -164,7 +164,7 @@ func (c *Codec) Key(values []record.Value) ([]byte, error) {
 			return nil, fault.New(fault.Internal, "views: key column %d is %s, not %s", i, c.schema[c.named[i]].Type, v.Type)
 		}
 	}
-	var out []byte
+	out := make([]byte, 0, 16*len(values))
 	for _, col := range c.key {
 		i := slices.Index(c.named[:len(values)], col)
 		if i < 0 {

@@ -52,6 +52,8 @@ type Options struct {
 
 // Partition is all that a stage keeps in one partition. Not safe for concurrent use; AsOf and Points, once made, are read beside it.
 type Partition struct {
+	cachesRows bool // keyed rows that are stored apart from the state have been read by key
+
 	o      Options
 	expiry expiry
 	state  *stateTable
@@ -221,9 +223,9 @@ func (p *Partition) Floor() ids.Tick { return p.deltas.floor }
 // FloorAfter is what Floor will be when the batch of Write and Trim is committed.
 func (p *Partition) FloorAfter() ids.Tick { return p.deltas.floorAfter() }
 
-// SetLimit bounds the clean state that is kept in memory, in bytes; where rows are read to be written, they get half of it.
+// SetLimit bounds the clean state that is kept in memory, in bytes; where rows are read to be written, or by key, they get half of it.
 func (p *Partition) SetLimit(bytes int) {
-	if p.o.Last && p.o.Codec.layout == weighted {
+	if p.o.Last && p.o.Codec.layout == weighted || p.cachesRows {
 		bytes /= 2
 		p.rows.table.limit = bytes
 	}
@@ -262,8 +264,12 @@ func (p *Partition) ForgetOld() bool {
 	return true
 }
 
-// ForgetState gives up all of the operators' state in memory. Nothing may be dirty.
-func (p *Partition) ForgetState() { p.state.forget() }
+// ForgetState gives up all of the operators' state in memory, and the cached rows. Nothing may be dirty.
+func (p *Partition) ForgetState() {
+	if p.state.forget(); p.cachesRows {
+		p.rows.table.forget()
+	}
+}
 
 // ForgetDeltas frees the oldest output deltas in memory that are stored, when all take more than limit bytes.
 func (p *Partition) ForgetDeltas(limit int) { p.deltas.forget(limit) }

@@ -528,8 +528,8 @@ func (r *rowStore) lastAppended(from storage.Reader) (ids.Tick, error) {
 	return last, it.Close()
 }
 
-// get appends the row with this key as it is now to d.
-func (r *rowStore) get(key []byte, d *record.Delta) error {
+// get appends the row with this key as it is now to d. cache is as in Partition.Point.
+func (r *rowStore) get(key []byte, d *record.Delta, cache bool) error {
 	table, entry, decode := r.table, key, r.codec.decode
 	if prefix, ok := r.codec.inState(); ok {
 		var err error
@@ -550,7 +550,12 @@ func (r *rowStore) get(key []byte, d *record.Delta) error {
 	case !known && table.unstored(entry):
 		return nil
 	case !known:
-		return getEntry(table.store, table.storeKey(entry), func(value []byte) error { return decode(key, value, d) })
+		return getEntry(table.store, table.storeKey(entry), func(value []byte) error {
+			if cache {
+				table.cache(entry, value)
+			}
+			return decode(key, value, d)
+		})
 	case !ok:
 		return nil
 	}

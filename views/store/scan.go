@@ -66,7 +66,7 @@ func (s *Scan) next() bool {
 	if s.keys.Backwards {
 		return s.it.Prev()
 	}
-	return s.it.Next()
+	return s.it.NextRewritten() // each scan of a changing view flushes a new version of its rows
 }
 
 // rest closes the iterator before rows are handed over, when it has read much or won't be needed for a while. Tables

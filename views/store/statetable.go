@@ -119,6 +119,18 @@ func (s *stateTable) spent() bool {
 	return size < s.limit && s.young.bytes > size
 }
 
+// cache keeps the stored value of a key that is in neither generation, if there is space for it.
+func (s *stateTable) cache(key, value []byte) {
+	before := s.young.bytes
+	if before+entryBytes+len(key)+len(value) > s.limit {
+		return
+	}
+	i := s.young.add(key)
+	s.young.put(i, value)
+	s.recall(i, true)
+	s.watched += s.young.bytes - before // it is not working memory of a tick
+}
+
 // unstored tells that a key which isn't in memory isn't in the store either, for certain.
 func (s *stateTable) unstored(key []byte) bool {
 	return s.complete && (s.forgotten.bytes == 0 || !s.forgotten.has(s.young.hash(key)))

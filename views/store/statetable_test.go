@@ -98,6 +98,12 @@ func TestStateTable(t *testing.T) {
 					flushTable(t, store, s)
 					s = newStateTable(store, storage.StateKey(1, 2, storage.SpaceState, nil))
 				}
+			case 7: // a read by key
+				if _, known, _ := s.peek(k); !known {
+					if err := getEntry(store, s.storeKey(k), func(value []byte) error { s.cache(k, value); return nil }); err != nil {
+						t.Fatal(err)
+					}
+				}
 			case 6:
 				lo, hi := key(), key()
 				if rng.IntN(4) == 0 {
