@@ -44,15 +44,16 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 	if err := reportIgnored(st, out); err != nil {
 		return "", err
 	}
-	watched := &result.Tracker{Output: out}
+	var watched *result.Tracker
 	if s.tx.Followed || s.tx.IsImplicit() {
+		watched = &result.Tracker{Output: out}
 		out = watched
 	}
 	tag, err := s.runTracked(ctx, st, out)
 	if err == nil {
 		err = s.tx.FlushNotifications(ctx)
 	}
-	s.tx.RecordImplicit(st, tag, watched.Started)
+	s.tx.RecordImplicit(st, tag, watched != nil && watched.Started)
 	if err != nil {
 		if context.Cause(ctx) == errStatementTimeout || s.timeout > 0 && fault.KindOf(err) == fault.Deadline && time.Until(began.Add(s.timeout)) < s.timeout/10+deadlineSkew {
 			err = statementTimeout(err)

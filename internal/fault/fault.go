@@ -154,8 +154,7 @@ func Of(k Kind) error { return kindMark{k} }
 
 // KindOf returns the kind of the first Error in err's chain, else Internal.
 func KindOf(err error) Kind {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Kind
 	}
 	return Internal

@@ -4,6 +4,6 @@ import "errors"
 
 // HasReason tells whether err, or one that it wraps, has a reason.
 func HasReason(err error, reason string) bool {
-	var e *Error
-	return errors.As(err, &e) && e.GetReason() == reason
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.GetReason() == reason
 }

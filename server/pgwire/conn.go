@@ -41,6 +41,8 @@ type conn struct {
 	end    context.CancelCauseFunc
 	sess   Session
 
+	deadlineSet time.Time // see renewWriteDeadline
+
 	step       context.Context // see beginStep
 	cancelStep context.CancelCauseFunc
 
@@ -128,7 +130,7 @@ func (c *conn) enter() (*Greeting, error) {
 		g.TLS = &state
 	}
 	c.codec.SetMaxBodyLen(c.srv.cfg.MaxMessageBytes)
-	if c.net.SetDeadline(time.Time{}) != nil {
+	if c.deadlineSet = (time.Time{}); c.net.SetDeadline(time.Time{}) != nil {
 		return nil, errGone
 	}
 	return &g, nil
@@ -351,7 +353,7 @@ func (c *conn) flush() {
 		c.out = c.out[:0]
 		return
 	}
-	if err := c.net.SetWriteDeadline(time.Now().Add(c.srv.cfg.WriteTimeout)); err != nil {
+	if err := c.renewWriteDeadline(); err != nil {
 		c.outErr = err
 	} else if _, err := c.net.Write(c.out); err != nil {
 		c.outErr = err
@@ -360,6 +362,16 @@ func (c *conn) flush() {
 		c.out = make([]byte, 0, writeBuffer)
 	}
 	c.out = c.out[:0]
+}
+
+// renewWriteDeadline gives the next write about WriteTimeout. Setting a deadline costs as much as reading a row, so a recent one is kept.
+func (c *conn) renewWriteDeadline() error {
+	limit := c.srv.cfg.WriteTimeout
+	if time.Since(c.deadlineSet) < limit/16 && c.ctx.Err() == nil {
+		return nil
+	}
+	c.deadlineSet = time.Now()
+	return c.net.SetWriteDeadline(c.deadlineSet.Add(limit))
 }
 
 // ready says that the next query may come.
@@ -461,7 +473,9 @@ func (c *conn) sendRows(b []byte) error {
 
 // commandComplete ends a statement's answer.
 func (c *conn) commandComplete(tag string) {
-	c.send(&pgproto3.CommandComplete{CommandTag: []byte(tag)})
+	c.out = binary.BigEndian.AppendUint32(append(c.out, 'C'), uint32(4+len(tag)+1))
+	c.out = append(append(c.out, tag...), 0)
+	c.flushFull()
 }
 
 // dataRowLength returns the length of the message that b begins with.

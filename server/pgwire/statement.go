@@ -42,6 +42,7 @@ type prepared struct {
 
 	description *pgproto3.RowDescription // of cols, cached because libpq asks for it with each execution; may be nil
 	describedAs formats
+	result      resultColumns // of the last execution
 }
 
 // prepare checks a statement. given are the types that the client declared; 0 leaves one open.
@@ -114,7 +115,7 @@ func (c *conn) recheck(ctx context.Context, p *prepared) error {
 	if !sameColumns(p.cols, again.cols) {
 		return errOtherColumns
 	}
-	p.cols, p.version, p.description = again.cols, version, nil
+	p.cols, p.version, p.description, p.result = again.cols, version, nil, resultColumns{}
 	return nil
 }
 
@@ -161,7 +162,7 @@ func (c *conn) run(ctx context.Context, b *binding, tell bool) (string, error) {
 		return c.timed(b.st, func() (string, error) { return c.runOwn(ctx, b, tell) })
 	}
 	_, streams := b.st.(*syntax.Subscribe)
-	out := &wireOutput{c: c, formats: b.formats, tell: tell, told: b.cols, locale: c.sess.Locale(), streams: streams}
+	out := &wireOutput{c: c, formats: b.formats, tell: tell, told: b.cols, last: &b.result, locale: c.sess.Locale(), streams: streams}
 	if mayChange(b.st) {
 		c.changes++
 	}
@@ -239,6 +240,17 @@ type wireOutput struct {
 	streams bool // each piece is sent at once
 	cols    []column
 	origins []plan.Origin
+	last    *resultColumns // may be nil
+}
+
+// resultColumns holds the columns that were derived from a plan's schema. The executions of a cached plan share that schema, which is immutable.
+type resultColumns struct {
+	schema record.Schema
+	cols   []column
+}
+
+func (r *resultColumns) derivedFrom(s record.Schema) bool {
+	return len(s) > 0 && len(r.schema) == len(s) && &r.schema[0] == &s[0]
 }
 
 // Origins implements Originated.
@@ -246,9 +258,17 @@ func (o *wireOutput) Origins(list []plan.Origin) { o.origins = list }
 
 // Schema implements Output.
 func (o *wireOutput) Schema(s record.Schema) error {
+	reusable := o.last != nil && !o.tell && o.locale == nil // SET can change a locale
+	if reusable && o.last.derivedFrom(s) {
+		o.cols = o.last.cols
+		return o.lost()
+	}
 	var err error
 	if o.cols, err = asTold(o.told, columnsOf(s, o.locale)); err != nil {
 		return err
+	}
+	if reusable {
+		*o.last = resultColumns{s, o.cols}
 	}
 	setOrigins(o.cols, o.origins)
 	if o.tell {

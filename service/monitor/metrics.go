@@ -36,6 +36,7 @@ type Metrics struct {
 
 	Refusals         fault.Counts // appends that were rejected before they reached a partition
 	executed, failed atomic.Uint64
+	lastSeries       atomic.Pointer[statementSeries] // spares a run of similar statements the lookup by labels
 
 	streams, views *labels
 	detailed       *labels // the views that have a histogram of their own
@@ -130,12 +131,23 @@ func (m *Metrics) Readable(view ids.StreamID, age time.Duration) {
 // Statement records a statement that has ended.
 func (m *Metrics) Statement(protocol, kind string, began time.Time, err error) {
 	m.executed.Add(1)
-	code := "OK"
 	if err != nil {
 		m.failed.Add(1)
-		code = fault.Status(err).Code().String()
+		m.statements.WithLabelValues(protocol, kind, fault.Status(err).Code().String()).Observe(time.Since(began).Seconds())
+		return
 	}
-	m.statements.WithLabelValues(protocol, kind, code).Observe(time.Since(began).Seconds())
+	last := m.lastSeries.Load()
+	if last == nil || last.protocol != protocol || last.kind != kind {
+		last = &statementSeries{protocol, kind, m.statements.WithLabelValues(protocol, kind, "OK")}
+		m.lastSeries.Store(last)
+	}
+	last.Observe(time.Since(began).Seconds())
+}
+
+// statementSeries is the histogram of the successful statements of one protocol and kind.
+type statementSeries struct {
+	protocol, kind string
+	prometheus.Observer
 }
 
 func (m *Metrics) statementCounts() (all, failed uint64) { return m.executed.Load(), m.failed.Load() }
@@ -143,16 +155,34 @@ func (m *Metrics) statementCounts() (all, failed uint64) { return m.executed.Loa
 // Configure assigns labels to new streams and views, as long as there are enough for all, and releases those of dropped objects.
 func (m *Metrics) Configure(c *catalogcache.Snapshot) {
 	m.forgetReceivers(c)
-	if streams, views := labelled(c); len(streams) <= maxLabels && len(views) <= maxDetailed {
+	if fitsLabels(c) {
 		m.chooseLabels(c, totals{at: time.Now()})
 	}
 }
+
+// fitsLabels reports whether all streams and views can have labels. It does not read the rest of a large catalog.
+func fitsLabels(c *catalogcache.Snapshot) bool {
+	streams, views := 0, 0
+	for i := 0; i < len(c.State.Streams) && streams <= maxLabels; i++ {
+		if streamHasMetrics(c.State.Streams[i]) {
+			streams++
+		}
+	}
+	for i := 0; i < len(c.State.Views) && views <= maxDetailed; i++ {
+		if hasMetrics(c, c.State.Views[i]) {
+			views++
+		}
+	}
+	return streams <= maxLabels && views <= maxDetailed
+}
+
+func streamHasMetrics(d *internalv1.StreamDef) bool { return !d.Internal && !catalogcache.IsLane(d) }
 
 // labelled returns the names of the streams and views that have metrics.
 func labelled(c *catalogcache.Snapshot) (streams, views map[ids.StreamID]string) {
 	streams, views = make(map[ids.StreamID]string, len(c.Streams)), make(map[ids.StreamID]string, len(c.Views))
 	for id, d := range c.Streams {
-		if !d.Internal && !catalogcache.IsLane(d) {
+		if streamHasMetrics(d) {
 			streams[id] = d.Stream.Name
 		}
 	}

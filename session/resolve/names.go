@@ -60,6 +60,9 @@ func (nr *Resolver) Existing(name string) string {
 		}
 		return syntax.StoredName("pg_catalog", name)
 	}
+	if nr.Path == nil && len(c.Schemas) == 0 { // the default path then has only public
+		return name
+	}
 	path := nr.SearchPath(c)
 	if len(path) == 1 && path[0] == syntax.PublicSchema || pgcatalog.Has(name) {
 		return name
