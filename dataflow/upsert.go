@@ -2,6 +2,7 @@ package dataflow
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
@@ -29,7 +30,8 @@ type upsert struct {
 	last    []int32 // of each slot, the row with the highest offset
 	kept    []int32
 	emitter *operator.Emitter
-	key     []byte
+	key     []byte   // holds stored
+	stored  [][]byte // the result of stateKeys
 	row     []byte
 }
 
@@ -94,11 +96,15 @@ func (u *upsert) EndTick(ids.Tick, operator.Marks) error {
 		return err
 	}
 	u.emitter.Begin()
-	for _, i := range u.last {
-		if err := u.apply(int(i)); err != nil {
-			return err
+	for some := range slices.Chunk(u.last, upsertKeys) {
+		for k, key := range u.stateKeys(some) {
+			if err := u.apply(int(some[k]), key); err != nil {
+				return err
+			}
 		}
 	}
+	clear(u.stored[:cap(u.stored)])
+	u.key = buffer.Shrink(u.key, len(u.key))
 	u.last = buffer.Shrink(u.last, len(u.last))
 	u.table.Reset()
 	u.rows.Reset()
@@ -127,14 +133,30 @@ func (u *upsert) findLast() error {
 	return nil
 }
 
-// apply makes record i the row of its key.
-func (u *upsert) apply(i int) error {
-	in := &u.rows.Rows
-	u.key = append(u.key[:0], u.index)
-	for _, k := range u.keys {
-		u.key = record.AppendOrdered(u.key, &in.Cols[k], i)
+// upsertKeys is the number of keys that are looked up together, so that their cache misses overlap.
+const upsertKeys = 32
+
+// stateKeys returns the keys that some records have in the state. They are valid until the next call.
+func (u *upsert) stateKeys(records []int32) [][]byte {
+	u.key, u.stored = u.key[:0], u.stored[:0]
+	for _, i := range records {
+		from := len(u.key)
+		u.key = append(u.key, u.index)
+		for _, k := range u.keys {
+			u.key = record.AppendOrdered(u.key, &u.rows.Rows.Cols[k], int(i))
+		}
+		u.stored = append(u.stored, slices.Clip(u.key[from:]))
 	}
-	old, had, err := u.state.Get(u.key)
+	if w, ok := u.state.(opstate.Warmer); ok {
+		w.Warm(u.stored)
+	}
+	return u.stored
+}
+
+// apply makes record i the row of its key.
+func (u *upsert) apply(i int, key []byte) error {
+	in := &u.rows.Rows
+	old, had, err := u.state.Get(key)
 	if err != nil {
 		return err
 	}
@@ -157,11 +179,11 @@ func (u *upsert) apply(i int) error {
 	}
 	if gone {
 		if had {
-			return u.state.Delete(u.key)
+			return u.state.Delete(key)
 		}
 		return nil
 	}
-	if err := u.state.Set(u.key, u.row); err != nil {
+	if err := u.state.Set(key, u.row); err != nil {
 		return err
 	}
 	for _, c := range u.cols {

@@ -46,7 +46,7 @@ func (r *Replica) contest(q *Request) error {
 	}
 	c := r.changesOf(q.Stream, r.streams[q.Stream])
 	for _, f := range q.Claims.Relies {
-		if max(c.known, c.last(f)) > q.Claims.Since {
+		if c.known > q.Claims.Since || c.changedAfter(f, q.Claims.Since) {
 			return fault.New(fault.Conflict, "partition %d: data that the transaction read was changed after tick %d", r.id, q.Claims.Since).WithReason(ReasonChanged)
 		}
 	}

@@ -35,13 +35,17 @@ type lockedKey struct {
 	all    bool
 }
 
-func (c *changes) last(key uint64) ids.Tick { return max(c.young[key], c.old[key]) }
+// changedAfter reports whether a key has a recorded change after a tick. It avoids the lookups that cannot find one, which would miss the CPU cache.
+func (c *changes) changedAfter(key uint64, t ids.Tick) bool {
+	return c.newest > t && c.young[key] > t || c.oldest > t && c.old[key] > t
+}
 
 // note remembers a change.
 func (c *changes) note(key uint64, t ids.Tick) {
 	if len(c.young) >= MaxKeys {
 		c.known = max(c.known, c.oldest)
-		c.old, c.oldest, c.young, c.newest = c.young, c.newest, nil, 0
+		clear(c.old)
+		c.old, c.oldest, c.young, c.newest = c.young, c.newest, c.old, 0
 	}
 	if c.young == nil {
 		c.young = map[uint64]ids.Tick{}
@@ -92,7 +96,7 @@ func (r *Replica) changed(q *Request) bool {
 		return true
 	}
 	for _, k := range q.Keys {
-		if by := c.locks[k]; by != 0 && by != q.Producer || q.UnchangedSince != 0 && c.last(k) > q.UnchangedSince || c.relied(k, q.Producer) {
+		if by := c.locks[k]; by != 0 && by != q.Producer || q.UnchangedSince != 0 && c.changedAfter(k, q.UnchangedSince) || c.relied(k, q.Producer) {
 			return true
 		}
 	}

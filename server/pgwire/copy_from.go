@@ -387,6 +387,9 @@ func (in *copyInput) add(col int, null bool, text []byte) error {
 		return nil
 	}
 	in.bytes += len(text) + 8
+	if appendPlain(c, &in.cols[col].Declared, text) {
+		return nil
+	}
 	v, err := in.locale.Parse(in.cols[col], string(text))
 	if err == nil {
 		_, err = in.cols[col].Declared.Fit(nil, &v)
@@ -396,6 +399,31 @@ func (in *copyInput) add(col int, null bool, text []byte) error {
 	}
 	c.AppendValue(v)
 	return nil
+}
+
+// appendPlain appends the most common values without the general parser. It reports false for all others, including invalid ones.
+func appendPlain(c *record.Column, declared *record.Declared, text []byte) bool {
+	switch kind := declared.Kind; {
+	case c.Type == record.Text && kind == record.DeclaredNothing:
+		if record.CheckText(text) != nil {
+			return false
+		}
+		c.AppendBytes(text)
+		return true
+	case c.Type != record.BigInt || len(text) == 0:
+		return false
+	case kind == record.DeclaredNothing && len(text) <= 18, kind == record.DeclaredInteger && len(text) <= 9: // so few digits cannot overflow
+		n := int64(0)
+		for _, digit := range text {
+			if digit < '0' || digit > '9' {
+				return false
+			}
+			n = 10*n + int64(digit-'0')
+		}
+		c.AppendInt(n)
+		return true
+	}
+	return false
 }
 
 // complete ends a row of n fields.

@@ -108,3 +108,30 @@ func TestCopyFrom(t *testing.T) {
 		}
 	}
 }
+
+// FuzzAppendPlain compares the short path for a field with the general parser.
+func FuzzAppendPlain(f *testing.F) {
+	for _, text := range []string{"", "0", "007", "-1", " 1", "1_0", "40000", "999999999", "2147483648", "999999999999999999", "9223372036854775808", "größer", "\xff", "a\x00"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, field := range []record.Field{
+			{Type: record.BigInt}, {Type: record.Text}, {Type: record.Double},
+			{Type: record.BigInt, Declared: record.Declared{Kind: record.DeclaredInteger}},
+			{Type: record.BigInt, Declared: record.Declared{Kind: record.DeclaredSmallint}},
+			{Type: record.Text, Declared: record.Declared{Kind: record.DeclaredVarchar, Size: 2}},
+		} {
+			c := record.NewColumn(field.Type, 1)
+			if !appendPlain(&c, &field.Declared, []byte(text)) {
+				continue
+			}
+			want, err := field.Parse(text)
+			if err == nil {
+				_, err = field.Declared.Fit(nil, &want)
+			}
+			if got := c.Value(0); err != nil || got.Int != want.Int || string(got.Bytes) != string(want.Bytes) {
+				t.Errorf("%q as %s gives %v, want %v, %v", text, field.TypeName(), got, want, err)
+			}
+		}
+	})
+}

@@ -196,17 +196,26 @@ func (l *logChanges) flush() {
 
 // addRow adds the new version of a row that was read at tick since. A nil value deletes the row.
 func (c *CommitSet) addRow(table *millracev1.Stream, since ids.Tick, key string, value []byte) error {
-	l, err := c.at(table, ring.Partition([]byte(key), c.catalog.PartitionsOf(table)))
-	if err != nil {
-		return err
+	return c.addRows(table, since, []keyValue{{[]byte(key), value}})
+}
+
+// addRows is addRow for many rows. It is fastest if those of a partition are adjacent.
+func (c *CommitSet) addRows(table *millracev1.Stream, since ids.Tick, rows []keyValue) (err error) {
+	width := c.catalog.PartitionsOf(table)
+	var l *logChanges
+	for _, r := range rows {
+		if p := ring.Partition(r.key, width); l == nil || l.at != p {
+			if l, err = c.at(table, p); err != nil {
+				return err
+			}
+		}
+		if l.since = since; r.value == nil {
+			l.add(r.key, true, nil)
+		} else {
+			l.add(nil, false, r.value)
+		}
+		l.keys = append(l.keys, logformat.KeyHash(r.key))
 	}
-	l.since = since
-	if value == nil {
-		l.add([]byte(key), true, nil)
-	} else {
-		l.add(nil, false, value)
-	}
-	l.keys = append(l.keys, logformat.KeyHash([]byte(key)))
 	return nil
 }
 

@@ -220,8 +220,7 @@ type write struct {
 
 // keyValue is the new record of a key. A nil value deletes the row.
 type keyValue struct {
-	key   string
-	value []byte
+	key, value []byte
 }
 
 // run evaluates and commits the statement, and retries after conflicts.
@@ -481,7 +480,7 @@ func (c *changer) put(w *write, key, value []byte, was *record.Delta, wasAt int,
 		c.own.put(key, value, was, wasAt, is, isAt)
 		return
 	}
-	w.changed = append(w.changed, keyValue{string(key), value})
+	w.changed = append(w.changed, keyValue{key, value})
 }
 
 // row checks and encodes row i of d, which has the table's columns. at is the row's position in the statement.
@@ -552,10 +551,8 @@ func KeyText(table *sql.Object, d *record.Delta, i int, key []int) string {
 func (c *changer) append(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
 	set, parts := c.wr.engine.NewCommitSet(), sortedKeys(writes)
 	for _, p := range parts {
-		for _, r := range writes[p].changed {
-			if err := set.addRow(c.ch.Table.Stream, tick, r.key, r.value); err != nil {
-				return false, err
-			}
+		if err := set.addRows(c.ch.Table.Stream, tick, writes[p].changed); err != nil {
+			return false, err
 		}
 	}
 	if err := set.serialize(c.reads, tick); err != nil {
