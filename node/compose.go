@@ -63,6 +63,16 @@ func (n *Node) composeAuth() error {
 	return writeAdmin(n.cfg, n.ports.shared.Addr(), token)
 }
 
+// newIdleMeter returns a function that measures idle processors, or nil if the node shares its process.
+func (n *Node) newIdleMeter() func() float64 {
+	if !n.cfg.Env.OwnsProcess {
+		return nil
+	}
+	meter := &resource.IdleMeter{Processors: runtime.GOMAXPROCS(0)}
+	meter.Idle() // the first call has no result
+	return meter.Idle
+}
+
 // composeReads creates the components that read rows, records and statistics across the cluster.
 func (n *Node) composeReads() error {
 	spill, err := reading.OpenSpill(reading.SpillDir(n.cfg.DataDir), func() uint64 { return n.stores.state.Metrics().DiskFreeBytes })
@@ -71,10 +81,6 @@ func (n *Node) composeReads() error {
 	}
 	n.queries = &reading.Memory{Each: n.cfg.QueryMemoryBytes, Governor: n.resources}
 	readers := reading.NewReaders(n.cfg.MaxReaders)
-	var idle func() float64
-	if n.cfg.Env.OwnsProcess {
-		idle = (&resource.IdleMeter{Processors: runtime.GOMAXPROCS(0)}).Idle
-	}
 	n.gateway, n.reads, n.follower = reading.New(reading.Deps{
 		Self: n.id, Applied: &n.applied, Views: n.runtime, Logs: n.host, Peers: n.peers, Memory: n.queries, Spill: spill, Readers: readers, Log: n.log,
 		Limits: reading.Limits{
@@ -82,7 +88,7 @@ func (n *Node) composeReads() error {
 			MaxMessageBytes: n.cfg.MaxMessageBytes, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
 			ColumnFile: n.columnFileLimits(), JoinFilterRows: n.cfg.JoinFilterRows, SpreadRows: n.cfg.SpreadRows,
 		},
-		IdleProcessors: idle,
+		IdleProcessors: n.newIdleMeter(),
 		AvroSource:     n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
 		Serving: n.scope.Serving(), WhileServing: n.scope.WhileServing, Guarded: n.scope.Guarded,
 	})

@@ -58,8 +58,9 @@ type Layout struct {
 
 	maxStaleness time.Duration // of the tick, when it was picked
 
-	Measure *Measured // nil: nobody asked
-	InOrder bool      // the partitions are read one after another, so that a repeated scan returns its rows in the same order
+	Measure *Measured  // nil: nobody asked
+	Scans   *ScanCache // shared by the queries at this layout; may be nil
+	InOrder bool       // the partitions are read one after another, so that a repeated scan returns its rows in the same order
 
 	Placement string // for a read within a zone, describes where the partitions are read
 	followers bool   // nodes includes followers

@@ -282,6 +282,7 @@ type PartitionScan struct {
 	emit   func(*record.Delta) error
 	task   *task
 	sieve  joinfilter.Sieve
+	cache  *ScanCache // may be nil
 
 	share      int64        // bytes at which a stage that combines rows passes its partial result on; 0: it never does
 	pieceBytes int          // with share: the input between two checks of the stage's memory
@@ -371,7 +372,7 @@ func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf 
 // scanInto runs a stage over the rows that read pushes into its scan, as partition p's.
 func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error,
 	read func(*PartitionScan) error) error {
-	s := &PartitionScan{leaf: leaf, Tick: l.Tick, stream: Linear(first), sieve: joinfilter.Sieve{Filters: first.Ops[leaf].Scan.JoinFilters}}
+	s := &PartitionScan{leaf: leaf, Tick: l.Tick, cache: l.Scans, stream: Linear(first), sieve: joinfilter.Sieve{Filters: first.Ops[leaf].Scan.JoinFilters}}
 	s.task = memory.newTask(ctx, s.stream)
 	s.emit = s.task.outside(emit)
 	s.task.Begin(resource.AdHoc)
@@ -475,6 +476,14 @@ func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, stage *plan
 			cols = append(cols, d.Cols[len(d.Cols)-2:]...)
 		}
 		return s.Push(&record.Delta{N: d.N, Cols: cols, Weights: d.Weights})
+	}
+	if s.cache != nil && readsAll(op.Scan) && !op.Scan.Arrivals && !backwards && pr.isSmall(id) {
+		read := func(take func(*record.Delta) error) error {
+			return pr.n.runtime.ReadScan(ctx, id.stream, p, s.asOf, &plan.Scan{}, false, nil, take) // the plan's filter repeats a key range
+		}
+		if done, err := s.cache.scan(cachedScan{id, s.asOf}, read, push); done {
+			return notServedYet(err)
+		}
 	}
 	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && pr.n.runtime.HasRanges(id.stream, p) {
 		defer func() { pr.n.copies.noteScan(id, byRow, int64(pr.n.cfg.ColumnFile.Shortest())) }()

@@ -99,6 +99,8 @@ type Config struct {
 	Serving  context.Context // ends when pages that go on for ever must end
 	TempDir  string          // for uploaded files
 	DiskRoom func() int64    // the bytes of disk space that they may still take
+
+	IdleProcessors func() float64 // see panels.Hub
 }
 
 // Server is the console.
@@ -131,6 +133,7 @@ type Server struct {
 // New makes a console over a node.
 func New(cfg Config, backend Backend, log *slog.Logger) *Server {
 	s := &Server{cfg: cfg, backend: backend, log: log, pages: map[string]func() *template.Template{}}
+	s.panelHub.IdleProcessors = cfg.IdleProcessors
 	s.machine, _ = os.Hostname() // without it, only the other names are known
 	s.uploads.Dir, s.uploads.Room = cfg.TempDir, cfg.DiskRoom
 	context.AfterFunc(cfg.Serving, s.uploads.Close)

@@ -68,7 +68,7 @@ func (v *Viewer) evaluate(ctx context.Context, prev *Frame) *Frame {
 	layout, blocked, err := v.chooseTick(ctx, prev.blocked)
 	frame := &Frame{Window: v.plans.window, index: v.plans.index, blocked: len(blocked) > 0}
 	if err == nil {
-		frame.Tick = layout.Tick
+		frame.Tick, layout.Scans = layout.Tick, &reading.ScanCache{} // panels often read the same views
 	}
 	unchanged := v.unchangedSince(ctx, layout, prev)
 	var total, most time.Duration

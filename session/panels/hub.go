@@ -8,8 +8,14 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// budget is the share of one core that the queries of all open dashboards of a node may use.
-const budget = 0.06
+const (
+	// budget is the share of one core that the queries of all open dashboards of a node may use in any case, and those of one dashboard at most.
+	budget = 0.06
+	// Together they may also use idleShare of the processors that would be idle without them, apart from idleReserve.
+	idleShare, idleReserve = 0.5, 0.5
+	// idleInterval is the least time between two measurements of idle processors.
+	idleInterval = time.Second
+)
 
 // Display turns the rows of a panel into the form that viewers receive. It runs once per evaluation, however many viewers there are.
 type Display interface {
@@ -29,10 +35,16 @@ type Renderer interface {
 // Hub holds what the viewers of a node share. It has at most one feed for each open Viewer.
 type Hub struct {
 	Display Display
+	// IdleProcessors returns the average number of idle processors since its last call. It may be nil.
+	IdleProcessors func() float64
 
 	meter meter
 	mu    sync.Mutex
 	feeds map[digest]*feed
+
+	spare    float64       // processors that the feeds may use beyond budget
+	measured time.Time     // when spare was set
+	spent    time.Duration // the cost of all evaluations since then
 }
 
 // feed is the sequence of frames of the viewers that have the same plans.
@@ -75,9 +87,19 @@ func (h *Hub) pace(f *feed, cost, refresh time.Duration) time.Duration {
 	f.demand = cost.Seconds() / refresh.Seconds()
 	demands := make([]float64, 0, len(h.feeds))
 	for _, other := range h.feeds {
-		demands = append(demands, other.demand)
+		demands = append(demands, min(other.demand, budget))
 	}
-	return max(refresh, time.Duration(float64(cost)/fairShare(demands, budget)))
+	h.spent += cost
+	h.measureSpare()
+	return max(refresh, time.Duration(float64(cost)/min(fairShare(demands, budget+h.spare), budget)))
+}
+
+// measureSpare updates spare if that is due. h.mu is held.
+func (h *Hub) measureSpare() {
+	if elapsed := time.Since(h.measured); h.IdleProcessors != nil && elapsed >= idleInterval {
+		h.spare = idleShare * max(0, h.IdleProcessors()+h.spent.Seconds()/elapsed.Seconds()-idleReserve)
+		h.measured, h.spent = time.Now(), 0
+	}
 }
 
 // fairShare returns the most that one consumer gets under max-min fairness: small demands are met in full, and the others divide the rest equally.

@@ -3,6 +3,7 @@ package panels
 import (
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -33,6 +34,29 @@ func TestPaceKeepsTheBudget(t *testing.T) {
 		if len(hub.feeds) > 0 {
 			t.Fatalf("seed %d: %d feeds remain without viewers", seed, len(hub.feeds))
 		}
+	}
+}
+
+func TestPaceUsesIdleProcessors(t *testing.T) {
+	for _, c := range []struct {
+		idle       float64
+		feeds      int
+		cost, want time.Duration
+	}{
+		{2, 20, 30 * time.Millisecond, time.Second},
+		{idleReserve, 20, 30 * time.Millisecond, 10 * time.Second},
+		{64, 1, 600 * time.Millisecond, 10 * time.Second}, // one dashboard never gets more than the budget
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			hub := &Hub{IdleProcessors: func() float64 { return c.idle }}
+			var got time.Duration
+			for i := range c.feeds {
+				got = hub.pace(hub.join(digest{byte(i)}), c.cost, time.Second)
+			}
+			if got.Round(time.Millisecond) != c.want {
+				t.Errorf("%+v: the interval is %v", c, got)
+			}
+		})
 	}
 }
 

@@ -46,7 +46,7 @@ var costPanels = []string{
 func BenchmarkCost(b *testing.B) {
 	for _, name := range []string{"different", "same", "scans"} {
 		b.Run(name, func(b *testing.B) {
-			n := process.Start(b)
+			n := process.Start(b, "--pprof")
 			n.SQL("CREATE STREAM bids WITH (source = 'nexmark', kind = 'bid', events = 0, rate = %d)", *costRate)
 			for _, view := range costViews {
 				n.SQL("CREATE MATERIALIZED VIEW %s", view)

@@ -228,6 +228,20 @@ func TestReusedResultsAreCurrent(t *testing.T) {
 	}
 }
 
+// TestPanelsShareScans has panels read one table with different columns, key ranges, limits and directions.
+func TestPanelsShareScans(t *testing.T) {
+	n := process.Start(t, "--partitions", "2")
+	n.SQL(`CREATE TABLE t (id BIGINT PRIMARY KEY, a BIGINT, b BIGINT); INSERT INTO t SELECT g, 2 * g, 3 * g FROM generate_series(1, 100) g`)
+	n.SQL(`CREATE DASHBOARD d WITH (refresh = '250 ms') (
+		PANEL first AS (SELECT a FROM t ORDER BY id LIMIT 1), PANEL few AS (SELECT sum(a) FROM t WHERE id BETWEEN 10 AND 12),
+		PANEL total AS (SELECT sum(b) FROM t), PANEL last AS (SELECT b FROM t ORDER BY id DESC LIMIT 1),
+		PANEL later AS (SELECT a FROM t WHERE id > 90 ORDER BY id LIMIT 1), PANEL one AS (SELECT b FROM t WHERE id = 7))`)
+	p := open(t, n, "", "d")
+	p.await("2 | 66 | 15150 | 300 | 182 | 21")
+	n.SQL("UPDATE t SET a = a + 1, b = b + 1")
+	p.await("3 | 69 | 15250 | 301 | 183 | 22")
+}
+
 func TestTimeRange(t *testing.T) {
 	n := process.Start(t, "--partitions", "1")
 	n.SQL(`CREATE STREAM s (at TIMESTAMPTZ, n BIGINT)`)
