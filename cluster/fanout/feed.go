@@ -136,7 +136,7 @@ func (f *feed) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 // distribute queues a tick's rows for the members of one route. f.mu is held.
 func (f *feed) distribute(r *route, tick ids.Tick, rows *record.Delta) {
 	if len(r.columns) == 0 {
-		f.enqueue(r.members[""], queuedTick{tick, rows})
+		f.enqueue(r.members[""], queuedTick{tick, removalsFirst(rows)})
 		return
 	}
 	var key []byte
@@ -147,7 +147,7 @@ func (f *feed) distribute(r *route, tick ids.Tick, rows *record.Delta) {
 		}
 	}
 	for key, at := range matches {
-		f.enqueue(r.members[key], queuedTick{tick, rows.Gathered(at)})
+		f.enqueue(r.members[key], queuedTick{tick, removalsFirst(rows.Gathered(at))})
 	}
 }
 

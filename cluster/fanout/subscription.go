@@ -25,7 +25,7 @@ const keptRows = 64
 
 // Subscriber receives whole ticks in order.
 type Subscriber interface {
-	// Change passes a part of the snapshot or of a tick's net change. rows may be nil, and must not be modified. last marks the final part.
+	// Change passes a part of the snapshot or of a tick's net change. rows may be nil, and must be neither modified nor kept. last marks the final part.
 	Change(tick ids.Tick, rows *record.Delta, last bool) error
 	// Progress reports that there are no further changes up to tick.
 	Progress(tick ids.Tick) error
@@ -48,6 +48,7 @@ type subscription struct {
 	sent    ids.Tick // the subscriber has all changes up to this tick
 	ops     *dataflow.Fragment
 	memory  *reading.Holding
+	picked  record.Delta // see pick
 }
 
 // Subscribe sends the rows and then the changes of a query, until ctx ends or an error occurs. It calls allowed before it sends rows, after each
@@ -167,14 +168,32 @@ func (s *subscription) send(tick ids.Tick, rows *record.Delta) error {
 		return nil
 	}
 	defer s.memory.End()
+	defer s.forgetPicked()
 	if err := s.allowed(); err != nil {
 		return err
 	}
-	rows, err := s.evaluate(tick, rows.Only(s.query.pick))
+	rows, err := s.evaluate(tick, s.pick(rows))
 	if err != nil || rows.N == 0 {
 		return err
 	}
 	return s.to.Change(tick, reading.Scaled(s.query.output, removalsFirst(rows)), true)
+}
+
+// pick returns the query's columns of some rows, which are valid until forgetPicked.
+//
+// Sending an event should allocate nothing. During a garbage collection, each goroutine that allocates has to do a minimum of marking work. With
+// thousands of subscribers, that would stop all events until the collection ends.
+func (s *subscription) pick(rows *record.Delta) *record.Delta {
+	s.picked.N, s.picked.Weights, s.picked.Cols = rows.N, rows.Weights, s.picked.Cols[:0]
+	for _, col := range s.query.pick {
+		s.picked.Cols = append(s.picked.Cols, rows.Cols[col])
+	}
+	return &s.picked
+}
+
+func (s *subscription) forgetPicked() {
+	clear(s.picked.Cols)
+	s.picked.Weights = nil
 }
 
 // evaluate runs the query's operators. As in a query, an expression that fails is an error.
@@ -200,7 +219,8 @@ func (s *subscription) evaluate(tick ids.Tick, rows *record.Delta) (_ *record.De
 
 // removalsFirst orders a tick's rows so that a client can apply them one by one to a map by key.
 func removalsFirst(rows *record.Delta) *record.Delta {
-	if rows.N < 2 || !slices.ContainsFunc(rows.Weights, func(w int64) bool { return w < 0 }) {
+	firstAdded := slices.IndexFunc(rows.Weights, func(w int64) bool { return w >= 0 })
+	if firstAdded < 0 || !slices.ContainsFunc(rows.Weights[firstAdded:], func(w int64) bool { return w < 0 }) {
 		return rows
 	}
 	order := make([]int32, 0, rows.N)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strconv"
 	"time"
 )
 
@@ -44,6 +45,7 @@ type chunkedResponse struct {
 	net.Conn
 	header http.Header // nil once it has been sent
 	status int
+	buf    []byte // reused for small chunks
 }
 
 func (c *chunkedResponse) Header() http.Header { return c.header }
@@ -53,20 +55,24 @@ func (c *chunkedResponse) WriteHeader(status int) { c.status = status }
 func (c *chunkedResponse) Flush() {}
 
 func (c *chunkedResponse) Write(p []byte) (int, error) {
-	const framing = 16 // bytes around a chunk
-	buf := bytes.NewBuffer(make([]byte, 0, len(p)+framing))
+	buf := c.buf[:0]
 	if c.header != nil {
-		fmt.Fprintf(buf, "HTTP/1.1 %d %s\r\nDate: %s\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n",
-			c.status, http.StatusText(c.status), time.Now().UTC().Format(http.TimeFormat))
-		_ = c.header.Write(buf) // a buffer cannot fail
-		buf.WriteString("\r\n")
-		c.header = nil
+		buf, c.header = c.responseHead(), nil
 	}
-	fmt.Fprintf(buf, "%x\r\n", len(p))
-	buf.Write(p)
-	buf.WriteString("\r\n")
-	if _, err := c.Conn.Write(buf.Bytes()); err != nil {
+	buf = append(strconv.AppendInt(buf, int64(len(p)), 16), "\r\n"...)
+	if buf = append(append(buf, p...), "\r\n"...); cap(buf) <= keptBytes {
+		c.buf = buf
+	}
+	if _, err := c.Conn.Write(buf); err != nil {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+func (c *chunkedResponse) responseHead() []byte {
+	var buf bytes.Buffer
+	fmt.Fprintf(&buf, "HTTP/1.1 %d %s\r\nDate: %s\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n",
+		c.status, http.StatusText(c.status), time.Now().UTC().Format(http.TimeFormat))
+	_ = c.header.Write(&buf) // a buffer cannot fail
+	return append(buf.Bytes(), "\r\n"...)
 }

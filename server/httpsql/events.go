@@ -201,7 +201,8 @@ type eventStream struct {
 func (e *eventStream) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 	if !e.inEvent {
 		e.appendReset()
-		e.buf = fmt.Appendf(e.buf, "id: %d\ndata: {\"tick\":%d,\"changes\":[", tick, tick)
+		e.appendID(tick)
+		e.buf = append(strconv.AppendUint(append(e.buf, `data: {"tick":`...), uint64(tick), 10), `,"changes":[`...)
 		e.inEvent, e.changes = true, 0
 	}
 	for i := 0; rows != nil && i < rows.N; i++ {
@@ -234,8 +235,13 @@ func (e *eventStream) Progress(tick ids.Tick) error {
 		return nil
 	}
 	e.appendReset()
-	e.buf = fmt.Appendf(e.buf, "id: %d\n\n", tick)
+	e.appendID(tick)
+	e.buf = append(e.buf, '\n')
 	return e.flush()
+}
+
+func (e *eventStream) appendID(tick ids.Tick) {
+	e.buf = append(strconv.AppendUint(append(e.buf, "id: "...), uint64(tick), 10), '\n')
 }
 
 func (e *eventStream) appendReset() {

@@ -5,6 +5,8 @@ import (
 	"flag"
 	"fmt"
 	"regexp"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,6 +71,10 @@ func BenchmarkSubscribers(b *testing.B) {
 		})
 	}
 	connected.Wait()
+
+	// A garbage collection in this process, which has a goroutine for each subscriber, would count as the node's latency.
+	runtime.GC()
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 
 	const batchesPerSecond = 200
 	cpu := metric(b, n, "/metrics", "process_cpu_seconds_total")
