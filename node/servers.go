@@ -41,7 +41,8 @@ func (n *Node) composeServers() {
 	cluster := &grpcserver.Cluster{Applied: &n.applied, Auth: n.gate, Coord: n.coord, Monitor: n.monitor, Views: n.runtime, Tiering: n.archive}
 	pages := console.New(console.Config{
 		Node: n.coord.Name(), Hosts: n.cfg.ConsoleHosts, Serving: n.scope.Serving(), TempDir: reading.SpillDir(n.cfg.DataDir),
-		DiskRoom: func() int64 { return (int64(n.stores.state.Metrics().DiskFreeBytes) - n.cfg.DiskReserve) / 2 },
+		DiskRoom:       func() int64 { return (int64(n.stores.state.Metrics().DiskFreeBytes) - n.cfg.DiskReserve) / 2 },
+		IdleProcessors: n.newIdleMeter(),
 	}, &consolebackend.Backend{
 		Applied: &n.applied, Scope: n.scope, Auth: n.gate, Coord: n.coord, Cluster: cluster, Monitor: n.monitor, Stats: n.stats,
 		SQL: n.sessions, Records: n.records, Readers: n.records.Readers, Avro: n.avro, Memory: n.queries,
@@ -56,7 +57,7 @@ func (n *Node) composeServers() {
 		PProf: n.cfg.PProf, IngestBytes: n.cfg.IngestBytes, MaxRecordBytes: n.cfg.MaxRecordBytes, StatementTimeout: n.cfg.StatementTimeout,
 	})
 
-	s := grpcserver.New(grpcserver.Deps{Applied: &n.applied, Scope: n.scope, Auth: n.gate, Metrics: n.metrics, MaxMessageBytes: n.cfg.MaxMessageBytes})
+	s := grpcserver.New(grpcserver.Deps{Applied: &n.applied, Scope: n.scope, Auth: n.gate, Metrics: n.metrics, MaxMessageBytes: n.cfg.MaxMessageBytes, AppendBuffers: n.appender.Buffers})
 	n.servers.grpc, n.servers.refusing = s, grpcserver.NewRefusing()
 
 	// The services for clients.

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
@@ -102,14 +103,20 @@ type Deps struct {
 // Appender appends records to streams and tables.
 type Appender struct {
 	Deps
+	// Buffers has the memory of streamed batches that have been compressed, for later requests. It would otherwise be most of a busy node's garbage.
+	Buffers *buffer.Pool
+
 	batcher    *batcher
 	router     *router
 	compressor compressor
 }
 
+// minRecycled is the size of the smallest buffer in Appender.Buffers, and maxRecycled that of all together, in bytes.
+const minRecycled, maxRecycled = 8 << 10, 4 << 20
+
 // New returns an Appender, which the caller must close.
 func New(d Deps) *Appender {
-	a := &Appender{Deps: d}
+	a := &Appender{Deps: d, Buffers: buffer.NewPool(minRecycled, maxRecycled)}
 	a.batcher = newBatcher(a)
 	a.router = &router{self: d.Self, host: d.Logs, peers: d.Peers, applied: d.Applied, tracer: d.Tracer, log: d.Log, refused: d.Refusals, forwards: map[ids.NodeID]*forward{}}
 	return a

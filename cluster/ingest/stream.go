@@ -13,7 +13,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
-// Stream is a client's or another node's stream of appends.
+// Stream is a client's or another node's stream of appends. The caller of Recv owns the request's memory.
 type Stream interface {
 	Context() context.Context
 	Recv() (*millracev1.AppendRequest, error)
@@ -91,11 +91,15 @@ func (ap *Appender) receive(ctx context.Context, fail context.CancelCauseFunc, s
 			continue
 		}
 		lanes.do(req.Batch.GetPartition(), len(req.Batch.GetPayload()), func() {
+			raw, was := req.Batch.GetPayload(), req.Batch.GetCompression()
 			ap.start(ctx, req, received, func(r *millracev1.AppendResponse) {
 				out.put(r)
 				claim.free()
 				inFlight.Release(weight)
 			})
+			if req.Batch.GetCompression() != was { // start has replaced the payload before it passed the batch on
+				ap.Buffers.Free(raw)
+			}
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
 )
 
@@ -18,6 +19,9 @@ const (
 	idleShare, idleReserve = 0.25, 0.75
 	// loadInterval is the least time between two measurements of the load.
 	loadInterval = 250 * time.Millisecond
+	// Below quietShare, work rests for sliceRest after each workSlice. A column file takes a tenth of a second or more, and occupying a processor
+	// for that long would show in the tail latency of appends and views.
+	workSlice, sliceRest = time.Millisecond, 3 * time.Millisecond
 )
 
 // pacer limits the processor time of summarizing and sealing, which one goroutine does.
@@ -25,20 +29,39 @@ type pacer struct {
 	host *partition.Host
 	idle func() float64 // see Deps.IdleProcessors
 
-	load     partition.Load // at loadAt
-	loadAt   time.Time
-	share    float64   // of one processor
-	workFrom time.Time // the end of the last pause
+	load      partition.Load // at loadAt
+	loadAt    time.Time
+	share     float64       // of one processor
+	workFrom  time.Time     // the end of the last pause
+	sliceFrom time.Time     // the end of the last pause or rest
+	rested    time.Duration // since workFrom
+	turn      yield.Turn
 }
 
 // begin starts a piece of work.
-func (p *pacer) begin() { p.workFrom = time.Now() }
+func (p *pacer) begin() {
+	now := time.Now()
+	p.workFrom, p.sliceFrom, p.rested = now, now, 0
+}
+
+// step is called often during a piece of work, and lets other work run.
+func (p *pacer) step() {
+	if time.Since(p.sliceFrom) < workSlice || p.currentShare() >= quietShare {
+		p.turn.Check()
+		return
+	}
+	from := time.Now()
+	time.Sleep(sliceRest)
+	p.turn.End()
+	p.sliceFrom = time.Now()
+	p.rested += p.sliceFrom.Sub(from)
+}
 
 // pause sleeps in proportion to the work since the last pause.
 func (p *pacer) pause(ctx context.Context) error {
 	share := p.currentShare()
-	sleep := time.Duration(float64(time.Since(p.workFrom)) * (1 - share) / share)
-	err := retry.Pause(ctx, min(sleep, maintainEvery))
+	sleep := time.Duration(float64(time.Since(p.workFrom)-p.rested) * (1 - share) / share)
+	err := retry.Pause(ctx, max(0, min(sleep, maintainEvery)-p.rested))
 	p.begin()
 	return err
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -89,7 +88,6 @@ type logSealer struct {
 	loc     partition.Location
 	builder *columnscan.Builder
 	buf     RawBuffer
-	yield   yield.Turn
 }
 
 func (l *logSealer) run(ctx context.Context) (more bool, err error) {
@@ -97,7 +95,7 @@ func (l *logSealer) run(ctx context.Context) (more bool, err error) {
 	if l.loc, err = l.n.host.Locate(l.p, catalogcache.RecordsOf(l.def), everything.OfHeaders()); err != nil {
 		return false, err
 	}
-	l.builder = columnscan.NewBuilder(l.def, l.n.cfg.ColumnFile, l.n.avro(ctx), l.yield.Check)
+	l.builder = columnscan.NewBuilder(l.def, l.n.cfg.ColumnFile, l.n.avro(ctx), l.pace.step)
 	l.pace.begin()
 	l.full = max(l.full, l.loc.Local)
 	for built := 0; l.full < l.loc.End && ctx.Err() == nil; {
@@ -161,7 +159,7 @@ func (l *logSealer) seal(ctx context.Context, to, replaced ids.Offset) error {
 	}
 	err = l.files.Replace(ctx, &partition.NewFile{
 		Content: file, From: r.From, End: r.End, Replaces: replaced, HasRows: !r.Omitted, Format: l.def.Format,
-		MaxBytes: l.n.cfg.ColumnFile.MaxBatchBytes(), Step: l.yield.Check,
+		MaxBytes: l.n.cfg.ColumnFile.MaxBatchBytes(), Step: l.pace.step,
 	})
 	if err != nil {
 		return err
@@ -183,7 +181,7 @@ func (l *logSealer) build(ctx context.Context, from, end ids.Offset) ([]byte, co
 	}
 	l.builder.Begin(from)
 	err := l.n.host.ReadRecordsIn(ctx, l.p, catalogcache.RecordsOf(l.def), from, end, func(at ids.Offset, b *logformat.Batch) error {
-		l.yield.Check()
+		l.pace.step()
 		rows := l.builder.Rows()
 		added, err := l.builder.Add(&columnscan.Batch{
 			Meta:    formats.Meta{Partition: l.p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka},

@@ -1,6 +1,8 @@
 package buffer
 
 import (
+	"bytes"
+	"math"
 	"slices"
 	"sync"
 
@@ -32,7 +34,7 @@ func (p *Pool) Room(b []byte, n int) []byte {
 	if want <= cap(b) {
 		return b
 	}
-	grown := p.take(want)
+	grown := p.take(want, math.MaxInt)
 	if grown == nil {
 		grown = make([]byte, 0, want+want/8) // unlike append it leaves fresh pages untouched
 	}
@@ -42,8 +44,24 @@ func (p *Pool) Room(b []byte, n int) []byte {
 	return grown
 }
 
-// take returns the free piece that fits n bytes best; nil: there is none.
-func (p *Pool) take(n int) []byte {
+// Join returns the concatenation of pieces. It uses free memory only if that wastes little, because the caller may keep the result.
+func (p *Pool) Join(pieces [][]byte) []byte {
+	n := 0
+	for _, piece := range pieces {
+		n += len(piece)
+	}
+	out := p.take(n, n+n/4)
+	if out == nil {
+		return bytes.Join(pieces, nil) // which does not zero its buffer first
+	}
+	for _, piece := range pieces {
+		out = append(out, piece...)
+	}
+	return out
+}
+
+// take returns the smallest free piece of n to most bytes; nil: there is none.
+func (p *Pool) take(n, most int) []byte {
 	if p == nil || n < p.least {
 		return nil
 	}
@@ -51,7 +69,7 @@ func (p *Pool) take(n int) []byte {
 	defer p.mu.Unlock()
 	best := -1
 	for i := range p.free {
-		if c := cap(p.free[i].b); c >= n && (best < 0 || c < cap(p.free[best].b)) {
+		if c := cap(p.free[i].b); c >= n && c <= most && (best < 0 || c < cap(p.free[best].b)) {
 			best = i
 		}
 	}

@@ -57,3 +57,14 @@ func TestPool(t *testing.T) {
 	}
 	none.Free(make([]byte, least))
 }
+
+func TestPoolJoin(t *testing.T) {
+	p := NewPool(1, 100)
+	p.Free(make([]byte, 10))
+	if got := p.Join([][]byte{[]byte("ab"), []byte("c")}); string(got) != "abc" || p.Bytes() != 10 {
+		t.Errorf("a short result is %q and leaves %d bytes free", got, p.Bytes())
+	}
+	if got := p.Join([][]byte{[]byte("abcd"), []byte("efghi")}); string(got) != "abcdefghi" || p.Bytes() != 0 {
+		t.Errorf("a result that fits is %q and leaves %d bytes free", got, p.Bytes())
+	}
+}

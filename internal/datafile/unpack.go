@@ -73,10 +73,13 @@ type Content struct {
 	advice     string
 }
 
+// BufferBytes is the size of the buffer through which Open reads. It allocates none for a bufio.Reader of that size.
+const BufferBytes = 64 << 10
+
 // Open is UnpackWithin for callers that also read Parquet, Avro and ZIP files.
 func Open(src io.Reader, memory uint64) (Content, error) {
 	for depth := 0; ; depth++ {
-		c := Content{Reader: bufio.NewReaderSize(src, 64<<10), Compressed: depth > 0}
+		c := Content{Reader: bufio.NewReaderSize(src, BufferBytes), Compressed: depth > 0}
 		begin, err := begins(c.Reader)
 		if err != nil {
 			return Content{}, err

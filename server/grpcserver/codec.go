@@ -1,22 +1,26 @@
 package grpcserver
 
 import (
-	"bytes"
-
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 // appendCodec is protobuf with a fast path for large appends. Their payload is copied once, instead of into a zeroed gRPC buffer and then
 // again into the message. Other messages go to the codec of package partition.
-type appendCodec struct{ encoding.CodecV2 }
+type appendCodec struct {
+	encoding.CodecV2
+	buffers *buffer.Pool
+}
 
-func newAppendCodec() appendCodec { return appendCodec{partition.NewCodec()} }
+func newAppendCodec(buffers *buffer.Pool) appendCodec {
+	return appendCodec{partition.NewCodec(), buffers}
+}
 
 // largeAppend is the smallest message, in bytes, for which the fast path is faster.
 const largeAppend = 4 << 10
@@ -31,7 +35,7 @@ func (c appendCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	for i, b := range data {
 		pieces[i] = b.ReadOnlyData()
 	}
-	return unmarshalAppend(bytes.Join(pieces, nil), req) // Join does not zero its buffer first
+	return unmarshalAppend(c.buffers.Join(pieces), req)
 }
 
 // Field numbers of millrace.v1.AppendRequest and Batch.
@@ -41,7 +45,7 @@ const (
 	fieldPayload = 8
 )
 
-// unmarshalAppend is like proto.Unmarshal, but the request's payload aliases b.
+// unmarshalAppend is like proto.Unmarshal, but the request's payload aliases b, and has the rest of b's capacity.
 func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
 	var rest, payload []byte // rest is a few hundred bytes
 	for at := b; len(at) > 0; {
@@ -79,7 +83,7 @@ func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
 		return err
 	}
 	if payload != nil {
-		req.Batch.Payload = payload[:len(payload):len(payload)]
+		req.Batch.Payload = payload
 	}
 	return nil
 }

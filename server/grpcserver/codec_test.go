@@ -48,7 +48,7 @@ func TestAppendCodecPieces(t *testing.T) {
 	}
 	got := &millracev1.AppendRequest{}
 	pieces := mem.BufferSlice{mem.SliceBuffer(b[:1000]), mem.SliceBuffer(b[1000:9000]), mem.SliceBuffer(b[9000:])}
-	if err := newAppendCodec().Unmarshal(pieces, got); err != nil || !proto.Equal(want, got) {
+	if err := newAppendCodec(nil).Unmarshal(pieces, got); err != nil || !proto.Equal(want, got) {
 		t.Errorf("%v, %v", got, err)
 	}
 }

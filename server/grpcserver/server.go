@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/service/auth"
 )
@@ -38,6 +39,7 @@ type Deps struct {
 	Auth            *auth.Gate
 	Metrics         Observer
 	MaxMessageBytes int
+	AppendBuffers   *buffer.Pool // see ingest.Appender.Buffers; may be nil
 }
 
 // Server is a node's gRPC server.
@@ -51,7 +53,7 @@ type Server struct {
 func New(d Deps) *Server {
 	s := &Server{Deps: d, health: grpchealth.NewServer()}
 	s.grpc = grpc.NewServer(
-		grpc.Creds(newListenerCredentials()), grpc.ForceServerCodecV2(newAppendCodec()), experimental.BufferPool(&frameBuffers{}),
+		grpc.Creds(newListenerCredentials()), grpc.ForceServerCodecV2(newAppendCodec(d.AppendBuffers)), experimental.BufferPool(&frameBuffers{}),
 		grpc.MaxRecvMsgSize(d.MaxMessageBytes), grpc.MaxSendMsgSize(d.MaxMessageBytes),
 		grpc.InitialWindowSize(streamWindowBytes), grpc.InitialConnWindowSize(peers.WindowBytes),
 		grpc.ReadBufferSize(peers.BufferBytes), grpc.WriteBufferSize(peers.BufferBytes),

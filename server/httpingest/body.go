@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/klauspost/compress/flate"
@@ -58,17 +59,21 @@ func (s *Server) body(w http.ResponseWriter, r *http.Request) (data []byte, free
 	})
 }
 
+// bodyReaders has buffers for fileBody, which are much larger than most requests.
+var bodyReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, datafile.BufferBytes) }}
+
 // fileBody is body for what people send too: files as they are, whose first bytes say how they are packed and encoded. raw: any bytes are wanted, and only what is
 // packed with gzip is unpacked.
 // The caller frees h unless there is an error.
 func (s *Server) fileBody(w http.ResponseWriter, r *http.Request, raw bool) (data []byte, h *held, err error) {
+	b, reusable := bodyReaders.Get().(*bufio.Reader), false
 	data, _, err = s.through(w, r, func(in io.Reader, of *held) (io.Reader, error) {
 		h = of
 		in, err := decompressed(r.Context(), in, r.Header.Get("Content-Encoding"), h)
 		if err != nil {
 			return nil, err
 		}
-		b := bufio.NewReader(in)
+		b.Reset(in)
 		if begin, _ := b.Peek(2); raw && string(begin) != "\x1f\x8b" { // what can't be read is told when all is
 			return b, nil
 		}
@@ -76,11 +81,16 @@ func (s *Server) fileBody(w http.ResponseWriter, r *http.Request, raw bool) (dat
 		if err != nil {
 			return nil, fault.Wrap(fault.Invalid, err, "the body cannot be read")
 		}
+		reusable = !content.Compressed // a decompressor may read ahead in another goroutine
 		if content.Binary != "" {
 			return content, nil
 		}
 		return datafile.Text(content.Reader, datafile.Encoding{})
 	})
+	if reusable {
+		b.Reset(nil)
+		bodyReaders.Put(b)
+	}
 	return data, h, err
 }
 
