@@ -27,7 +27,7 @@ const (
 	routeInterval = 10 * time.Second
 	// minRouteInterval is the least time between two lookups, and about what is between them at first while lanes are paused
 	// after a failure; that grows up to maxRouteInterval.
-	minRouteInterval = 25 * time.Millisecond
+	minRouteInterval = 5 * time.Millisecond
 	maxRouteInterval = 250 * time.Millisecond
 	// checkInterval is how often timeouts are checked while something is unacknowledged.
 	checkInterval = 100 * time.Millisecond
@@ -533,7 +533,7 @@ func (p *Producer) route() {
 			wait = minRouteInterval
 		}
 		again.Reset(wait/2 + rand.N(wait))
-		wait = min(wait+wait/4, maxRouteInterval)
+		wait = min(wait+wait/8, maxRouteInterval)
 		if err := retry.Pause(p.ctx, minRouteInterval/2); err != nil {
 			return
 		}

@@ -107,7 +107,7 @@ type DetectionConfig struct {
 	ProbeInterval time.Duration
 	ProbeTimeout  time.Duration
 	Refusals      int           // refused connections in a row that show a dead process
-	RefusedFor    time.Duration // and how long they must have gone on
+	RefusedFor    time.Duration // and how long they must have gone on; also the time between the first probes after a stream has broken
 	DownAfter     time.Duration // without a sign of life, probes failing: its partitions fail over
 	// A member that has not been silent for SteadyFor is down after QuickDownAfter instead, and its first probes time out after QuickProbeTimeout.
 	SteadyFor, QuickDownAfter, QuickProbeTimeout time.Duration
@@ -152,7 +152,7 @@ func DefaultConfig() Config {
 		},
 		Detection: DetectionConfig{
 			SuspectAfter: 500 * time.Millisecond, ProbeInterval: 50 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond,
-			Refusals: 2, RefusedFor: 40 * time.Millisecond, DownAfter: 2 * time.Second, ReportLate: time.Second, NoReportAfter: 10 * time.Second, NoAnswerAfter: 5 * time.Second,
+			Refusals: 2, RefusedFor: 3 * time.Millisecond, DownAfter: 2 * time.Second, ReportLate: time.Second, NoReportAfter: 10 * time.Second, NoAnswerAfter: 5 * time.Second,
 			SteadyFor: 10 * time.Second, QuickDownAfter: 800 * time.Millisecond, QuickProbeTimeout: 150 * time.Millisecond,
 			StartGrace: 5 * time.Second, DeadAfter: 3 * time.Second, DeadAnyway: 15 * time.Second, ReplaceAfter: 30 * time.Second,
 		},

@@ -49,7 +49,10 @@ func (l *leadership) dutyLoop() {
 		l.mu.Unlock()
 		wait := max(l.c.cfg.Moves.Interval, l.c.cfg.Ticks.Still) * 5 / 4 // ticks come before, and see to it
 		if l.watchMembers(&probes) {
-			wait = min(wait, l.c.cfg.Detection.ProbeInterval)
+			members := l.others()
+			l.mu.Lock()
+			wait = min(wait, l.tracker.untilProbe(members, time.Now()))
+			l.mu.Unlock()
 		} else if now := time.Now(); !l.rests(now) { // an idle cluster avoids the wakeup
 			members := l.others()
 			l.mu.Lock()

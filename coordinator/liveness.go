@@ -208,12 +208,33 @@ func (t *tracker) silent(l *life, now time.Time) bool {
 	return l.broken || now.Sub(l.sign) >= t.cfg.SuspectAfter || now.Sub(l.reported) >= t.cfg.NoReportAfter
 }
 
+// exitProbes is the number of probes that follow each other quickly after a stream has broken. An exiting process may close its listener a moment
+// after its connections.
+const exitProbes = 5
+
+// probeInterval returns the time between the member's last probe and its next one.
+func (t *tracker) probeInterval(l *life, now time.Time) time.Duration {
+	if l.broken && !l.down && l.failures > 0 && l.failures < exitProbes && now.Sub(l.sign) < t.cfg.SuspectAfter {
+		return min(t.cfg.RefusedFor, t.cfg.ProbeInterval)
+	}
+	return t.cfg.ProbeInterval
+}
+
+// untilProbe returns how long the leader may wait before it probes or judges the members again, while some are in doubt.
+func (t *tracker) untilProbe(members []ids.NodeID, now time.Time) time.Duration {
+	least := t.cfg.ProbeInterval
+	for _, id := range members {
+		least = min(least, t.probeInterval(t.life(id), now))
+	}
+	return least
+}
+
 // probes returns whom to probe now, and notes that they are being probed.
 func (t *tracker) probes(members []ids.NodeID, now time.Time) []ids.NodeID {
 	var out []ids.NodeID
 	for _, id := range members {
 		l := t.life(id)
-		if (t.silent(l, now) || t.mute(l, now)) && !l.probing && now.Sub(l.probed) >= t.cfg.ProbeInterval {
+		if (t.silent(l, now) || t.mute(l, now)) && !l.probing && now.Sub(l.probed) >= t.probeInterval(l, now) {
 			l.probing, l.probed = true, now
 			out = append(out, id)
 		}

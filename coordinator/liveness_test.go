@@ -83,6 +83,36 @@ func TestDetection(t *testing.T) {
 	}
 }
 
+// TestExitIsDetectedQuickly probes as often as the tracker asks after a stream has broken. The last outcome repeats.
+func TestExitIsDetectedQuickly(t *testing.T) {
+	for name, c := range map[string]struct {
+		outcomes []probeOutcome
+		min, max time.Duration
+	}{
+		"killed":                      {[]probeOutcome{probeRefused}, time.Millisecond, 10 * time.Millisecond},
+		"its listener closes last":    {[]probeOutcome{probeSilent, probeSilent, probeRefused}, time.Millisecond, 15 * time.Millisecond},
+		"it accepts connections":      {[]probeOutcome{probeSilent}, 800 * time.Millisecond, time.Second},
+		"a single refusal is no exit": {[]probeOutcome{probeRefused, probeOK}, 10 * time.Second, time.Minute},
+	} {
+		r := startTracker(time.Hour)
+		r.run(time.Second, true, probeOK)
+		r.streamEnded("b")
+		began := r.now
+		for probes := 0; r.now.Sub(began) <= c.max; r.now = r.now.Add(r.untilProbe(testMembers, r.now)) {
+			for _, id := range r.probes(testMembers, r.now) {
+				r.probeDone(id, c.outcomes[min(probes, len(c.outcomes)-1)], r.now)
+				probes++
+			}
+			if r.judge(testMembers, r.now) != nil {
+				break
+			}
+		}
+		if took := r.now.Sub(began); took < c.min || took > c.max {
+			t.Errorf("%s: down after %v, want %v to %v", name, took, c.min, c.max)
+		}
+	}
+}
+
 // TestHesitantMember checks that a member gets the long timeout for a while after a short silence.
 func TestHesitantMember(t *testing.T) {
 	for _, c := range []struct{ steadyFor, probe, down time.Duration }{

@@ -24,7 +24,7 @@ const (
 
 const (
 	knockLimit = 100 * time.Millisecond // of one knock at a leader whose stream broke
-	knockPause = 25 * time.Millisecond  // between two
+	knockPause = 3 * time.Millisecond   // between two
 	// succeedStep is between the voters that stand for election since the leader is gone: what an election takes, mostly.
 	// The first one usually wins; the next is there if it can't, as when its log is shorter.
 	succeedStep = 100 * time.Millisecond
