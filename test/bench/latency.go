@@ -53,11 +53,15 @@ func (b *bench) latencyOf(replicas int, loads ...latencyLoad) error {
 	if !b.like("half") && !b.like("deletion") {
 		return nil
 	}
-	run, err := b.appendFigures(c, replicas, 100, "json", client.NoCompression)
-	if err != nil {
-		return err
+	rate := b.halfRate
+	if rate == 0 {
+		run, err := b.appendFigures(c, replicas, 100, "json", client.NoCompression)
+		if err != nil {
+			return err
+		}
+		rate = int(run.records / 2)
 	}
-	err = b.latencyAt(c, latencyLoad{replicas: replicas, rate: int(run.records / 2), views: 1})
+	err = b.latencyAt(c, latencyLoad{replicas: replicas, rate: rate, views: 1})
 	if err != nil || b.quick || replicas > 1 || !b.like("deletion") {
 		return err
 	}
@@ -76,10 +80,6 @@ func (l latencyLoad) kind() string {
 
 // sampleEvery is how many records there are for each whose latency is measured.
 const sampleEvery = 100
-
-// leastSamples is how many a run has at least, unless it is to be quick: of fewer, p99.9 would be the second highest, and a run too short to meet a flush
-// of the stores or a snapshot of Raft.
-const leastSamples = 5000
 
 // latencyLoad is what the nodes are given to do.
 type latencyLoad struct {
@@ -124,8 +124,8 @@ func (b *bench) latencyAt(c *nodes, load latencyLoad) (err error) {
 		return err
 	}
 	records := load.rate * int(b.length()/time.Second)
-	if !b.quick && !load.unwatched && load.beside == "" {
-		records = max(records, leastSamples*sampleEvery)
+	if !b.quick && !load.unwatched && (load.beside == "" || load.beside == "rest") { // in a short run, one stall decides the p99
+		records = int(float64(load.rate) * b.latencyTime.Seconds())
 	}
 	// The first second is a warm-up, in which the clients connect and new views finish their backfills.
 	s := &samples{warmUp: load.rate / sampleEvery, wanted: records / sampleEvery}

@@ -28,6 +28,9 @@ type bench struct {
 	peers  string   // folder of the peers' scripts
 	extra  []string // flags of the nodes that are started
 	likes  []string // see like
+
+	latencyTime time.Duration // of each run that measures latency
+	halfRate    int           // records/s of the load "half"; 0: half of the measured maximum
 }
 
 func main() {
@@ -60,11 +63,14 @@ func main() {
 	binary := flag.String("binary", "bin/millrace", "what to measure")
 	serve := flag.String("serve", "", "more flags of the nodes, such as --memory=1GiB; -memory and -growth set their own")
 	file := flag.String("out", "bench.json", "where the figures go")
+	latencyTime := flag.Duration("latency-time", time.Minute, "with -only latency: the length of each run, except beside a query or a backfill")
+	halfRate := flag.Int("half-rate", 0, "with -only latency: the records per second of the load half, so that two builds get the same; 0: half of the measured maximum")
 	flag.Parse()
 	scale.profiles = nex.profiles
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, func(b *bench) error {
 		b.quick, b.peers, b.likes = *quick, *dir, strings.Split(*like, ",")
+		b.latencyTime, b.halfRate = *latencyTime, *halfRate
 		b.extra, nex.flink = strings.Fields(*serve), *peers
 		switch {
 		case *failover:

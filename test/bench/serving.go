@@ -66,6 +66,7 @@ var servingCases = []servingCase{
 	{name: "read1", title: "Read by key, prepared, 1 client", script: readScript, protocol: "prepared", clients: 1},
 	{name: "simple", title: "Read by key, not prepared, 16 clients", script: readScript, protocol: "simple", clients: 16},
 	{name: "view", title: "Read of a view by key, prepared, 16 clients", script: viewScript, protocol: "prepared", clients: 16},
+	{name: "read3", title: "Read by key, through one of three nodes", replicated: true, script: readScript, protocol: "prepared", clients: 16},
 	{name: "view3", title: "Read of a view by key, through one of three nodes", replicated: true, script: viewScript, protocol: "prepared", clients: 16},
 	{name: "update", title: "Update by key, prepared, 16 clients", script: updateScript, protocol: "prepared", clients: 16},
 	{name: "copy", title: "`COPY` into a table with a primary key, rows"},
@@ -88,7 +89,7 @@ type servingResult struct{ rate, cpu runs }
 func (b *bench) serving(s serving, only string) error {
 	for name := range strings.SplitSeq(only, ",") {
 		if only != "" && !slices.ContainsFunc(servingCases, func(c servingCase) bool { return c.name == name }) {
-			return fmt.Errorf("unknown case %q; -only accepts read, read1, simple, view, view3, update, copy and transfer", name)
+			return fmt.Errorf("unknown case %q; -only accepts read, read1, simple, view, read3, view3, update, copy and transfer", name)
 		}
 	}
 	if s.length < time.Second || s.runs < 1 || s.copyRows < 1 {
