@@ -201,14 +201,14 @@ func (p *pipeline) throughputTable(workloads []*workload) error {
 		name := s.servers().name
 		header = append(header, name+": events per CPU second", "events/s", "peak MB")
 		if i > 0 {
-			header = append(header, "ratio per CPU second", "result")
+			header = append(header, "ratio per CPU second", "without deferred work", "result")
 		} else {
 			header = append(header, "per CPU second without deferred work")
 		}
 	}
 	printHeader(header...)
 	var failed error
-	ratios := make([]runs, len(p.systems))
+	ratios, untilVisible := make([]runs, len(p.systems)), make([]runs, len(p.systems))
 	for _, w := range workloads {
 		all, checks, err := p.compare(w)
 		if err != nil {
@@ -221,8 +221,9 @@ func (p *pipeline) throughputTable(workloads []*workload) error {
 		for i, r := range all {
 			cells = append(cells, r.perCPUSecond.String(), r.perSecond.String(), number(r.rss.median()))
 			if i > 0 {
-				ratio := all[0].perCPUSecond.median() / r.perCPUSecond.median()
-				ratios[i], cells = append(ratios[i], ratio), append(cells, fmt.Sprintf("%.2f", ratio), checks[i])
+				ratio, visible := all[0].perCPUSecond.median()/r.perCPUSecond.median(), all[0].untilVisible.median()/r.untilVisible.median()
+				ratios[i], cells = append(ratios[i], ratio), append(cells, fmt.Sprintf("%.2f", ratio), fmt.Sprintf("%.2f", visible), checks[i])
+				untilVisible[i] = append(untilVisible[i], visible)
 			} else {
 				cells = append(cells, number(r.untilVisible.median()))
 			}
@@ -236,7 +237,7 @@ func (p *pipeline) throughputTable(workloads []*workload) error {
 	for i, r := range ratios {
 		if len(r) > 0 {
 			name := p.systems[i].servers().name
-			fmt.Printf("Geometric mean of the %d ratios to %s: %.2f\n", len(r), name, r.geometricMean())
+			fmt.Printf("Geometric mean of the %d ratios to %s: %.2f; without deferred work: %.2f\n", len(r), name, r.geometricMean(), untilVisible[i].geometricMean())
 			failed = errors.Join(failed, p.write(row{"pipeline_ratio", r.geometricMean(), "ratio", map[string]any{"system": name, "queries": len(r)}}))
 		}
 	}

@@ -45,8 +45,15 @@ func (j *ownJob) finish(ctx context.Context) error {
 			return err
 		}
 	}
+	// Until sealing has begun, the node can look idle. Its cost would then count in some runs and not in others.
+	if err := retry.Pause(ctx, sealingBegins); err != nil {
+		return err
+	}
 	return j.awaitRest(ctx)
 }
+
+// sealingBegins is how long after the last append a node has begun to seal the ends of its logs.
+const sealingBegins = 7500 * time.Millisecond
 
 // A node is at rest when it uses at most restCPU seconds in restInterval.
 const (
