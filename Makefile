@@ -1,6 +1,6 @@
 GO ?= go
 
-# These settings shorten the first build; docs/benchmarks.md has what each saves. They are exported so that builds and tests share the build cache.
+# These settings shorten the first build; docs/measurements.md has what each saves. They are exported so that builds and tests share the build cache.
 # For a debugger, use plain "go build".
 #  - Our stores do not use Zstandard, so Pebble gets the Go implementation that the binary has anyway, instead of compiling the C library.
 #  - Libraries that do not process records, or only rarely, are compiled without inlining.
@@ -146,7 +146,7 @@ proto: # generated code under proto/, after a change of a .proto
 	$(GO) run ./internal/protogen
 
 .PHONY: bench
-bench: build # within ten minutes; writes bench.json
+bench: build # about fifteen minutes; writes bench.json
 	$(GO) run ./test/bench
 
 .PHONY: bench-quick
