@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"strconv"
 	"strings"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -44,4 +45,17 @@ func Archivable(def *internalv1.StreamDef) bool {
 // Uploaded reports whether a log's new batches go to the archive, if the cluster has one.
 func Uploaded(def *internalv1.StreamDef) bool {
 	return Archivable(def) && !strings.EqualFold(def.Configs[ConfigArchive], "false") && !strings.EqualFold(def.Configs[ConfigCopyDisabled], "true")
+}
+
+// ConfigSealAfter is the topic config that the stream option seal_after sets.
+const ConfigSealAfter = "millrace.seal.after.ms"
+
+// SealAfter returns the age in microseconds from which a log's records are sealed and summarized in the background. It is negative for never.
+func SealAfter(def *internalv1.StreamDef) int64 {
+	text := def.GetConfigs()[ConfigSealAfter]
+	if text == "" {
+		return 0
+	}
+	ms, _ := strconv.ParseInt(text, 10, 64) // the statement has validated it
+	return ms * 1000
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -66,4 +68,18 @@ func (n *reading) userLogs(ctx context.Context, onlyLed bool) iter.Seq2[logID, *
 // isQuiet reports whether a log whose last batch has a tick has had no appends for quietForBackground.
 func (n *reading) isQuiet(last ids.Tick) bool {
 	return ids.Tick(n.host.Time().UnixMicro()) > last+ids.Tick(quietForBackground.Microseconds())
+}
+
+// sealableEnd returns the offset below which a log's records are as old as its option seal_after. end is the end of the log.
+func (n *reading) sealableEnd(p ids.PartitionID, def *millracev1.Stream, end ids.Offset) ids.Offset {
+	log := catalogcache.RecordsOf(def)
+	switch age := catalog.SealAfter(n.catalog().Streams[log]); {
+	case age == 0:
+		return end
+	case age > 0:
+		if young, err := n.host.OffsetAtTime(p, log, n.host.Time().UnixMicro()-age); err == nil { // after an error, the next pass retries
+			return min(young, end)
+		}
+	}
+	return 0
 }

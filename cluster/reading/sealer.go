@@ -55,7 +55,8 @@ func (s *sealer) pass(ctx context.Context) (more bool) {
 		if done.def != def || !files.SameLog(done.files) {
 			done = sealedTo{def: def, files: files}
 		}
-		if s.due(max(done.full, end.Local), max(done.end, end.Local), end.End, end.LastTick) {
+		from, old := max(done.full, end.Local), s.n.sealableEnd(log.p, def, end.End)
+		if s.isOldEnough(from, old, end.End) && s.due(from, max(done.end, end.Local), end.End, end.LastTick) {
 			more = s.turn(ctx, log, &done) || more
 		}
 		s.done[log] = done
@@ -67,6 +68,11 @@ func (s *sealer) pass(ctx context.Context) (more bool) {
 func (s *sealer) due(from, sealed, end ids.Offset, last ids.Tick) bool {
 	limits := s.n.cfg.ColumnFile
 	return end > sealed && (end-from >= ids.Offset(limits.Rows) || end-sealed >= ids.Offset(limits.Shortest()) && s.n.isQuiet(last))
+}
+
+// isOldEnough reports whether a file that begins at `from` would have only records below `old`.
+func (s *sealer) isOldEnough(from, old, end ids.Offset) bool {
+	return old >= min(end, from+ids.Offset(s.n.cfg.ColumnFile.Rows))
 }
 
 // turn seals a part of one log, and reports whether there may be more.
@@ -98,7 +104,8 @@ func (l *logSealer) run(ctx context.Context) (more bool, err error) {
 	l.builder = columnscan.NewBuilder(l.def, l.n.cfg.ColumnFile, l.n.avro(ctx), l.pace.step)
 	l.pace.begin()
 	l.full = max(l.full, l.loc.Local)
-	for built := 0; l.full < l.loc.End && ctx.Err() == nil; {
+	old := l.n.sealableEnd(l.p, l.def, l.loc.End)
+	for built := 0; l.full < l.loc.End && l.isOldEnough(l.full, old, l.loc.End) && ctx.Err() == nil; {
 		if built == filesPerTurn {
 			return true, nil
 		}

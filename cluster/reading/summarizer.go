@@ -48,7 +48,10 @@ func (s *summarizer) advance(ctx context.Context, log logID, def *millracev1.Str
 		return done, false
 	}
 	target := summarizedTo{def, end.LeaderSince, end.End}
-	if !s.n.isQuiet(end.LastTick) {
+	to := ids.Offset(math.MaxInt64)
+	if old := s.n.sealableEnd(log.p, def, end.End); old < end.End {
+		to, target.end = old, pruning.BlockStart(old)
+	} else if !s.n.isQuiet(end.LastTick) {
 		target.end = pruning.BlockStart(end.End)
 	}
 	if done.def == target.def && done.since == target.since && done.end >= target.end {
@@ -56,7 +59,7 @@ func (s *summarizer) advance(ctx context.Context, log logID, def *millracev1.Str
 	}
 	s.pace.begin()
 	// After a permanent error, the next attempt waits until the log or its definition has changed.
-	return target, !fault.Retryable(s.n.summarize(ctx, def, log.p, 0, math.MaxInt64, s.pace.pause))
+	return target, !fault.Retryable(s.n.summarize(ctx, def, log.p, 0, to, s.pace.pause))
 }
 
 // Summarize implements partition.Config.Summarize.

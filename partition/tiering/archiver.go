@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
@@ -249,7 +250,7 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 // that are uploaded before they are sealed stay unsealed in the archive. old reports that the backlog exceeds the local retention.
 func (a *archiver) uploadEnd(l *replicaLog, s *archiveState, old bool, backlog uint64) (ids.Offset, error) {
 	t, cfg, first := a.tier, &a.tier.cfg, &s.unuploaded
-	if cfg.SealRecords == 0 || !l.Catalog.Seals(l.Stream) {
+	if cfg.SealRecords == 0 || !l.Catalog.Seals(l.Stream) || catalog.SealAfter(l.Catalog.Streams[l.Stream]) < 0 {
 		return l.Committed, nil
 	}
 	sealed, err := logformat.LastColumnFile(t.store, l.Partition, l.Stream, l.Committed)

@@ -39,7 +39,7 @@ func splitRetention(st *syntax.AlterColumns) (rest *syntax.AlterColumns, setting
 		case syntax.OptionRetentionBytes:
 			n, err = st.Src.ByteCount(o)
 			settings["retention.bytes"] = strconv.FormatInt(cmp.Or(n, -1), 10)
-		case syntax.OptionLocalRetention, syntax.OptionArchive:
+		case syntax.OptionLocalRetention, syntax.OptionArchive, syntax.OptionSealAfter:
 		default:
 			copied.Options = append(copied.Options, o)
 		}

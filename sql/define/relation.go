@@ -337,7 +337,7 @@ func addRowNumbers(t *syntax.CreateTable) error {
 func setTopic(s *syntax.CreateStream, out *millracev1.Stream) error {
 	if _, ok := s.Option(syntax.OptionTopic); ok {
 		for _, o := range s.Options {
-			if slices.Contains([]string{syntax.OptionPartitions, "retention", "retention_bytes", "source", syntax.OptionLocalRetention, syntax.OptionArchive}, o.Name) {
+			if slices.Contains([]string{syntax.OptionPartitions, "retention", "retention_bytes", "source", syntax.OptionLocalRetention, syntax.OptionArchive, syntax.OptionSealAfter}, o.Name) {
 				return s.Src.Fail(o.At, syntax.StateParameter, "set it on the topic", "option %q does not apply to a stream that reads a topic", o.Name)
 			}
 		}

@@ -120,20 +120,23 @@ func RetentionStatement(stream string, micros, bytes int64) string {
 	return fmt.Sprintf("ALTER STREAM %s SET (retention = %s)", Quoted(stream), LiteralText(DurationText(micros)))
 }
 
-// Stream options of tiered storage.
+// Stream options that determine where, and in which form, records are stored.
 const (
 	OptionLocalRetention = "local_retention"
 	OptionArchive        = "archive"
+	OptionSealAfter      = "seal_after"
 )
 
 // The options are stored as the topic configs that Kafka clients see.
 const (
 	configLocalRetention = "local.retention.ms"
 	configArchive        = "remote.storage.enable"
+	configSealAfter      = "millrace.seal.after.ms"
 	unlimited            = "unlimited"
+	never                = "never"
 )
 
-// TieringConfigs returns the topic configs that the options of tiered storage set, or nil if there are none.
+// TieringConfigs returns the topic configs that these options set, or nil if there are none.
 func (s *Source) TieringConfigs(options []Option) (configs map[string]string, err error) {
 	set := func(name, value string) {
 		if configs == nil {
@@ -151,6 +154,14 @@ func (s *Source) TieringConfigs(options []Option) (configs map[string]string, er
 				return nil, err
 			}
 			set(configLocalRetention, strconv.FormatInt((us+999)/1000, 10))
+		case o.Name == OptionSealAfter && value == never:
+			set(configSealAfter, "-1")
+		case o.Name == OptionSealAfter:
+			us, err := s.Duration(o.ValueAt, o.Value)
+			if err != nil {
+				return nil, err
+			}
+			set(configSealAfter, strconv.FormatInt(us/1000, 10))
 		case o.Name != OptionArchive:
 		case value == "true" || value == "on" || value == "1":
 			set(configArchive, "true")
@@ -171,6 +182,11 @@ func TieringText(configs map[string]string) (options []string) {
 			text = DurationText(ms * 1000)
 		}
 		options = append(options, OptionLocalRetention+" = "+LiteralText(text))
+	}
+	if ms, err := strconv.ParseInt(configs[configSealAfter], 10, 64); err == nil && ms < 0 {
+		options = append(options, OptionSealAfter+" = "+LiteralText(never))
+	} else if ms > 0 {
+		options = append(options, OptionSealAfter+" = "+LiteralText(DurationText(ms*1000)))
 	}
 	if value, ok := configs[configArchive]; ok {
 		options = append(options, OptionArchive+" = "+strings.ToLower(value))

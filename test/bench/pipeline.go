@@ -39,14 +39,16 @@ import (
 
 // comparison holds the flags of the benchmarks that run several systems in turn.
 type comparison struct {
-	runs     int
-	baseline string // an earlier binary of Millrace; may be empty
-	codec    string
+	runs      int
+	baseline  string // an earlier binary of Millrace; may be empty
+	codec     string
+	sealAfter string // the option of the streams of the binary under test; may be empty
 }
 
 func (c *comparison) flags() {
 	flag.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with -pipeline and -files")
 	flag.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with -pipeline and -files")
+	flag.StringVar(&c.sealAfter, "seal-after", "", "the option seal_after of Millrace's streams, with -pipeline, such as never")
 	flag.StringVar(&c.codec, "compression", "none", "of the producer, with -pipeline: none, snappy, lz4 or zstd")
 }
 
@@ -154,7 +156,7 @@ func (p *pipeline) startSystems() (stop func(), err error) {
 			f()
 		}
 	}
-	for _, own := range []struct{ name, binary string }{{"Millrace", p.binary}, {"baseline", p.baseline}} {
+	for _, own := range []struct{ name, binary, sealAfter string }{{"Millrace", p.binary, p.sealAfter}, {"baseline", p.baseline, ""}} {
 		if own.binary == "" {
 			continue
 		}
@@ -164,7 +166,7 @@ func (p *pipeline) startSystems() (stop func(), err error) {
 		if err != nil {
 			return stop, err
 		}
-		stops, p.systems = append(stops, c.stop), append(p.systems, &ownPipeline{name: own.name, nodes: c})
+		stops, p.systems = append(stops, c.stop), append(p.systems, &ownPipeline{name: own.name, nodes: c, sealAfter: own.sealAfter})
 	}
 	if p.x.flink {
 		f, err := p.startFlink(p.managedMemory)

@@ -12,8 +12,9 @@ import (
 
 // ownPipeline is Millrace in the pipeline benchmark.
 type ownPipeline struct {
-	name  string
-	nodes *nodes
+	name      string
+	nodes     *nodes
+	sealAfter string
 }
 
 func (s *ownPipeline) servers() *pipelineServers {
@@ -21,14 +22,21 @@ func (s *ownPipeline) servers() *pipelineServers {
 }
 
 func (s *ownPipeline) start(ctx context.Context, w *workload) (pipelineJob, error) {
-	_, err := s.nodes.client.Exec(ctx, w.setup+"CREATE MATERIALIZED VIEW "+resultTopic+" AS "+w.query)
-	return &ownJob{s.nodes, w}, err
+	setup := w.setup
+	if s.sealAfter != "" {
+		for _, in := range w.inputs {
+			setup += fmt.Sprintf("ALTER STREAM %s SET (seal_after = '%s');", in.name, s.sealAfter)
+		}
+	}
+	_, err := s.nodes.client.Exec(ctx, setup+"CREATE MATERIALIZED VIEW "+resultTopic+" AS "+w.query)
+	return &ownJob{s.nodes, w, s.sealAfter == ""}, err
 }
 
 // ownJob is a materialized view with its streams.
 type ownJob struct {
 	*nodes
-	w *workload
+	w     *workload
+	seals bool // during the run
 }
 
 func (j *ownJob) topic(name string) string { return name }
@@ -39,6 +47,9 @@ func (j *ownJob) await(ctx context.Context, _ int) error {
 }
 
 func (j *ownJob) finish(ctx context.Context) error {
+	if !j.seals {
+		return j.awaitRest(ctx)
+	}
 	// A condition on a timestamp makes a query build the summaries that the node has not built yet. This one matches no record.
 	for _, in := range j.w.inputs {
 		if _, err := one(ctx, j.nodes, "SELECT count(*) AS c FROM "+in.name+" WHERE _timestamp < '2000-01-01'"); err != nil {

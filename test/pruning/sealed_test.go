@@ -279,3 +279,20 @@ func sameWhenFollowed(t *testing.T, node *process.Node, after string) {
 		}
 	}
 }
+
+func TestSealAfter(t *testing.T) {
+	t.Parallel()
+	node := process.StartWithShortIntervals(t, "--partitions", "1")
+	for i, age := range []string{"never", "1 hour", "2 seconds"} {
+		node.SQL("CREATE STREAM s%d (n BIGINT) WITH (seal_after = '%s'); INSERT INTO s%[1]d SELECT generate_series(1, 2000)", i, age)
+	}
+	awaitFiles(t, node, "s2", 1)
+	for _, stream := range []string{"s0", "s1"} {
+		if counts := fileCounts(node, "SELECT sum(n) FROM "+stream); counts["read"] > 0 {
+			t.Errorf("%s has the column files %v", stream, counts)
+		}
+		sameRows(t, node, "SELECT sum(n) FROM "+stream+" WHERE n > 1998", "SELECT 3999")
+		node.SQL("ALTER STREAM %s SET (seal_after = 0)", stream)
+		awaitFiles(t, node, stream, 1)
+	}
+}

@@ -19,7 +19,7 @@ type streamParser struct {
 
 var streamOptions = []string{"format", "key", "retention", "retention_bytes", "idle", "descriptor", "message",
 	"source", "kind", "events", "rate", "event_rate", "reading", "time_unit", "date_order", syntax.OptionMaxAhead, syntax.OptionQuietAfter, syntax.OptionTopic, syntax.OptionPartitions, syntax.OptionSubject,
-	syntax.OptionMaxBehind, syntax.OptionLocalRetention, syntax.OptionArchive}
+	syntax.OptionMaxBehind, syntax.OptionLocalRetention, syntax.OptionArchive, syntax.OptionSealAfter}
 
 func createStream(c *cursor.Cursor) (*syntax.CreateStream, error) {
 	s := &syntax.CreateStream{Base: c.Base(), IfNotExists: acceptIfNotExists(c)}
