@@ -108,7 +108,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		Secrets: st.Secrets, Connections: st.Connections, Sinks: st.Sinks, Access: st.Access, Changes: st.Changes,
 		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks, Functions: st.Functions,
 		Archive: st.Archive, Dashboards: st.Dashboards, OriginalPartitions: st.OriginalPartitions, Growths: st.Growths,
-		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups,
+		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups, Queues: st.Queues, QueueStateLog: st.QueueStateLog,
 		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId,
 	}
 }
@@ -259,6 +259,12 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		return a.alterDashboard(op.AlterDashboard)
 	case *internalv1.Command_DropDashboard:
 		return a.dropDashboards(op.DropDashboard)
+	case *internalv1.Command_CreateQueue:
+		return a.createQueue(op.CreateQueue)
+	case *internalv1.Command_AlterQueue:
+		return a.alterQueue(op.AlterQueue)
+	case *internalv1.Command_ChangeShareGroup:
+		return a.changeShareGroup(op.ChangeShareGroup)
 	case *internalv1.Command_ChangeAccess:
 		return a.changeAccess(op.ChangeAccess)
 	}

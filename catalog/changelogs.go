@@ -25,6 +25,8 @@ func (a *application) keepChanges(c *internalv1.KeepChanges) error {
 	at := a.changesOf(c.View)
 	switch {
 	case c.Drop && at >= 0:
+		log := a.st.Streams[at].Stream.Id
+		a.st.Queues = slices.DeleteFunc(slices.Clone(a.st.Queues), func(q *internalv1.QueueDef) bool { return q.Stream == log })
 		a.st.Streams = slices.Delete(slices.Clone(a.st.Streams), at, at+1)
 		a.changed = true
 	case !c.Drop && at >= 0:

@@ -17,12 +17,12 @@ const ChangelogConnector = "changelog"
 
 // changeStream returns the index of a relation's change stream, or -1.
 func (a *application) changeStream(of uint64) int {
-	return slices.IndexFunc(a.st.Streams, func(s *internalv1.StreamDef) bool { return s.ChangelogOf == of })
+	return slices.IndexFunc(a.st.Streams, func(s *internalv1.StreamDef) bool { return s.ChangelogOf == of && !s.ForQueue })
 }
 
 // checkChangeStream validates a new change stream. done is true if the relation already has one.
 func (a *application) checkChangeStream(def *internalv1.StreamDef) (done bool, err error) {
-	if at := a.changeStream(def.ChangelogOf); at >= 0 {
+	if at := a.changeStream(def.ChangelogOf); at >= 0 && !def.ForQueue {
 		a.res.ObjectId, a.res.Notice = a.st.Streams[at].Stream.Id, "the changelog already exists, skipping"
 		return true, nil
 	}
@@ -47,7 +47,7 @@ func (a *application) ownChangeStream(def *internalv1.StreamDef) {
 // changeStreamOf returns the name of a relation's change stream, or "".
 func (a *application) changeStreamOf(relation string) string {
 	for _, s := range a.st.Streams {
-		if s.ChangelogOf == 0 {
+		if s.ChangelogOf == 0 || s.ForQueue {
 			continue
 		}
 		if at := a.view(s.ChangelogOf); at >= 0 && a.st.Views[at].Name == relation {
@@ -57,12 +57,22 @@ func (a *application) changeStreamOf(relation string) string {
 	return ""
 }
 
-// followOwner gives a relation's change stream, if it has one, to the relation's current owner.
+// followOwner gives a relation's change stream, or the streams of a queue, to the object's current owner.
 func (a *application) followOwner(relation string) {
 	at, owned := a.findObject(access.Relation, relation)
-	if stream := a.changeStreamOf(relation); owned && stream != "" {
-		owner := a.st.Access.Objects[at].Owner
+	if !owned {
+		return
+	}
+	owner := a.st.Access.Objects[at].Owner
+	if stream := a.changeStreamOf(relation); stream != "" {
 		a.transferOwnership(a.entry(access.Relation, stream), owner)
+	}
+	for _, q := range a.st.Queues {
+		if q.Name == relation {
+			for _, s := range a.ownStreams(q) {
+				a.transferOwnership(a.entry(access.Relation, s.Stream.Name), owner)
+			}
+		}
 	}
 }
 
@@ -81,12 +91,14 @@ func (a *application) withChangeStreams(c *internalv1.ChangeGrants) []*internalv
 	return all
 }
 
-// moveChangeStream passes a relation's change stream to its replacement.
+// moveChangeStream passes a relation's change streams to its replacement.
 func (a *application) moveChangeStream(from, to uint64) {
-	if at := a.changeStream(from); at >= 0 {
-		def := editStream(a.st.Streams[at])
-		def.ChangelogOf = to
-		a.setStream(at, def)
+	for at, s := range a.st.Streams {
+		if s.ChangelogOf == from {
+			def := editStream(s)
+			def.ChangelogOf = to
+			a.setStream(at, def)
+		}
 	}
 }
 

@@ -81,6 +81,9 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	case len(next.Schemas) > maxSchemas || proto.Size(next) > maxDefinition:
 		return fault.New(fault.Exhausted, "%s %q has reached the limit of column changes; create a new one and copy the rows", kindWord(o.kind), c.Name)
 	}
+	if err := a.checkDeliveryTimes(old, next, c.Changes); err != nil {
+		return err
+	}
 	before, def := a.graph(), editStream(a.st.Streams[at])
 	uniques := def.Uniques
 	def.Stream = next
@@ -371,7 +374,7 @@ func (e *columnEdit) checkUnused(column string) error {
 		if n.Class == depgraph.ChangeStream {
 			return !slices.Contains(g.From(n.ID, depgraph.Changes)[0].Columns, column)
 		}
-		return n.Class == depgraph.Stream || e.unaffected[n.ID] // a stream over a topic has its own columns
+		return n.Class == depgraph.Stream || n.Class == depgraph.Queue || e.unaffected[n.ID] // a stream over a topic has its own columns, and a queue follows them
 	}))
 	if len(users) > 0 {
 		return fault.SQL(fault.Conflict, sqlDependents, "cannot drop or rename column %q of %q because other objects read it: %s; drop them first",

@@ -39,7 +39,7 @@ func (a *application) checkReads(kind internalv1.ObjectKind, name string, sessio
 		if n.ReplacedBy != 0 {
 			return fault.SQL(fault.Conflict, sqlInUse, "%s %q uses an object that was replaced concurrently; run the statement again", kindWord(kind), name).WithReason(ReasonBeingReplaced)
 		}
-		if !n.IsRelation() || n.Class == depgraph.Sink {
+		if !n.IsRelation() || n.Class == depgraph.Sink || n.Class == depgraph.Queue {
 			return fault.SQL(fault.NotFound, sqlUndefined,
 				"%s %q uses an object that was dropped concurrently; run the statement again", kindWord(kind), name)
 		}

@@ -61,8 +61,10 @@ func (a *application) dropObjects(d *internalv1.DropObjects) error {
 			drop[id] = true
 		}
 	}
-	if d.Cascade {
-		drop.add(g.Affected(depgraph.Input, drop.ids()...))
+	if a.addQueueStreams(drop); d.Cascade {
+		for more := true; more; more = a.addQueueStreams(drop) {
+			drop.add(g.Affected(depgraph.Input, drop.ids()...))
+		}
 	} else if err := checkNoDependents(g, drop); err != nil {
 		return err
 	}
@@ -134,7 +136,7 @@ func (a *application) remove(g *depgraph.Graph, drop dropSet, cascade bool) erro
 	}
 	a.st.Streams = exceptByID(a.st.Streams, drop, streamID)
 	a.st.Views, a.st.PlainViews = except(a.st.Views, drop), except(a.st.PlainViews, drop)
-	a.st.Sinks, a.st.Silences = except(a.st.Sinks, drop), except(a.st.Silences, drop)
+	a.st.Sinks, a.st.Silences, a.st.Queues = except(a.st.Sinks, drop), except(a.st.Silences, drop), except(a.st.Queues, drop)
 	for _, id := range drop.ids() {
 		if n := g.Node(id); n.IsRelation() {
 			a.disown(access.Relation, n.Name)

@@ -66,5 +66,6 @@ func (a *application) growCluster(c *internalv1.GrowCluster) error {
 	a.st.OriginalPartitions = uint32(OriginalPartitions(a.st))
 	a.st.Growths = append(slices.Clip(a.st.Growths), c.Partitions)
 	a.st.Partitions, a.st.PartitionCount, a.changed = parts, c.Partitions, true
+	a.widenQueueState()
 	return nil
 }

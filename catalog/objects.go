@@ -23,7 +23,7 @@ const (
 	sqlInvalidName     = "42602"
 )
 
-// object is an entry in the namespace of relations, which also contains sinks, sequences, types and functions.
+// object is an entry in the namespace of relations, which also contains sinks, queues, sequences, types and functions.
 type object struct {
 	kind internalv1.ObjectKind
 	id   uint64 // for a table, the ID of its rows
@@ -61,6 +61,8 @@ func kindWord(k internalv1.ObjectKind) string {
 		return "alert"
 	case kindSink:
 		return "sink"
+	case kindQueue:
+		return "queue"
 	case kindSequence:
 		return "sequence"
 	case kindType:
@@ -119,6 +121,11 @@ func eachObject(st *internalv1.ClusterState, visit func(object)) {
 	}
 	for _, s := range st.Sinks {
 		visit(object{kind: kindSink, id: s.Id, name: s.Name})
+	}
+	for _, q := range st.Queues {
+		if q.Name != "" {
+			visit(object{kind: kindQueue, id: q.Id, name: q.Name})
+		}
 	}
 	for _, s := range st.Sequences {
 		visit(object{kind: kindSequence, id: s.Id, name: s.Name})
@@ -253,7 +260,7 @@ func (a *application) createStream(c *internalv1.CreateStream) error {
 	if err := a.checkConnector(def.Stream.Name, def.Connector); err != nil {
 		return err
 	}
-	if def.ChangelogOf != 0 {
+	if def.ChangelogOf != 0 && !def.ForQueue {
 		a.ownChangeStream(def)
 	}
 	before := a.graph()

@@ -45,6 +45,9 @@ func (r *commandSource) stream() *millracev1.Stream { return oneOf(r, r.st.Strea
 
 // existing returns the name of some object in the namespace of relations.
 func (r *commandSource) existing() string {
+	if len(r.st.Queues) > 0 && r.chance(10) {
+		return oneOf(r, r.st.Queues...).Name
+	}
 	return oneOf(r, r.view().GetName(), r.view().GetName(), r.stream().GetName(), oneOf(r, r.st.PlainViews...).GetName(), oneOf(r, r.st.Sinks...).GetName(),
 		oneOf(r, r.st.Sequences...).GetName(), oneOf(r, r.st.Types...).GetName())
 }
@@ -169,6 +172,17 @@ func (r *commandSource) alteration() *internalv1.AlterColumns {
 		c.Unaffected = append(c.Unaffected, &internalv1.ViewText{Object: v.Id, Digest: DigestOf(v.Sql)})
 	}
 	c.Changes = append(c.Changes, ch)
+	return c
+}
+
+func (r *commandSource) queue() proto.Message {
+	c := &internalv1.CreateQueue{
+		Def:         &internalv1.QueueDef{Name: r.name()},
+		DeadLetters: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: r.name(), Format: "json"}},
+	}
+	if s := oneOf(r, r.st.Streams...); len(s.GetStream().GetPrimaryKey()) == 0 && s.GetStream().GetTopic().GetLaneOf() == 0 && !s.GetInternal() {
+		c.Def.Stream = s.GetStream().GetId()
+	}
 	return c
 }
 
@@ -324,6 +338,9 @@ func applyRandomCommands(seed uint64, version uint32, check func(before, after *
 	r := &commandSource{Rand: rand.New(rand.NewPCG(seed, 0))}
 	st := &internalv1.ClusterState{Version: version, ClusterId: "c", PartitionCount: 4, OriginalPartitions: 2, Growths: []uint32{4}, NextObjectId: 1}
 	operations := r.operations()
+	if version > release03 {
+		operations = append(operations, r.queue)
+	}
 	for step := range uint64(randomSteps) {
 		if r.st == nil || r.chance(80) {
 			r.st = st

@@ -71,6 +71,9 @@ func (a *application) renameObject(c *internalv1.RenameObject) error {
 	if err := cmp.Or(a.renameSequence(o.id, c.To), a.renameType(o.id, c.To), a.renameFunction(o.id, c.To)); err != nil {
 		return err
 	}
+	if o.kind == kindQueue {
+		a.editQueue(o.id).Name = c.To
+	}
 	if o.kind == kindAlert {
 		a.renameSilences(c.Name, c.To)
 	}

@@ -43,7 +43,7 @@ func ExtractRelation(encoded []byte, name string) ([]byte, error) {
 	}
 	for _, s := range old.Streams {
 		if keep[s.Stream.Id] {
-			s.Connector, s.ChangelogOf = nil, 0 // the copy must not read from its source
+			s.Connector, s.ChangelogOf, s.ForQueue = nil, 0, false // the copy must not read from its source
 			s.Uniques, s.References = slices.DeleteFunc(s.Uniques, func(u *internalv1.UniqueDef) bool { return !u.Primary }), nil
 			st.Streams = append(st.Streams, s)
 		}

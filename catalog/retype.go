@@ -43,21 +43,26 @@ func WiderChangeStream(stream, relation []*millracev1.Column) []*millracev1.Colu
 	return WiderColumns(stream, declared)
 }
 
-// widenChangeStream lets the change stream of a view or table, if there is one, hold all values of the given columns.
+// widenChangeStream lets the change streams of a view or table hold all values of the given columns.
 func (a *application) widenChangeStream(of uint64, columns []*millracev1.Column) error {
-	at := a.changeStream(of)
-	if at < 0 {
-		return nil
-	}
-	wider := WiderChangeStream(a.st.Streams[at].Stream.Columns, columns)
-	if wider == nil {
-		return nil
-	}
-	return a.amendColumns(at, func(next []*millracev1.Column) {
-		for i, c := range next {
-			c.Declared = wider[i].Declared
+	for at, s := range a.st.Streams {
+		if s.ChangelogOf != of {
+			continue
 		}
-	})
+		wider := WiderChangeStream(s.Stream.Columns, columns)
+		if wider == nil {
+			continue
+		}
+		err := a.amendColumns(at, func(next []*millracev1.Column) {
+			for i, c := range next {
+				c.Declared = wider[i].Declared
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // retypeReaders gives the views above a relation the declarations that the proposer has planned, and widens the change streams to match.
@@ -99,7 +104,7 @@ func Downstream(g *depgraph.Graph, relation uint64) (out []depgraph.Node) {
 	}
 	affected := map[uint64]depgraph.Node{}
 	for _, n := range g.Affected(depgraph.Input, readers...) {
-		if n.ReplacedBy == 0 && n.Class != depgraph.Sink && n.Class != depgraph.Function {
+		if n.ReplacedBy == 0 && n.Class != depgraph.Sink && n.Class != depgraph.Queue && n.Class != depgraph.Function {
 			affected[n.ID], order = n, append(order, n.ID)
 		}
 	}

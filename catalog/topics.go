@@ -144,7 +144,7 @@ func editStream(s *internalv1.StreamDef) *internalv1.StreamDef {
 		Internal: s.Internal, Configs: maps.Clone(s.Configs), Connector: s.Connector, Comments: maps.Clone(s.Comments), NumbersSet: s.NumbersSet,
 		Uniques: slices.Clone(s.Uniques), References: slices.Clone(s.References), Temporary: s.Temporary, ConstraintComments: maps.Clone(s.ConstraintComments),
 		KeyName: s.KeyName, ChangelogOf: s.ChangelogOf, Widening: s.Widening, LaterFunctions: slices.Clone(s.LaterFunctions), VacuumTick: s.VacuumTick,
-		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames, TruncatedTick: s.TruncatedTick}
+		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames, TruncatedTick: s.TruncatedTick, ForQueue: s.ForQueue}
 }
 
 func (a *application) alterTopic(c *internalv1.AlterTopic) error {
@@ -162,6 +162,9 @@ func (a *application) alterTopic(c *internalv1.AlterTopic) error {
 		return err
 	}
 	a.res.ObjectId = o.id
+	if old.ForQueue && (c.Partitions > 1 || IsCompactedTopic(def)) { // the queue matches deletions with earlier insertions
+		return errChangeStream(old, "widen or compact")
+	}
 	if c.Partitions != 0 {
 		if err := a.addPartitions(o, def, c.Partitions); err != nil {
 			return err

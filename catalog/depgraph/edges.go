@@ -28,6 +28,10 @@ func InputsOf(def any) []uint64 {
 			return []uint64{d.Reads}
 		}
 		return d.DependsOn
+	case *internalv1.QueueDef:
+		if d.Name != "" {
+			return []uint64{d.Stream, d.DeadLetters}
+		}
 	case interface{ GetDependsOn() []uint64 }:
 		return d.GetDependsOn()
 	}
@@ -88,6 +92,10 @@ func (g *Graph) edgesOf(def any, kinds Kind, emit func(Edge)) {
 	case *internalv1.SilenceDef:
 		if d.wants(Part) {
 			d.add(Edge{Kind: Part, Target: d.alerts()[def.Alert], Name: def.Alert})
+		}
+	case *internalv1.QueueDef:
+		if d.query(def); def.Name == "" { // as in Kafka, a group does not prevent the deletion of its topic
+			d.add(Edge{Kind: Part, Target: def.Stream})
 		}
 	case *internalv1.DashboardDef:
 		d.panels(def)

@@ -30,12 +30,14 @@ const (
 	Receiver
 	Silence
 	Dashboard
+	Queue
+	Subscription // of a share group to a topic
 )
 
 var classNames = [...]string{
 	Missing: "object", View: "materialized view", Alert: "alert", PlainView: "view", Sink: "sink", Stream: "stream", ChangeStream: "stream", Lane: "lane",
 	TableLog: "table", TableRows: "table", Sequence: "sequence", Type: "type", Function: "function", Secret: "secret", Connection: "connection",
-	Receiver: "receiver", Silence: "silence", Dashboard: "dashboard",
+	Receiver: "receiver", Silence: "silence", Dashboard: "dashboard", Queue: "queue", Subscription: "share group",
 }
 
 // String returns the word that messages use for the class.
@@ -57,7 +59,7 @@ func (n Node) Hidden() bool { return n.Replaces != 0 || n.ReplacedBy != 0 }
 // IsRelation reports whether the object can be found by its name in the namespace of relations.
 func (n Node) IsRelation() bool {
 	switch n.Class {
-	case View, Alert, PlainView, Sink, Stream, ChangeStream, TableRows, Sequence, Type, Function:
+	case View, Alert, PlainView, Sink, Stream, ChangeStream, TableRows, Sequence, Type, Function, Queue:
 		return !n.Hidden()
 	}
 	return false
@@ -83,19 +85,20 @@ type definitions struct {
 	receivers    []*internalv1.ReceiverDef
 	silences     []*internalv1.SilenceDef
 	dashboards   []*internalv1.DashboardDef
+	queues       []*internalv1.QueueDef
 	schemas      []*internalv1.SchemaDef // not nodes, but they determine how a function's name is written
 }
 
 func definitionsOf(st *internalv1.ClusterState) definitions {
 	return definitions{st.Streams, st.Views, st.PlainViews, st.Sinks, st.Sequences, st.Types, st.Functions, st.Secrets, st.Connections, st.Receivers,
-		st.Silences, st.Dashboards, st.Schemas}
+		st.Silences, st.Dashboards, st.Queues, st.Schemas}
 }
 
 func (d definitions) equal(o definitions) bool {
 	return slices.Equal(d.streams, o.streams) && slices.Equal(d.views, o.views) && slices.Equal(d.plainViews, o.plainViews) && slices.Equal(d.sinks, o.sinks) &&
 		slices.Equal(d.sequences, o.sequences) && slices.Equal(d.types, o.types) && slices.Equal(d.functionDefs, o.functionDefs) &&
 		slices.Equal(d.secrets, o.secrets) && slices.Equal(d.connections, o.connections) && slices.Equal(d.receivers, o.receivers) &&
-		slices.Equal(d.silences, o.silences) && slices.Equal(d.dashboards, o.dashboards) && slices.Equal(d.schemas, o.schemas)
+		slices.Equal(d.silences, o.silences) && slices.Equal(d.dashboards, o.dashboards) && slices.Equal(d.queues, o.queues) && slices.Equal(d.schemas, o.schemas)
 }
 
 func (d *definitions) eachDefinition(visit func(def any)) {
@@ -111,6 +114,7 @@ func (d *definitions) eachDefinition(visit func(def any)) {
 	each(d.receivers, visit)
 	each(d.silences, visit)
 	each(d.dashboards, visit)
+	each(d.queues, visit)
 }
 
 func each[T any](list []T, visit func(any)) {
@@ -126,7 +130,7 @@ func (d *definitions) definition(id uint64) (def any) {
 	}
 	_ = pick(d.views, id, &def) || pick(d.plainViews, id, &def) || pick(d.sinks, id, &def) || pick(d.sequences, id, &def) || pick(d.types, id, &def) ||
 		pick(d.functionDefs, id, &def) || pick(d.secrets, id, &def) || pick(d.connections, id, &def) || pick(d.receivers, id, &def) ||
-		pick(d.silences, id, &def) || pick(d.dashboards, id, &def)
+		pick(d.silences, id, &def) || pick(d.dashboards, id, &def) || pick(d.queues, id, &def)
 	return def
 }
 
@@ -193,6 +197,11 @@ func nodeOf(def any) Node {
 		return Node{ID: d.Id, Class: Receiver, Name: d.Name}
 	case *internalv1.SilenceDef:
 		return Node{ID: d.Id, Class: Silence}
+	case *internalv1.QueueDef:
+		if d.Name == "" {
+			return Node{ID: d.Id, Class: Subscription, Name: d.ShareGroup}
+		}
+		return Node{ID: d.Id, Class: Queue, Name: d.Name}
 	case *internalv1.DashboardDef:
 		return Node{ID: d.Id, Class: Dashboard, Name: d.Name}
 	}

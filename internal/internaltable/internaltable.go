@@ -30,6 +30,8 @@ const (
 	Notified = "_notified"
 	// Problems has the cluster's current problems, which the built-in alert reports.
 	Problems = "_problems"
+	// QueueState is a raw stream with the state of the jobs of queues and share groups.
+	QueueState = "_queue_state"
 	// Registry has the schema registry's entries. Privileges on it apply to all subjects.
 	Registry = "_registry"
 	// SinkDead has the rows that the targets of sinks have rejected.
@@ -57,7 +59,7 @@ var definitions = map[string]string{
 	offsets JSONB NOT NULL)`,
 	SourcePositions: `CREATE TABLE _source_positions (job TEXT, item TEXT, value TEXT NOT NULL, PRIMARY KEY (job, item))`,
 
-	Claims: "", Commits: "", ConsumerOffsets: "", Ends: "", KafkaState: "",
+	Claims: "", Commits: "", ConsumerOffsets: "", Ends: "", KafkaState: "", QueueState: "",
 }
 
 // IsReserved reports whether a name belongs to an internal table or stream.

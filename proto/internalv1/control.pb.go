@@ -37,6 +37,7 @@ const (
 	ObjectKind_OBJECT_KIND_TYPE        ObjectKind = 9
 	ObjectKind_OBJECT_KIND_INDEX       ObjectKind = 10 // only in RenameObject
 	ObjectKind_OBJECT_KIND_FUNCTION    ObjectKind = 11
+	ObjectKind_OBJECT_KIND_QUEUE       ObjectKind = 12
 )
 
 // Enum value maps for ObjectKind.
@@ -54,6 +55,7 @@ var (
 		9:  "OBJECT_KIND_TYPE",
 		10: "OBJECT_KIND_INDEX",
 		11: "OBJECT_KIND_FUNCTION",
+		12: "OBJECT_KIND_QUEUE",
 	}
 	ObjectKind_value = map[string]int32{
 		"OBJECT_KIND_UNSPECIFIED": 0,
@@ -68,6 +70,7 @@ var (
 		"OBJECT_KIND_TYPE":        9,
 		"OBJECT_KIND_INDEX":       10,
 		"OBJECT_KIND_FUNCTION":    11,
+		"OBJECT_KIND_QUEUE":       12,
 	}
 )
 
@@ -340,6 +343,9 @@ type Command struct {
 	//	*Command_UpdateJob
 	//	*Command_ControlView
 	//	*Command_ChangeResourceGroup
+	//	*Command_CreateQueue
+	//	*Command_AlterQueue
+	//	*Command_ChangeShareGroup
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1047,6 +1053,33 @@ func (x *Command) GetChangeResourceGroup() *ChangeResourceGroup {
 	return nil
 }
 
+func (x *Command) GetCreateQueue() *CreateQueue {
+	if x != nil {
+		if x, ok := x.Op.(*Command_CreateQueue); ok {
+			return x.CreateQueue
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAlterQueue() *AlterQueue {
+	if x != nil {
+		if x, ok := x.Op.(*Command_AlterQueue); ok {
+			return x.AlterQueue
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangeShareGroup() *ChangeShareGroup {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ChangeShareGroup); ok {
+			return x.ChangeShareGroup
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1331,6 +1364,18 @@ type Command_ChangeResourceGroup struct {
 	ChangeResourceGroup *ChangeResourceGroup `protobuf:"bytes,201,opt,name=change_resource_group,json=changeResourceGroup,proto3,oneof"`
 }
 
+type Command_CreateQueue struct {
+	CreateQueue *CreateQueue `protobuf:"bytes,210,opt,name=create_queue,json=createQueue,proto3,oneof"`
+}
+
+type Command_AlterQueue struct {
+	AlterQueue *AlterQueue `protobuf:"bytes,211,opt,name=alter_queue,json=alterQueue,proto3,oneof"`
+}
+
+type Command_ChangeShareGroup struct {
+	ChangeShareGroup *ChangeShareGroup `protobuf:"bytes,212,opt,name=change_share_group,json=changeShareGroup,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1470,6 +1515,12 @@ func (*Command_UpdateJob) isCommand_Op() {}
 func (*Command_ControlView) isCommand_Op() {}
 
 func (*Command_ChangeResourceGroup) isCommand_Op() {}
+
+func (*Command_CreateQueue) isCommand_Op() {}
+
+func (*Command_AlterQueue) isCommand_Op() {}
+
+func (*Command_ChangeShareGroup) isCommand_Op() {}
 
 // StartJob records a job. It is rejected if the catalog would reject one of the plan's changes, and it returns their notices.
 type StartJob struct {
@@ -8194,6 +8245,202 @@ func (x *ChangeResourceGroup) GetLimits() map[string]int64 {
 	return nil
 }
 
+type CreateQueue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Def           *QueueDef              `protobuf:"bytes,1,opt,name=def,proto3" json:"def,omitempty"` // the applier sets the IDs of the new objects, and created_tick
+	IfNotExists   bool                   `protobuf:"varint,2,opt,name=if_not_exists,json=ifNotExists,proto3" json:"if_not_exists,omitempty"`
+	DeadLetters   *StreamDef             `protobuf:"bytes,3,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	Changes       *StreamDef             `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"` // set for a queue on a view or table
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateQueue) Reset() {
+	*x = CreateQueue{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateQueue) ProtoMessage() {}
+
+func (x *CreateQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateQueue.ProtoReflect.Descriptor instead.
+func (*CreateQueue) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *CreateQueue) GetDef() *QueueDef {
+	if x != nil {
+		return x.Def
+	}
+	return nil
+}
+
+func (x *CreateQueue) GetIfNotExists() bool {
+	if x != nil {
+		return x.IfNotExists
+	}
+	return false
+}
+
+func (x *CreateQueue) GetDeadLetters() *StreamDef {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return nil
+}
+
+func (x *CreateQueue) GetChanges() *StreamDef {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+type AlterQueue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	IfExists      bool                   `protobuf:"varint,2,opt,name=if_exists,json=ifExists,proto3" json:"if_exists,omitempty"`
+	Options       *QueueOptions          `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"` // only those that change
+	RedriveTick   uint64                 `protobuf:"varint,4,opt,name=redrive_tick,json=redriveTick,proto3" json:"redrive_tick,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlterQueue) Reset() {
+	*x = AlterQueue{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlterQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlterQueue) ProtoMessage() {}
+
+func (x *AlterQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlterQueue.ProtoReflect.Descriptor instead.
+func (*AlterQueue) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *AlterQueue) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AlterQueue) GetIfExists() bool {
+	if x != nil {
+		return x.IfExists
+	}
+	return false
+}
+
+func (x *AlterQueue) GetOptions() *QueueOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *AlterQueue) GetRedriveTick() uint64 {
+	if x != nil {
+		return x.RedriveTick
+	}
+	return 0
+}
+
+type ChangeShareGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Subscribe     []*QueueDef            `protobuf:"bytes,2,rep,name=subscribe,proto3" json:"subscribe,omitempty"`             // an existing subscription gets only the owner and the resets
+	Unsubscribe   []uint64               `protobuf:"varint,3,rep,packed,name=unsubscribe,proto3" json:"unsubscribe,omitempty"` // IDs of streams
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeShareGroup) Reset() {
+	*x = ChangeShareGroup{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeShareGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeShareGroup) ProtoMessage() {}
+
+func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeShareGroup.ProtoReflect.Descriptor instead.
+func (*ChangeShareGroup) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *ChangeShareGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeShareGroup) GetSubscribe() []*QueueDef {
+	if x != nil {
+		return x.Subscribe
+	}
+	return nil
+}
+
+func (x *ChangeShareGroup) GetUnsubscribe() []uint64 {
+	if x != nil {
+		return x.Unsubscribe
+	}
+	return nil
+}
+
 type Retyping_View struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	View          *ViewText              `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -8205,7 +8452,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8217,7 +8464,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8258,7 +8505,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xc5*\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xad,\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -8352,7 +8599,11 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"update_job\x18\xb5\x01 \x01(\v2\x1f.millrace.internal.v1.UpdateJobH\x00R\tupdateJob\x12G\n" +
 	"\fcontrol_view\x18\xc8\x01 \x01(\v2!.millrace.internal.v1.ControlViewH\x00R\vcontrolView\x12`\n" +
-	"\x15change_resource_group\x18\xc9\x01 \x01(\v2).millrace.internal.v1.ChangeResourceGroupH\x00R\x13changeResourceGroupB\x04\n" +
+	"\x15change_resource_group\x18\xc9\x01 \x01(\v2).millrace.internal.v1.ChangeResourceGroupH\x00R\x13changeResourceGroup\x12G\n" +
+	"\fcreate_queue\x18\xd2\x01 \x01(\v2!.millrace.internal.v1.CreateQueueH\x00R\vcreateQueue\x12D\n" +
+	"\valter_queue\x18\xd3\x01 \x01(\v2 .millrace.internal.v1.AlterQueueH\x00R\n" +
+	"alterQueue\x12W\n" +
+	"\x12change_share_group\x18\xd4\x01 \x01(\v2&.millrace.internal.v1.ChangeShareGroupH\x00R\x10changeShareGroupB\x04\n" +
 	"\x02op\"\x82\x01\n" +
 	"\bStartJob\x12+\n" +
 	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
@@ -8932,7 +9183,22 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x10\n" +
 	"\fACTION_ALTER\x10\x02\x12\x0f\n" +
-	"\vACTION_DROP\x10\x03*\xb0\x02\n" +
+	"\vACTION_DROP\x10\x03\"\xe2\x01\n" +
+	"\vCreateQueue\x120\n" +
+	"\x03def\x18\x01 \x01(\v2\x1e.millrace.internal.v1.QueueDefR\x03def\x12\"\n" +
+	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12B\n" +
+	"\fdead_letters\x18\x03 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\vdeadLetters\x129\n" +
+	"\achanges\x18\x04 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\achanges\"\x9e\x01\n" +
+	"\n" +
+	"AlterQueue\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tif_exists\x18\x02 \x01(\bR\bifExists\x12<\n" +
+	"\aoptions\x18\x03 \x01(\v2\".millrace.internal.v1.QueueOptionsR\aoptions\x12!\n" +
+	"\fredrive_tick\x18\x04 \x01(\x04R\vredriveTick\"\x86\x01\n" +
+	"\x10ChangeShareGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
+	"\tsubscribe\x18\x02 \x03(\v2\x1e.millrace.internal.v1.QueueDefR\tsubscribe\x12 \n" +
+	"\vunsubscribe\x18\x03 \x03(\x04R\vunsubscribe*\xc7\x02\n" +
 	"\n" +
 	"ObjectKind\x12\x1b\n" +
 	"\x17OBJECT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -8947,7 +9213,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x10OBJECT_KIND_TYPE\x10\t\x12\x15\n" +
 	"\x11OBJECT_KIND_INDEX\x10\n" +
 	"\x12\x18\n" +
-	"\x14OBJECT_KIND_FUNCTION\x10\v2\x87\x05\n" +
+	"\x14OBJECT_KIND_FUNCTION\x10\v\x12\x15\n" +
+	"\x11OBJECT_KIND_QUEUE\x10\f2\x87\x05\n" +
 	"\aControl\x12V\n" +
 	"\aPropose\x12$.millrace.internal.v1.ProposeRequest\x1a%.millrace.internal.v1.ProposeResponse\x12P\n" +
 	"\x06Attach\x12 .millrace.internal.v1.NodeReport\x1a .millrace.internal.v1.TickNotice(\x010\x01\x12M\n" +
@@ -8971,7 +9238,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -9078,58 +9345,63 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*GossipMeta)(nil),               // 102: millrace.internal.v1.GossipMeta
 	(*ControlView)(nil),              // 103: millrace.internal.v1.ControlView
 	(*ChangeResourceGroup)(nil),      // 104: millrace.internal.v1.ChangeResourceGroup
-	nil,                              // 105: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 106: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 107: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 108: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 109: millrace.internal.v1.Retyping.View
-	nil,                              // 110: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 111: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 112: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 113: millrace.internal.v1.TickNotice.AppendSharesEntry
-	nil,                              // 114: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	(*Origin)(nil),                   // 115: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 116: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 117: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 118: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 119: millrace.internal.v1.DropDashboard
-	(*Job)(nil),                      // 120: millrace.internal.v1.Job
-	(*JobError)(nil),                 // 121: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 122: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 123: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 124: millrace.internal.v1.Member
-	(*Access)(nil),                   // 125: millrace.internal.v1.Access
-	(MemberState)(0),                 // 126: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 127: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 128: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 129: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 130: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 131: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 132: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 133: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 134: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 135: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 136: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 137: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 138: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 139: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 140: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 141: millrace.v1.Check
-	(*v1.Column)(nil),                // 142: millrace.v1.Column
-	(v1.Identity)(0),                 // 143: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 144: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 145: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 146: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 147: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 148: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 149: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 150: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 151: millrace.internal.v1.SinkDef
-	(*ViewPause)(nil),                // 152: millrace.internal.v1.ViewPause
-	(*ExpiredRows)(nil),              // 153: millrace.internal.v1.ExpiredRows
+	(*CreateQueue)(nil),              // 105: millrace.internal.v1.CreateQueue
+	(*AlterQueue)(nil),               // 106: millrace.internal.v1.AlterQueue
+	(*ChangeShareGroup)(nil),         // 107: millrace.internal.v1.ChangeShareGroup
+	nil,                              // 108: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 109: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 110: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 111: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 112: millrace.internal.v1.Retyping.View
+	nil,                              // 113: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 114: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 115: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 116: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 117: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	(*Origin)(nil),                   // 118: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 119: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 120: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 121: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 122: millrace.internal.v1.DropDashboard
+	(*Job)(nil),                      // 123: millrace.internal.v1.Job
+	(*JobError)(nil),                 // 124: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 125: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 126: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 127: millrace.internal.v1.Member
+	(*Access)(nil),                   // 128: millrace.internal.v1.Access
+	(MemberState)(0),                 // 129: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 130: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 131: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 132: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 133: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 134: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 135: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 136: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 137: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 138: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 139: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 140: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 141: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 142: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 143: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 144: millrace.v1.Check
+	(*v1.Column)(nil),                // 145: millrace.v1.Column
+	(v1.Identity)(0),                 // 146: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 147: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 148: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 149: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 150: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 151: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 152: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 153: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 154: millrace.internal.v1.SinkDef
+	(*ViewPause)(nil),                // 155: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 156: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 157: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 158: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	115, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	118, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	16,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	17,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	18,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
@@ -9167,7 +9439,7 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	68,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
 	69,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
 	70,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	116, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	119, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	46,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	45,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	34,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -9186,9 +9458,9 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	14,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	15,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
 	62,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	117, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	118, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	119, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	120, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	121, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	122, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
 	23,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
 	24,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	13,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
@@ -9200,116 +9472,124 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	11,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
 	103, // 69: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
 	104, // 70: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	120, // 71: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
-	6,   // 72: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	7,   // 73: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	105, // 74: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
-	8,   // 75: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
-	9,   // 76: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
-	10,  // 77: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
-	4,   // 78: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
-	4,   // 79: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	121, // 80: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
-	1,   // 81: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	122, // 82: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
-	4,   // 83: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	121, // 84: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
-	2,   // 85: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	123, // 86: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	124, // 87: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	125, // 88: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	124, // 89: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	126, // 90: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	126, // 91: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	127, // 92: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	128, // 93: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	22,  // 94: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	129, // 95: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	106, // 96: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 97: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	107, // 98: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	108, // 99: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	130, // 100: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	131, // 101: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 102: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	132, // 103: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	133, // 104: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	133, // 105: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	134, // 106: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	135, // 107: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	136, // 108: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	137, // 109: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	138, // 110: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	138, // 111: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	139, // 112: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 113: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 114: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	50,  // 115: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	140, // 116: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	133, // 117: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	49,  // 118: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	141, // 119: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	48,  // 120: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	109, // 121: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	142, // 122: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	141, // 123: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	143, // 124: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	144, // 125: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	145, // 126: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	146, // 127: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	110, // 128: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	147, // 129: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	148, // 130: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	149, // 131: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	150, // 132: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	151, // 133: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 134: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	111, // 135: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	127, // 136: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	133, // 137: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 138: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	75,  // 139: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	123, // 140: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	123, // 141: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	123, // 142: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	80,  // 143: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	124, // 144: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 145: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	79,  // 146: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	86,  // 147: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	87,  // 148: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	112, // 149: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	84,  // 150: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 151: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	113, // 152: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	95,  // 153: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	96,  // 154: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	126, // 155: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	83,  // 156: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	152, // 157: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 158: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	114, // 159: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	153, // 160: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	49,  // 161: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	81,  // 162: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	83,  // 163: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	89,  // 164: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	93,  // 165: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	91,  // 166: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	99,  // 167: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	97,  // 168: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	82,  // 169: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	88,  // 170: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	90,  // 171: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	94,  // 172: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	92,  // 173: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	82,  // 174: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	98,  // 175: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	169, // [169:176] is the sub-list for method output_type
-	162, // [162:169] is the sub-list for method input_type
-	162, // [162:162] is the sub-list for extension type_name
-	162, // [162:162] is the sub-list for extension extendee
-	0,   // [0:162] is the sub-list for field type_name
+	105, // 71: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
+	106, // 72: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
+	107, // 73: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
+	123, // 74: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	6,   // 75: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	7,   // 76: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	108, // 77: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	8,   // 78: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	9,   // 79: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	10,  // 80: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	4,   // 81: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	4,   // 82: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	124, // 83: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 84: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	125, // 85: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	4,   // 86: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	124, // 87: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	2,   // 88: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	126, // 89: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	127, // 90: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	128, // 91: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	127, // 92: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	129, // 93: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	129, // 94: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	130, // 95: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	131, // 96: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	22,  // 97: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	132, // 98: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	109, // 99: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 100: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	110, // 101: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	111, // 102: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	133, // 103: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	134, // 104: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 105: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	135, // 106: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	136, // 107: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	136, // 108: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	137, // 109: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	138, // 110: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	139, // 111: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	140, // 112: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	141, // 113: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	141, // 114: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	142, // 115: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 116: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 117: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	50,  // 118: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	143, // 119: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	136, // 120: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	49,  // 121: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	144, // 122: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	48,  // 123: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	112, // 124: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	145, // 125: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	144, // 126: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	146, // 127: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	147, // 128: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	148, // 129: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	149, // 130: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	113, // 131: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	150, // 132: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	151, // 133: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	152, // 134: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	153, // 135: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	154, // 136: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 137: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	114, // 138: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	130, // 139: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	136, // 140: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 141: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	75,  // 142: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	126, // 143: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	126, // 144: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	126, // 145: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	80,  // 146: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	127, // 147: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 148: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	79,  // 149: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	86,  // 150: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	87,  // 151: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	115, // 152: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	84,  // 153: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 154: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	116, // 155: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	95,  // 156: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	96,  // 157: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	129, // 158: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	83,  // 159: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	155, // 160: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 161: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	117, // 162: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	156, // 163: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	130, // 164: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	130, // 165: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	157, // 166: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	156, // 167: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	158, // 168: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	49,  // 169: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	81,  // 170: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	83,  // 171: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	89,  // 172: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	93,  // 173: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	91,  // 174: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	99,  // 175: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	97,  // 176: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	82,  // 177: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	88,  // 178: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	90,  // 179: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	94,  // 180: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	92,  // 181: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	82,  // 182: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	98,  // 183: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	177, // [177:184] is the sub-list for method output_type
+	170, // [170:177] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -9319,6 +9599,7 @@ func file_millrace_internal_v1_control_proto_init() {
 	}
 	file_millrace_internal_v1_access_proto_init()
 	file_millrace_internal_v1_dashboard_proto_init()
+	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_state_proto_init()
 	file_millrace_internal_v1_control_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_Bootstrap)(nil),
@@ -9391,6 +9672,9 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_UpdateJob)(nil),
 		(*Command_ControlView)(nil),
 		(*Command_ChangeResourceGroup)(nil),
+		(*Command_CreateQueue)(nil),
+		(*Command_AlterQueue)(nil),
+		(*Command_ChangeShareGroup)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[46].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
@@ -9423,7 +9707,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   111,
+			NumMessages:   114,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

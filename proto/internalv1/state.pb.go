@@ -390,6 +390,8 @@ type ClusterState struct {
 	LastJobId          uint64              `protobuf:"varint,182,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
 	LostTicks          []*LostTicks        `protobuf:"bytes,190,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`                // one range for each restore in the cluster's ancestry, ascending
 	ResourceGroups     []*ResourceGroupDef `protobuf:"bytes,200,rep,name=resource_groups,json=resourceGroups,proto3" json:"resource_groups,omitempty"` // by name; the default group is listed only once it has been altered
+	Queues             []*QueueDef         `protobuf:"bytes,210,rep,name=queues,proto3" json:"queues,omitempty"`                                       // by ID
+	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"` // ID of the internal stream _queue_state; 0 before the first queue
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -702,6 +704,20 @@ func (x *ClusterState) GetResourceGroups() []*ResourceGroupDef {
 		return x.ResourceGroups
 	}
 	return nil
+}
+
+func (x *ClusterState) GetQueues() []*QueueDef {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+func (x *ClusterState) GetQueueStateLog() uint64 {
+	if x != nil {
+		return x.QueueStateLog
+	}
+	return 0
 }
 
 // ResourceGroupDef is a resource group. Roles and views refer to it by its name.
@@ -2380,6 +2396,7 @@ type StreamDef struct {
 	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                    // how often it has been renamed since cluster version 18
 	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`          // the most recent ones, oldest first
 	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`   // of the newest batch that TRUNCATE has removed since cluster version 18
+	ForQueue           bool                   `protobuf:"varint,210,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"`                  // the change stream belongs to a queue, and CHANGELOG FROM does not use it
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2566,6 +2583,13 @@ func (x *StreamDef) GetTruncatedTick() uint64 {
 		return x.TruncatedTick
 	}
 	return 0
+}
+
+func (x *StreamDef) GetForQueue() bool {
+	if x != nil {
+		return x.ForQueue
+	}
+	return false
 }
 
 // LaterFunction is a function that a stored expression must not call, because it got its name after the expression was defined.
@@ -4151,7 +4175,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\x18millrace/v1/ingest.proto\"\x89\x10\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a\x18millrace/v1/ingest.proto\"\xeb\x10\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4204,7 +4228,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\vlast_job_id\x18\xb6\x01 \x01(\x04R\tlastJobId\x12?\n" +
 	"\n" +
 	"lost_ticks\x18\xbe\x01 \x03(\v2\x1f.millrace.internal.v1.LostTicksR\tlostTicks\x12P\n" +
-	"\x0fresource_groups\x18\xc8\x01 \x03(\v2&.millrace.internal.v1.ResourceGroupDefR\x0eresourceGroups\"\xad\x01\n" +
+	"\x0fresource_groups\x18\xc8\x01 \x03(\v2&.millrace.internal.v1.ResourceGroupDefR\x0eresourceGroups\x127\n" +
+	"\x06queues\x18\xd2\x01 \x03(\v2\x1e.millrace.internal.v1.QueueDefR\x06queues\x12'\n" +
+	"\x0fqueue_state_log\x18\xd3\x01 \x01(\x04R\rqueueStateLog\"\xad\x01\n" +
 	"\x10ResourceGroupDef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12J\n" +
 	"\x06limits\x18\x02 \x03(\v22.millrace.internal.v1.ResourceGroupDef.LimitsEntryR\x06limits\x1a9\n" +
@@ -4412,7 +4438,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\x85\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xa3\n" +
 	"\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
@@ -4442,7 +4468,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x12\x19\n" +
 	"\arenames\x18\xc3\x01 \x01(\rR\arenames\x12\"\n" +
 	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x12&\n" +
-	"\x0etruncated_tick\x18\xc5\x01 \x01(\x04R\rtruncatedTick\x1a:\n" +
+	"\x0etruncated_tick\x18\xc5\x01 \x01(\x04R\rtruncatedTick\x12\x1c\n" +
+	"\tfor_queue\x18\xd2\x01 \x01(\bR\bforQueue\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -4709,9 +4736,10 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*Access)(nil),           // 53: millrace.internal.v1.Access
 	(*Change)(nil),           // 54: millrace.internal.v1.Change
 	(*DashboardDef)(nil),     // 55: millrace.internal.v1.DashboardDef
-	(*v1.Check)(nil),         // 56: millrace.v1.Check
-	(*v1.Stream)(nil),        // 57: millrace.v1.Stream
-	(*v1.Column)(nil),        // 58: millrace.v1.Column
+	(*QueueDef)(nil),         // 56: millrace.internal.v1.QueueDef
+	(*v1.Check)(nil),         // 57: millrace.v1.Check
+	(*v1.Stream)(nil),        // 58: millrace.v1.Stream
+	(*v1.Column)(nil),        // 59: millrace.v1.Column
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	21, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
@@ -4738,55 +4766,56 @@ var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	9,  // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	8,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	6,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	41, // 24: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	1,  // 25: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
-	2,  // 26: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	3,  // 27: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	10, // 28: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	26, // 29: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	39, // 30: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	56, // 31: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	42, // 32: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	43, // 33: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	44, // 34: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	45, // 35: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	18, // 36: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 37: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	57, // 38: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	46, // 39: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	18, // 40: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	47, // 41: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	28, // 42: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	29, // 43: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	26, // 44: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	48, // 45: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	25, // 46: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	24, // 47: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	4,  // 48: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	26, // 49: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	56, // 50: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	58, // 51: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	40, // 52: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	39, // 53: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	35, // 54: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	49, // 55: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	12, // 56: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	33, // 57: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	34, // 58: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	32, // 59: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	31, // 60: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	7,  // 61: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	50, // 62: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	51, // 63: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	58, // 64: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	39, // 65: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	52, // 66: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	26, // 67: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	56, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	41, // 25: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 26: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 27: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 28: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	10, // 29: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	26, // 30: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	39, // 31: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	57, // 32: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	42, // 33: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	43, // 34: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	44, // 35: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	45, // 36: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	18, // 37: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 38: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	58, // 39: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	46, // 40: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	18, // 41: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	47, // 42: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	28, // 43: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	29, // 44: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	26, // 45: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	48, // 46: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	25, // 47: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	24, // 48: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	4,  // 49: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	26, // 50: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	57, // 51: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	59, // 52: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	40, // 53: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	39, // 54: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	35, // 55: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	49, // 56: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	12, // 57: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	33, // 58: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	34, // 59: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	32, // 60: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	31, // 61: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	7,  // 62: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	50, // 63: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	51, // 64: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	59, // 65: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	39, // 66: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	52, // 67: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	26, // 68: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -4796,6 +4825,7 @@ func file_millrace_internal_v1_state_proto_init() {
 	}
 	file_millrace_internal_v1_access_proto_init()
 	file_millrace_internal_v1_dashboard_proto_init()
+	file_millrace_internal_v1_queues_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1,0 +1,204 @@
+package catalog
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+)
+
+const kindQueue = internalv1.ObjectKind_OBJECT_KIND_QUEUE
+
+// maxQueues bounds the queues and the subscriptions of share groups together.
+const maxQueues = 2000
+
+// QueueByID returns a queue or a share group's subscription, or nil.
+func QueueByID(st *internalv1.ClusterState, id uint64) *internalv1.QueueDef {
+	if at := indexByID(st.GetQueues(), id, (*internalv1.QueueDef).GetId); at >= 0 {
+		return st.Queues[at]
+	}
+	return nil
+}
+
+// StreamByID returns a stream or a table's log, or nil.
+func StreamByID(st *internalv1.ClusterState, id uint64) *internalv1.StreamDef {
+	if at := indexByID(st.GetStreams(), id, streamID); at >= 0 {
+		return st.Streams[at]
+	}
+	return nil
+}
+
+// createQueue creates a queue with its dead-letter stream and, for a view or table, its change stream.
+func (a *application) createQueue(c *internalv1.CreateQueue) error {
+	if c.Def == nil || c.DeadLetters.GetStream() == nil {
+		return fault.New(fault.Invalid, "the queue has no definition")
+	}
+	a.displaceBuiltInAlert(c.Def.Name)
+	id, done, err := a.newObject(kindQueue, c.Def.Name, proto.Size(c.Def), c.IfNotExists)
+	if done {
+		return err
+	}
+	def := proto.CloneOf(c.Def)
+	if c.Changes != nil {
+		if err := a.createStream(&internalv1.CreateStream{Def: c.Changes}); err != nil {
+			return err
+		}
+		def.Stream = a.res.ObjectId
+	}
+	if err := a.createStream(&internalv1.CreateStream{Def: c.DeadLetters}); err != nil {
+		return err
+	}
+	def.Id, def.DeadLetters = id, a.res.ObjectId
+	if err := a.checkReads(kindQueue, def.Name, nil, depgraph.InputsOf(def)); err != nil {
+		return err
+	}
+	if err := a.addQueue(def); err != nil {
+		return err
+	}
+	if column := def.Options.GetDeliverAt(); column != "" && columnType(a.st.Streams[a.stream(def.Stream)].Stream, column) == "" {
+		return fault.SQL(fault.NotFound, "42703", "column %q was dropped concurrently", column)
+	}
+	return nil
+}
+
+func (a *application) addQueue(def *internalv1.QueueDef) error {
+	switch {
+	case a.stream(def.Stream) < 0:
+		return fault.SQL(fault.NotFound, sqlUndefined, "the stream of the queue was dropped concurrently")
+	case len(a.st.Queues) >= maxQueues:
+		return fault.New(fault.Exhausted, "the limit of %d queues and share group subscriptions has been reached; drop some first", maxQueues)
+	}
+	if a.st.QueueStateLog == 0 {
+		if err := a.createStream(&internalv1.CreateStream{Def: internaltable.CreateRaw(internaltable.QueueState, 0).GetCreateStream().Def}); err != nil {
+			return err
+		}
+		a.disown(access.Relation, internaltable.QueueState)
+		a.st.QueueStateLog = a.res.ObjectId
+		a.widenQueueState()
+	}
+	def.CreatedTick = a.cmd.Tick
+	a.st.Queues = append(slices.Clip(a.st.Queues), def)
+	a.res.ObjectId, a.changed = def.Id, true
+	return nil
+}
+
+// widenQueueState gives the state log all partitions of the cluster, because the state of a job is stored beside its record.
+func (a *application) widenQueueState() {
+	if log := StreamByID(a.st, a.st.QueueStateLog); log != nil {
+		def := editStream(log)
+		def.Stream.Topic = DirectTopic(a.st, int(a.st.PartitionCount))
+		a.setStream(a.stream(def.Stream.Id), def)
+	}
+}
+
+// editQueue returns a definition that the caller may modify. The queue must exist.
+func (a *application) editQueue(id uint64) *internalv1.QueueDef {
+	at := indexByID(a.st.Queues, id, (*internalv1.QueueDef).GetId)
+	a.st.Queues, a.changed = slices.Clone(a.st.Queues), true
+	a.st.Queues[at] = proto.CloneOf(a.st.Queues[at])
+	return a.st.Queues[at]
+}
+
+func (a *application) alterQueue(c *internalv1.AlterQueue) error {
+	o, err := a.toAlter(c.Name, kindQueue, c.IfExists)
+	if err != nil || o.id == 0 {
+		return err
+	}
+	def := a.editQueue(o.id)
+	proto.Merge(def, &internalv1.QueueDef{Options: c.Options})
+	def.RedriveTick = max(def.RedriveTick, c.RedriveTick)
+	a.res.ObjectId = o.id
+	return nil
+}
+
+// changeShareGroup adds, resets and removes the subscriptions of a Kafka share group.
+func (a *application) changeShareGroup(c *internalv1.ChangeShareGroup) error {
+	if c.Name == "" {
+		return fault.New(fault.Invalid, "the share group has no name")
+	}
+	find := func(stream uint64) int {
+		return slices.IndexFunc(a.st.Queues, func(q *internalv1.QueueDef) bool { return q.ShareGroup == c.Name && q.Stream == stream })
+	}
+	for _, stream := range c.Unsubscribe {
+		if at := find(stream); at >= 0 {
+			a.st.Queues, a.changed = slices.Delete(slices.Clone(a.st.Queues), at, at+1), true
+		}
+	}
+	for _, s := range c.Subscribe {
+		if find(s.Stream) < 0 {
+			def := &internalv1.QueueDef{Id: a.st.NextObjectId, ShareGroup: c.Name, Stream: s.Stream, StartNow: s.StartNow, StartTimeMs: s.StartTimeMs}
+			a.st.NextObjectId++
+			if err := a.addQueue(def); err != nil {
+				return err
+			}
+		}
+		def := a.editQueue(a.st.Queues[find(s.Stream)].Id)
+		def.ShareOwner = s.ShareOwner
+		for p, reset := range s.Resets {
+			if def.Resets == nil {
+				def.Resets = map[uint32]*internalv1.QueueReset{}
+			}
+			def.Resets[p] = &internalv1.QueueReset{Offset: reset.Offset, Index: a.index}
+		}
+	}
+	return nil
+}
+
+// ownStreams returns the streams that were created with a queue.
+func (a *application) ownStreams(q *internalv1.QueueDef) (out []*internalv1.StreamDef) {
+	if q.DeadLetters == 0 {
+		return nil
+	}
+	if s := a.st.Streams[a.stream(q.Stream)]; s.ForQueue {
+		out = append(out, s)
+	}
+	return append(out, a.st.Streams[a.stream(q.DeadLetters)])
+}
+
+// addQueueStreams adds the own streams of the dropped queues, and reports whether any was missing.
+func (a *application) addQueueStreams(drop dropSet) bool {
+	had := len(drop)
+	for _, q := range a.st.Queues {
+		if drop[q.Id] {
+			for _, s := range a.ownStreams(q) {
+				drop[s.Stream.Id] = true
+			}
+		}
+	}
+	return len(drop) > had
+}
+
+// checkDeliveryTimes rejects a change of a stream's columns that could change when a queue's jobs are due, or that affects its dead letters.
+func (a *application) checkDeliveryTimes(old, next *millracev1.Stream, changes []*internalv1.ColumnChange) error {
+	for _, q := range a.st.Queues {
+		column := q.Options.GetDeliverAt()
+		removes := func(c *internalv1.ColumnChange) bool {
+			return c.Column == column && (c.GetDrop() || c.GetRename() != "")
+		}
+		switch {
+		case q.DeadLetters == old.Id && len(changes) > 0:
+			return fault.SQL(fault.Conflict, sqlDependents, "cannot alter the columns of %q, because it is the dead-letter stream of queue %q", old.Name, q.Name)
+		case q.Stream != old.Id || column == "":
+		case old.Log != 0, slices.ContainsFunc(changes, removes), columnType(old, column) != columnType(next, column): // a stream over a topic would decode old records differently
+			return fault.SQL(fault.Conflict, sqlDependents, "cannot alter %q, because queue %q reads its delivery times from column %q; drop the queue first",
+				old.Name, q.Name, column).WithReason(ReasonDependents)
+		}
+	}
+	return nil
+}
+
+// columnType returns the type of a column, or "" if the stream lacks it.
+func columnType(s *millracev1.Stream, name string) string {
+	for _, c := range s.Columns {
+		if c.Name == name {
+			return c.Type
+		}
+	}
+	return ""
+}
