@@ -96,7 +96,9 @@ func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time)
 	c.Referrers, c.Incomplete = referrersOf(st.Streams), c.indexIncomplete()
 	changelogs := map[uint64]string{}
 	for _, s := range st.Streams {
-		changelogs[s.ChangelogOf] = s.Stream.Name
+		if !s.ForQueue {
+			changelogs[s.ChangelogOf] = s.Stream.Name
+		}
 		c.addStream(s)
 	}
 	for _, v := range st.Views {

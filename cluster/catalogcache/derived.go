@@ -18,6 +18,12 @@ func (c *Snapshot) derived() map[string]access.Derived {
 			out[s.Stream.Name] = access.Derived{Sources: sources(inputs), Writes: s.ChangelogOf == 0}
 		}
 	}
+	for _, q := range c.State.Queues {
+		if q.Name != "" {
+			jobs := access.Derived{Sources: sources([]uint64{q.Stream})}
+			out[q.Name], out[c.Streams[ids.StreamID(q.DeadLetters)].Stream.Name] = jobs, jobs
+		}
+	}
 	plain := make(map[uint64]string, len(c.State.PlainViews))
 	for _, v := range c.State.PlainViews {
 		out[v.Name], plain[v.Id] = access.Derived{Sources: sources(depgraph.InputsOf(v))}, v.Name

@@ -12,9 +12,13 @@ import (
 // tables, then views from the oldest to the newest, so that a view is rebuilt from inputs that are already wide.
 func (c *Snapshot) NarrowObjects() []*millracev1.NarrowObject {
 	var streams, tables, views []*millracev1.NarrowObject
+	isDeadLetters := map[uint64]bool{}
+	for _, q := range c.State.Queues {
+		isDeadLetters[q.DeadLetters] = true
+	}
 	for _, d := range c.State.Streams {
 		s := d.Stream
-		if d.Internal || len(s.PrimaryKey) > 0 || s.Log != 0 || IsLane(d) || c.PartitionsOf(s) >= c.Partitions() {
+		if d.Internal || d.ForQueue || isDeadLetters[s.Id] || len(s.PrimaryKey) > 0 || s.Log != 0 || IsLane(d) || c.PartitionsOf(s) >= c.Partitions() {
 			continue
 		}
 		o := narrowObject(syntax.ObjectStream, s.Name, c.PartitionsOf(s), c.Partitions())

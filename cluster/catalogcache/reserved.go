@@ -82,6 +82,8 @@ func newNames(cmd *internalv1.Command) (names []string, temporary bool) {
 		names, temporary = append(names, op.CreatePlainView.Def.GetName()), op.CreatePlainView.Def.GetTemporary() != nil
 	case *internalv1.Command_CreateSink:
 		names = append(names, op.CreateSink.Def.GetName())
+	case *internalv1.Command_CreateQueue:
+		names = append(names, op.CreateQueue.Def.GetName(), op.CreateQueue.DeadLetters.GetStream().GetName())
 	case *internalv1.Command_CreateSequence:
 		names, temporary = append(names, op.CreateSequence.Def.GetName()), op.CreateSequence.Def.GetOwnedBy() != 0
 	case *internalv1.Command_CreateType:

@@ -34,7 +34,7 @@ func (c *Snapshot) schema(stored string) string {
 
 // Taken tells whether something has a name that relations share.
 func (c *Snapshot) Taken(name string) bool {
-	return c.ByName[name] != nil || c.indexes[name] || c.Keys[name] != "" || c.Sequences[name] != nil || c.Types[name] != nil || c.Sink(name) != nil
+	return c.ByName[name] != nil || c.indexes[name] || c.Keys[name] != "" || c.Sequences[name] != nil || c.Types[name] != nil || c.Sink(name) != nil || c.Queue(name) != nil
 }
 
 // TemporaryPrefix is what the schemas of temporary tables begin with.
@@ -55,6 +55,9 @@ func (c *Snapshot) Public() (names []string) {
 	}
 	for _, s := range c.State.Sinks {
 		add(s.Name)
+	}
+	for _, name := range c.QueueNames() {
+		add(name)
 	}
 	for name, s := range c.Sequences {
 		if s.OwnedBy == 0 {

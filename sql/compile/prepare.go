@@ -102,6 +102,14 @@ func WithValues(s syntax.Statement, values []record.Value) syntax.Statement {
 		bound := *s
 		bound.Params = values
 		return &bound
+	case *syntax.Receive:
+		bound := *s
+		bound.Params = values
+		return &bound
+	case *syntax.ReportJobs:
+		bound := *s
+		bound.Params = values
+		return &bound
 	case *syntax.Merge:
 		bound := *s
 		bound.Branches = make([]syntax.Statement, len(s.Branches))

@@ -73,3 +73,16 @@ func (p *Parser) Parse(text string) ([]syntax.Statement, error) {
 	}
 	return out, nil
 }
+
+// Copy parses a statement again, and gives it the same parameter values. Unlike a cached tree, the result may be modified.
+func Copy(st syntax.Statement, names syntax.Names) (syntax.Statement, error) {
+	src, err := syntax.ScanAgain(st, names)
+	if err != nil {
+		return nil, err
+	}
+	own, err := new(script).statement(cursor.New(src, src.Tokens()))
+	if err == nil {
+		syntax.SetValues(own, syntax.ValuesOf(st))
+	}
+	return own, err
+}

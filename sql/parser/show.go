@@ -102,6 +102,8 @@ func showCreate(c *cursor.Cursor) (*syntax.Describe, error) {
 			d.Kind = syntax.ObjectDashboard
 			d.Name, _, err = c.Name("the name of a dashboard")
 			return d, cmp.Or(err, c.Finish())
+		case c.Tokens[i].Kind != token.Dot && c.Accept("queue"):
+			d.Kind = syntax.ObjectQueue
 		case c.Accept("receiver"):
 			d.Kind = syntax.ObjectReceiver
 		case c.Accept("sink"):

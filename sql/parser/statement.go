@@ -15,6 +15,9 @@ type script struct {
 
 // statement parses the tokens as one statement.
 func (sc *script) statement(c *cursor.Cursor) (syntax.Statement, error) {
+	if releasesJobs(c) {
+		return reportJobs(c)
+	}
 	if st, ok, err := sc.sessionStatement(c); ok {
 		return st, err
 	}
@@ -39,6 +42,10 @@ func (sc *script) statement(c *cursor.Cursor) (syntax.Statement, error) {
 		return cancelStatement(c)
 	case "test":
 		return testReceiver(c)
+	case "receive":
+		return receive(c)
+	case "acknowledge", "reject", "extend":
+		return reportJobs(c)
 	case "verify":
 		return verify(c)
 	case "subscribe":

@@ -489,11 +489,12 @@ func Joined(pos At, op logicOp, parts []Expr) Expr {
 	return &Logic{At: pos, Op: op, Args: parts}
 }
 
-// Locking is FOR UPDATE or FOR SHARE [OF table, ...]. In a subquery it means nothing, as what the statement itself changes is looked after anyway.
+// Locking is FOR UPDATE or FOR SHARE [OF table, ...] [SKIP LOCKED | NOWAIT].
 type Locking struct {
 	At
-	Of     []string // empty: all tables of FROM
-	Shared bool     // FOR SHARE or FOR KEY SHARE: others may lock the same rows so
+	Of                 []string // empty: all tables of FROM
+	Shared             bool     // FOR SHARE or FOR KEY SHARE: others may lock the same rows so
+	SkipLocked, NoWait bool
 }
 
 // SourceOf returns the source of a query, a DML statement, SUBSCRIBE or EXPLAIN, and an empty source for other statements.

@@ -25,6 +25,7 @@ const (
 	ObjectDomain     ObjectKind = "domain"
 	ObjectFunction   ObjectKind = "function"
 	ObjectDashboard  ObjectKind = "dashboard"
+	ObjectQueue      ObjectKind = "queue"
 )
 
 // One is the kind with its article.

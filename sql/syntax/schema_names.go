@@ -247,6 +247,13 @@ func Rescan(st Statement, names Names) (*Source, error) {
 	if !otherwise(named, names) {
 		return nil, nil
 	}
+	return ScanAgain(st, names)
+}
+
+// ScanAgain returns a new source with the tokens of one parsed statement.
+func ScanAgain(st Statement, names Names) (*Source, error) {
+	base := st.(interface{ base() *Base }).base()
+	src := base.Src
 	again := &Source{Text: src.Text, Known: src.Known, Names: names, database: src.database, resolved: true}
 	tokens, err := again.Scan()
 	if err != nil {
@@ -256,4 +263,9 @@ func Rescan(st Statement, names Names) (*Source, error) {
 	again.tokens = tokens
 	again.findLong(tokens)
 	return again, nil
+}
+
+// SetValues sets the parameter values of a statement that is not shared.
+func SetValues(st Statement, values []record.Value) {
+	st.(interface{ base() *Base }).base().Params = values
 }

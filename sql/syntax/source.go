@@ -60,6 +60,8 @@ const (
 type Source struct {
 	changelogs []int // positions of the names after CHANGELOG FROM
 	ignored    []ignoredClause
+	locking    []*Select // the subqueries with SKIP LOCKED or NOWAIT, inner ones first
+	withNames  []string  // of the WITH queries
 
 	Text  string
 	Known func(name string) bool // see parser.Parser; may be nil

@@ -208,6 +208,7 @@ func (c *converter) withClause(w *pgquery.WithClause) ([]*syntax.CteDef, error) 
 			}
 		}
 		d := &syntax.CteDef{At: syntax.At(c.at(e.Location)), Name: e.Ctename}
+		c.src.NoteWith(d.Name)
 		if e.SearchClause != nil || e.CycleClause != nil {
 			return nil, c.src.Unsupported(d.Pos(), "collect the visited keys in an array, order by the array, and stop when it already contains the next key", "SEARCH and CYCLE of WITH RECURSIVE are not supported")
 		}

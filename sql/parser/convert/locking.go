@@ -15,13 +15,8 @@ func (c *converter) lockingClause(nodes []*pgquery.Node) *syntax.Locking {
 	for _, n := range nodes {
 		l := n.GetLockingClause()
 		out.Shared = out.Shared && (l.Strength == pgquery.LockClauseStrength_LCS_FORSHARE || l.Strength == pgquery.LockClauseStrength_LCS_FORKEYSHARE)
-		const optimistic = "row locks never wait or hide rows, so two transactions can read the same row, and the second commit fails with 40001"
-		switch l.WaitPolicy {
-		case pgquery.LockWaitPolicy_LockWaitSkip:
-			c.src.NoteIgnored(out.Pos(), syntax.StateWarning, "SKIP LOCKED", optimistic)
-		case pgquery.LockWaitPolicy_LockWaitError:
-			c.src.NoteIgnored(out.Pos(), syntax.StateWarning, "NOWAIT", optimistic)
-		}
+		out.NoWait = out.NoWait || l.WaitPolicy == pgquery.LockWaitPolicy_LockWaitError
+		out.SkipLocked = !out.NoWait && (out.SkipLocked || l.WaitPolicy == pgquery.LockWaitPolicy_LockWaitSkip)
 		for _, r := range l.LockedRels {
 			out.Of = append(out.Of, r.GetRangeVar().Relname)
 		}
@@ -36,7 +31,9 @@ func (c *converter) lockingClause(nodes []*pgquery.Node) *syntax.Locking {
 // subquery is selectStmt for a query within another statement.
 func (c *converter) subquery(s *pgquery.SelectStmt, from, to int) (*syntax.Select, error) {
 	out, err := c.selectStmt(s, from, to)
-	if err == nil && out.Lock != nil {
+	if err == nil && out.Lock.Observes() {
+		c.src.NoteLocking(out)
+	} else if err == nil && out.Lock != nil {
 		c.src.NoteIgnored(out.Lock.Pos(), syntax.StateWarning, "FOR UPDATE or FOR SHARE in a subquery", "only the rows that the statement changes are protected from concurrent changes")
 	}
 	return out, err

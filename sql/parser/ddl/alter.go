@@ -19,7 +19,7 @@ type alterParser struct {
 
 // hasColumns tells whether the columns can be changed: those of what isn't made by a query.
 func hasColumns(r *syntax.Rename) bool {
-	return r.Kind != syntax.ObjectSink && r.Kind != syntax.ObjectIndex && r.Kind != syntax.ObjectSequence && r.Kind != syntax.ObjectView && r.Kind != syntax.ObjectPlainView && r.Kind != syntax.ObjectAlert
+	return r.Kind != syntax.ObjectSink && r.Kind != syntax.ObjectQueue && r.Kind != syntax.ObjectIndex && r.Kind != syntax.ObjectSequence && r.Kind != syntax.ObjectView && r.Kind != syntax.ObjectPlainView && r.Kind != syntax.ObjectAlert
 }
 
 // Alter parses ALTER. It rejects the unsupported actions by name.
@@ -62,6 +62,8 @@ func Alter(c *cursor.Cursor) (syntax.Statement, error) {
 		r.Kind = syntax.ObjectStream
 	case c.Accept("sink"):
 		r.Kind = syntax.ObjectSink
+	case c.Accept("queue"):
+		r.Kind = syntax.ObjectQueue
 	case c.Accept("materialized", "view"):
 		r.Kind = syntax.ObjectView
 	case c.Accept("view"):
@@ -104,6 +106,9 @@ func (p alterParser) alterRelation() (syntax.Statement, error) {
 	}
 	if w := p.Peek(); (w == "wait" || w == "cancel") && (p.target.Kind == syntax.ObjectView || p.target.Kind == syntax.ObjectAlert) {
 		return p.alterReplacement()
+	}
+	if p.target.Kind == syntax.ObjectQueue && p.Peek() != "rename" && p.Word(p.Index+1) != "schema" {
+		return p.alterQueue()
 	}
 	if p.controlsView() {
 		return p.controlView()

@@ -30,6 +30,8 @@ func Create(c *cursor.Cursor, parse ParseFunc) (syntax.Statement, error) {
 		return createSource(c)
 	case c.Accept("create", "sink"):
 		return createSink(c)
+	case c.Accept("create", "queue"):
+		return createQueue(c)
 	case c.Accept("create", "secret"):
 		return createSecret(c, false)
 	case c.Accept("create", "or", "replace", "secret"):
@@ -107,7 +109,7 @@ func createByWord(c *cursor.Cursor) (syntax.Statement, error) {
 		c.Index = 1
 		return nil, c.Expected("STREAM, TABLE, MATERIALIZED VIEW, ALERT, RECEIVER, CONNECTION, SECRET or SINK")
 	}
-	if s := syntax.Suggest(what, []string{"stream", "table", "materialized", "view", "alert", "receiver", "connection", "secret", "sink", "source", "dashboard"}); s != "" {
+	if s := syntax.Suggest(what, []string{"stream", "table", "materialized", "view", "alert", "receiver", "connection", "secret", "sink", "source", "dashboard", "queue"}); s != "" {
 		return nil, c.Src.Fail(c.Tokens[1].From, syntax.StateSyntax, s, "syntax error near %q", syntax.Shorten(c.Text(1)))
 	}
 	return nil, c.Src.Unsupported(c.Start(), "use CREATE STREAM, CREATE TABLE or CREATE MATERIALIZED VIEW", "CREATE %s is not supported", strings.ToUpper(what))

@@ -40,6 +40,8 @@ func Drop(c *cursor.Cursor) (syntax.Statement, error) {
 		d.Kind = syntax.ObjectReceiver
 	case c.Accept("sink"):
 		d.Kind = syntax.ObjectSink
+	case c.Accept("queue"):
+		d.Kind = syntax.ObjectQueue
 	case c.Accept("connection"):
 		d.Kind = syntax.ObjectConnection
 	case c.Accept("secret"):

@@ -12,7 +12,7 @@ import (
 )
 
 // GrantKinds are the kinds of objects that PostgreSQL's GRANT lacks.
-var GrantKinds = []string{"stream", "source", "view", "materialized", "sink", "alert", "connection", "dashboard"}
+var GrantKinds = []string{"stream", "source", "view", "materialized", "sink", "alert", "connection", "dashboard", "queue"}
 
 // Grant parses GRANT, REVOKE and ALTER DEFAULT PRIVILEGES.
 func Grant(c *cursor.Cursor) (syntax.Statement, error) {
