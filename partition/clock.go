@@ -37,10 +37,7 @@ func (c *clusterClock) stamp(wall int64) int64 {
 
 // now is the time, wall by this machine's clock. Unlike stamp it goes on where no ticks come: a node that is cut off must let passwords end.
 func (c *clusterClock) now(wall int64) int64 {
-	tick := int64(c.newest.Load())
-	if tick != 0 {
-		tick += (time.Since(c.began) - time.Duration(c.at.Load())).Microseconds()
-	}
+	tick := c.byTicks()
 	if slack := clockSlack.Microseconds(); tick != 0 && (wall < tick-slack || wall > tick+slack) {
 		return tick
 	}
@@ -50,3 +47,24 @@ func (c *clusterClock) now(wall int64) int64 {
 // passed is a time that has passed by this machine's clock and by the cluster's: what is older than a retention before it
 // is old. Before the first tick nothing is.
 func (c *clusterClock) passed(wall int64) int64 { return min(wall, int64(c.newest.Load())) }
+
+// byTicks returns the newest tick plus the time since it arrived, or 0 before the first tick.
+func (c *clusterClock) byTicks() int64 {
+	tick := int64(c.newest.Load())
+	if tick != 0 {
+		tick += (time.Since(c.began) - time.Duration(c.at.Load())).Microseconds()
+	}
+	return tick
+}
+
+// tickLead is how far the ticks of a new leader may be ahead of the clocks: the window that its predecessor has reserved, and a margin.
+const tickLead = 4 * time.Second
+
+// reached implements Host.TimeReached.
+func (c *clusterClock) reached(wall int64) int64 {
+	tick := c.byTicks()
+	if slack := clockSlack.Microseconds(); wall < tick-slack || wall > tick+slack {
+		return max(0, tick-tickLead.Microseconds())
+	}
+	return min(wall, tick)
+}

@@ -81,3 +81,19 @@ func TestClockSteps(t *testing.T) {
 		return err == nil && uint64(end.Start) == seq
 	})
 }
+
+func TestTimeReached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		now := time.Now()
+		for _, off := range [][2]time.Duration{{0, 0}, {5 * time.Second, 0}, {0, 3 * time.Second}, {time.Hour, 3 * time.Second}, {-time.Hour, 3 * time.Second}} {
+			c, wall := clusterClock{began: now}, now.Add(off[0]).UnixMicro()
+			if got := c.reached(wall); got != 0 {
+				t.Errorf("before the first tick, %d has been reached", got)
+			}
+			c.heard(ids.Tick(now.Add(off[1]).UnixMicro()))
+			if late := now.Sub(time.UnixMicro(c.reached(wall))); late < 0 || late > time.Second {
+				t.Errorf("with the clock off by %v and the ticks by %v, the time is late by %v", off[0], off[1], late)
+			}
+		}
+	})
+}

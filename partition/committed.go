@@ -137,3 +137,34 @@ func (o *outcomes) counts(b *logformat.Batch) bool {
 	}
 	return !o.now[b.ProducerID]
 }
+
+// ReadRange passes the batches of records from the one that contains `from` to the last that begins below `to`, and returns the offset after the
+// last batch that it has visited. With committed, it skips aborted transactions, and `to` must not be above the last stable offset. A sealed batch
+// lacks its payload until fn calls Raw. Errors: as Read.
+func (h *Host) ReadRange(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset, committed bool, fn func(*logformat.Batch) (more bool, err error)) (next ids.Offset, err error) {
+	var known *outcomes
+	next = to // compaction may have removed the last batches
+	err = h.ReadTicks(p, stream, from, ^ids.Tick(0), func(b *logformat.Batch) (more bool, err error) {
+		if b.BaseOffset >= to {
+			return false, nil
+		}
+		counts, end := !b.Control, b.BaseOffset+ids.Offset(b.Count)
+		if committed && (b.Transactional || b.Control) {
+			if known == nil {
+				known = &outcomes{now: map[uint64]bool{}}
+				if known.aborted, err = h.Aborted(p, stream, b.BaseOffset, to); err != nil {
+					return false, err
+				}
+			}
+			counts = known.counts(b)
+		}
+		if counts {
+			if more, err = fn(b); !more || err != nil {
+				next = min(end, to)
+				return false, err
+			}
+		}
+		return end < to, nil
+	})
+	return next, err
+}

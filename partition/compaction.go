@@ -43,7 +43,7 @@ func (h compactionHost) AppendCopies(hd replica.Handle, q *replica.Request) {
 
 func (h compactionHost) LowWater(p ids.PartitionID, s ids.StreamID) ids.Offset {
 	low, _ := h.lowWater(p, s)
-	return low
+	return min(low, h.queuedFrom(p, s))
 }
 
 func (h compactionHost) Unseal(ctx context.Context, hd replica.Handle, s ids.StreamID) (found bool, err error) {

@@ -22,6 +22,9 @@ type Config struct {
 	// retention stops there. Objects whose id is `next` or higher aren't considered: they don't exist yet, as far as is known.
 	// Nil: nobody needs anything. It is called periodically, from any goroutine and with locks held, and must not block.
 	LowWater func(p ids.PartitionID, stream ids.StreamID) (need ids.Offset, next ids.StreamID)
+	// QueuedFrom returns the offset of the first unfinished job in a log, or the highest possible offset. Retention and compaction stop there, but
+	// TrimTo does not. It must not block, and may be nil.
+	QueuedFrom func(p ids.PartitionID, stream ids.StreamID) ids.Offset
 	// Unresolved asks for how a transaction of the cluster's own ends in a partition whose primary is here: whoever committed it may be gone.
 	// EndTransaction is to be called. It is called with locks held, and must not block. Nil: there are none.
 	Unresolved func(p ids.PartitionID, transaction uint64)

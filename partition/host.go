@@ -585,6 +585,10 @@ func (h *Host) Run(ctx context.Context) error {
 // Time is what the cluster takes for the time: this machine's clock, or what has passed since the newest tick where that clock is far off. By it is dated what is kept, and judged what is old or out of date. It has no monotonic part.
 func (h *Host) Time() time.Time { return time.UnixMicro(h.clock.now(h.cfg.Now().UnixMicro())) }
 
+// TimeReached returns a time in Unix microseconds that has passed even if this machine's clock is wrong, or the ticks are ahead after a change of
+// the leader. It is 0 before the first tick.
+func (h *Host) TimeReached() int64 { return h.clock.reached(h.cfg.Now().UnixMicro()) }
+
 // Tick says that tick t was issued when the leader had applied raftIndex. The host keeps it until Configure has reached
 // that index. Ticks rise.
 func (h *Host) Tick(t ids.Tick, raftIndex uint64) {

@@ -123,13 +123,14 @@ func (h *Host) retainOne(hd *hosted) error {
 	return nil
 }
 
-// retainLog removes the batches of one log that are older than oldest, or whose removal leaves at least `most` bytes, unless a view still needs them.
+// retainLog removes the batches of one log that are older than oldest, or whose removal leaves at least `most` bytes, unless a view or queue needs them.
 // Evicted batches expire a block at a time, so that retention never waits for the archive.
 func (h *Host) retainLog(hd *hosted, l *replica.LogState, oldest int64, most uint64) error {
 	needed, err := h.needed(hd.r, l.Stream)
 	if err != nil {
 		return h.damaged(hd, err)
 	}
+	needed = min(needed, h.queuedFrom(l.Partition, l.Stream))
 	first := retained{start: l.Start}
 	keep := func(b *logformat.Header) bool {
 		if b.Base <= l.Start && l.Start < b.End() {
@@ -182,11 +183,18 @@ func (h *Host) lowWater(p ids.PartitionID, s ids.StreamID) (ids.Offset, ids.Stre
 	return h.cfg.LowWater(p, s)
 }
 
+func (h *Host) queuedFrom(p ids.PartitionID, s ids.StreamID) ids.Offset {
+	if h.cfg.QueuedFrom == nil {
+		return ^ids.Offset(0)
+	}
+	return h.cfg.QueuedFrom(p, s)
+}
+
 // trim removes the front of a log whose primary is here, unless a view that was made meanwhile needs it. It is asked for with the
 // replica's lock held: so a view finds the log's start either before it is asked for, and is heeded, or as it is afterwards.
 func (h *Host) trim(r *replica.Replica, s ids.StreamID, to replica.TrimPoint) bool {
 	needed, since := h.lowWater(r.ID(), s)
-	if l := r.Log(s); !l.Primary || min(needed, l.Stable) < to.Start {
+	if l := r.Log(s); !l.Primary || min(needed, l.Stable, h.queuedFrom(r.ID(), s)) < to.Start {
 		return false
 	}
 	return r.TrimLog(s, to, since)

@@ -1,0 +1,112 @@
+package ledger
+
+import "github.com/millrace/millrace/internal/ids"
+
+// rowTracker matches the deletions and updates of a change stream with the jobs in the window. Among equal rows, a deletion matches the newest
+// insertion. The result therefore depends only on the records after a job, so it is computed again instead of being stored.
+type rowTracker struct {
+	next    ids.Offset          // the records below have been applied to all jobs
+	newest  map[uint64]*rowLink // by the hash of a row
+	updated *job                // between the two records of an update
+}
+
+// rowLink is a job in the stack of equal rows.
+type rowLink struct {
+	job          *job
+	row          uint64
+	older, newer *rowLink
+	others       int64 // the rows directly above it that are not in the window
+}
+
+// push adds a row. j is nil if the row has no job in the window.
+func (t *rowTracker) push(row uint64, j *job) {
+	top := t.newest[row]
+	if j == nil {
+		if top != nil {
+			top.others++
+		}
+		return
+	}
+	if j.row = (&rowLink{job: j, row: row, older: top}); top != nil {
+		top.newer = j.row
+	}
+	if t.newest == nil {
+		t.newest = map[uint64]*rowLink{}
+	}
+	t.newest[row] = j.row
+}
+
+// pop removes a row, and returns its job or nil.
+func (t *rowTracker) pop(row uint64) *job {
+	top := t.newest[row]
+	if top == nil {
+		return nil
+	}
+	if top.others > 0 {
+		top.others--
+		return nil
+	}
+	t.unlink(top, 0)
+	return top.job
+}
+
+// forget removes a finished job, whose row stays in the view.
+func (t *rowTracker) forget(j *job) {
+	if j.row != nil {
+		t.unlink(j.row, j.row.others+1)
+	}
+	if t.updated == j {
+		t.updated = nil
+	}
+}
+
+// unlink takes a link out of its stack, and leaves a number of rows without jobs in its place.
+func (t *rowTracker) unlink(link *rowLink, rows int64) {
+	if link.job.row = nil; link.older != nil {
+		link.older.newer, link.older.others = link.newer, link.older.others+rows
+	}
+	switch {
+	case link.newer != nil:
+		link.newer.older = link.older
+	case link.older != nil:
+		t.newest[link.row] = link.older
+	default:
+		delete(t.newest, link.row)
+	}
+}
+
+// retrack makes the tracker start again at the first job.
+func (l *Ledger) retrack() {
+	l.rows = rowTracker{next: l.pos.Admitted}
+	for _, j := range l.jobs {
+		j.row, l.rows.next = nil, min(l.rows.next, j.Offset)
+	}
+}
+
+// Tracked returns the offset from which Track needs the records. While it is below Position.Changed, no job is delivered. While it is above
+// Position.Admitted, each Admit moves it back to the first job.
+func (l *Ledger) Tracked() ids.Offset { return l.rows.next }
+
+// Track applies the records of a change stream from Tracked up to end.
+func (l *Ledger) Track(records []Record, end ids.Offset) {
+	t := &l.rows
+	for i := range records {
+		switch r := &records[i]; r.Op {
+		case Insert:
+			t.push(r.Row, l.jobs[r.Offset])
+		case UpdateFrom:
+			t.updated = t.pop(r.Row)
+		case UpdateTo:
+			if t.push(r.Row, t.updated); t.updated != nil {
+				t.updated.version, t.updated.Bytes, t.updated = r.Offset, r.Bytes, nil
+			}
+		case Delete:
+			if j := t.pop(r.Row); j != nil && j.State == Waiting {
+				l.remove(j)
+			} else if j != nil {
+				j.withdrawn = true
+			}
+		}
+	}
+	t.next = end
+}

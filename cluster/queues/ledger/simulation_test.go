@@ -1,0 +1,308 @@
+package ledger
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// expected is the model of one job.
+type expected struct {
+	Record
+	version   ids.Offset
+	notBefore int64
+	attempts  uint32
+	lease     uint64
+	expires   int64 // 0 unless it is leased
+	pinned    bool
+	left      bool // its row has left the view
+	dead      bool
+}
+
+// world drives a ledger with a small window through crashes, and compares it with a model that has every job in memory.
+type world struct {
+	*testing.T
+	*rand.Rand
+	options Options
+	window  int
+	view    bool
+	now     int64
+
+	ledger  *Ledger
+	log     []Record
+	entries []*internalv1.QueueEntry
+	jobs    map[ids.Offset]*expected // the unfinished ones
+	rows    map[uint64][]ids.Offset  // the insertions of the rows that are in the view
+	totals  Position
+}
+
+func TestSimulation(t *testing.T) {
+	for seed := range uint64(testsize.Pick(400, 20_000)) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(seed, 0))
+			w := &world{T: t, Rand: r, window: 2 + r.IntN(30), view: seed%3 == 0, now: 1, jobs: map[ids.Offset]*expected{}, rows: map[uint64][]ids.Offset{}}
+			w.options = Options{
+				LockTimeout: 40, Backoff: r.Int64N(4), MaxBackoff: 9, MaxAttempts: 1 + r.Uint32N(5), DeadLetters: true, Ordered: r.IntN(2) == 0, Delays: seed%3 == 1,
+			}
+			w.crash()
+			steps := []func(){w.produce, w.produce, w.receive, w.receive, w.report, w.report, w.report, w.transact, w.wait, w.bury, w.crash, w.shorten}
+			for range 400 {
+				steps[w.IntN(len(steps))]()
+			}
+			w.drain()
+		})
+	}
+}
+
+func (w *world) store() { w.entries = append(w.entries, w.ledger.Changes(false)) }
+
+// crash loses everything that has not been stored, and aborts the open transactions.
+func (w *world) crash() {
+	w.ledger = New()
+	for _, e := range w.entries {
+		w.ledger.Replay(e)
+	}
+	w.ledger.Options = w.options
+	w.ledger.Start()
+	for _, j := range w.jobs {
+		j.pinned = false
+	}
+	w.fill()
+	w.expire()
+}
+
+func (w *world) shorten() {
+	w.entries = append(w.entries[w.IntN(len(w.entries)+1):], w.ledger.Changes(true))
+}
+
+func (w *world) add(op Op, row uint64) *Record {
+	offset := ids.Offset(0)
+	if n := len(w.log); n > 0 {
+		offset = w.log[n-1].Offset + 1 + ids.Offset(w.IntN(2)*w.IntN(400)) // gaps make many blocks
+	}
+	w.log = append(w.log, Record{Offset: offset, Arrival: w.now, Op: op, Row: row, Bytes: 1})
+	return &w.log[len(w.log)-1]
+}
+
+func (w *world) produce() {
+	defer w.fill()
+	row := w.Uint64N(5)
+	if n := len(w.rows[row]); w.view && n > 0 && w.IntN(2) == 0 {
+		inserted := w.rows[row][n-1]
+		j := w.jobs[inserted]
+		if w.rows[row] = w.rows[row][:n-1]; j == nil {
+			j = &expected{Record: Record{Offset: inserted}}
+		}
+		if to := w.Uint64N(10); to < 5 {
+			w.add(UpdateFrom, row)
+			j.version, w.rows[to] = w.add(UpdateTo, to).Offset, append(w.rows[to], inserted)
+		} else if w.add(Delete, row); j.expires == 0 && !j.dead {
+			delete(w.jobs, inserted)
+		} else {
+			j.left = true
+		}
+		return
+	}
+	r := w.add(Insert, row)
+	if w.options.Ordered {
+		r.Key = w.Uint64N(4)
+	}
+	if w.options.Delays && w.IntN(3) > 0 {
+		r.Due = (w.now/50 + w.Int64N(5)) * 50
+	}
+	w.jobs[r.Offset], w.rows[row] = &expected{Record: *r, version: r.Offset, notBefore: r.Due}, append(w.rows[row], r.Offset)
+}
+
+// read returns up to limit records of a range, and where to continue.
+func (w *world) read(from, to ids.Offset, limit int) (out []Record, end ids.Offset) {
+	for _, r := range w.log {
+		if r.Offset >= from && r.Offset < to {
+			if out = append(out, r); len(out) == limit {
+				return out, r.Offset + 1
+			}
+		}
+	}
+	return out, to
+}
+
+func (w *world) fill() {
+	for l := w.ledger; len(w.log) > 0; {
+		pos, room, end := l.Position(), w.window-l.Len(), w.log[len(w.log)-1].Offset+1
+		switch block, due := l.DueBlock(w.now); {
+		case pos.Indexed < end:
+			records, next := w.read(pos.Indexed, end, 1+w.IntN(5))
+			l.Index(w.now, records, 0, next, room)
+		case due && room > 0:
+			records, _ := w.read(block.From, block.To, -1)
+			l.Wake(w.now, block.From, records, room)
+		case pos.Admitted < pos.Indexed && room > 0:
+			records, next := w.read(pos.Admitted, pos.Indexed, room)
+			l.Admit(w.now, records, next)
+		case l.Tracked() < pos.Changed:
+			l.Track(w.read(l.Tracked(), pos.Changed, 1+w.IntN(20)))
+		default:
+			return
+		}
+	}
+}
+
+func (w *world) wait() {
+	w.now += w.Int64N(25)
+	w.expire()
+}
+
+func (w *world) expire() {
+	w.ledger.Advance(w.now)
+	for _, j := range w.jobs {
+		if j.expires != 0 && j.expires <= w.now && !j.pinned {
+			w.fail(j, j.expires, false)
+			w.store() // otherwise a later deletion could turn a dead letter into a withdrawal, which the model cannot predict
+		}
+	}
+}
+
+func (w *world) fail(j *expected, at int64, rejected bool) {
+	j.expires, j.dead, j.notBefore = 0, rejected || j.attempts == w.options.MaxAttempts, at+min(w.options.Backoff<<(j.attempts-1), w.options.MaxBackoff)
+	if w.totals.Failures++; j.left && !rejected {
+		delete(w.jobs, j.Offset)
+	}
+}
+
+func (w *world) receive() {
+	w.fill()
+	w.ledger.Advance(w.now)
+	lease := w.Uint64()
+	got := w.ledger.Acquire(w.now, &Demand{Lease: lease, Jobs: 1 + w.IntN(4), Bytes: 100}, Never, nil)
+	for _, d := range got {
+		j := w.jobs[d.Offset]
+		if j == nil || j.dead || j.expires != 0 || j.notBefore > w.now || d.Attempts != j.attempts+1 || d.Version != j.version {
+			w.Fatalf("at %d, delivered %+v, but the job is %+v", w.now, d, j)
+		}
+		if d.Attempts > 1 && d.Attempts == w.options.MaxAttempts && len(got) > 1 {
+			w.Fatalf("the last attempt of %d is in a batch of %d", d.Offset, len(got))
+		}
+		for _, other := range w.jobs {
+			if other != j && other.Key == j.Key && j.Key != 0 && (other.attempts > 0 || other.Offset < j.Offset && other.Due == j.Due) {
+				w.Fatalf("delivered %+v before %+v has finished", j, other)
+			}
+		}
+		j.attempts, j.lease, j.expires = d.Attempts, lease, w.now+w.options.LockTimeout
+	}
+	if w.store(); len(got) > 0 || w.ledger.Len() >= w.window {
+		return
+	}
+	for _, j := range w.jobs {
+		if j.Key == 0 && j.expires == 0 && !j.dead && j.notBefore <= w.now {
+			w.Fatalf("at %d, %+v was not delivered", w.now, j)
+		}
+	}
+}
+
+// delivered returns a job that has had a lease, or nil.
+func (w *world) delivered() *expected {
+	offsets := slices.DeleteFunc(slices.Sorted(maps.Keys(w.jobs)), func(o ids.Offset) bool { return w.jobs[o].attempts == 0 })
+	if len(offsets) == 0 {
+		return nil
+	}
+	return w.jobs[offsets[w.IntN(len(offsets))]]
+}
+
+func (w *world) report() {
+	j := w.delivered()
+	if j == nil {
+		return
+	}
+	o := Outcome{Offset: j.Offset, Lease: j.lease + w.Uint64N(8)/7, Action: Action(w.IntN(int(Extend) + 1)), Duration: -1}
+	_, err := w.ledger.Report(w.now, []Outcome{o})
+	if valid := j.expires != 0 && o.Lease == j.lease && !j.pinned; valid != (err == nil) {
+		w.Fatalf("%+v for %+v: %v", o, j, err)
+	}
+	switch w.store(); {
+	case err != nil, o.Action == Check:
+	case o.Action == Acknowledge:
+		w.totals.Acknowledged++
+		delete(w.jobs, j.Offset)
+	case o.Action == Extend:
+		j.expires = w.now + w.options.LockTimeout
+	default:
+		w.fail(j, w.now, o.Action == Reject)
+	}
+}
+
+// transact begins or ends a transaction that acknowledges a job.
+func (w *world) transact() {
+	switch j := w.delivered(); {
+	case j == nil:
+	case !j.pinned:
+		if j.pinned = w.ledger.Pin(j.Offset, j.lease, Leased) == nil; j.pinned != (j.expires != 0) {
+			w.Fatalf("pinning %+v", j)
+		}
+	case w.IntN(3) == 0:
+		j.pinned = false
+		w.ledger.Unpin(j.Offset, false)
+		w.expire()
+	default:
+		w.totals.Acknowledged++
+		w.commit(j)
+	}
+}
+
+// commit finishes a pinned job. The primary may store the job once more before it sees the marker.
+func (w *world) commit(j *expected) {
+	w.entries = append(w.entries, &internalv1.QueueEntry{Finished: []*internalv1.QueueLease{{Offset: uint64(j.Offset), Lease: j.lease}}, DeadLettered: j.dead})
+	if w.IntN(2) == 0 {
+		w.entries = append(w.entries, w.ledger.Changes(true))
+	}
+	w.ledger.Unpin(j.Offset, true)
+	delete(w.jobs, j.Offset)
+}
+
+func (w *world) bury() {
+	for _, d := range w.ledger.DeadJobs(600) {
+		j := w.jobs[d.Offset]
+		if j == nil || !j.dead || w.ledger.Pin(d.Offset, d.Lease, Dead) != nil {
+			w.Fatalf("%+v is a dead letter, but the job is %+v", d, j)
+		}
+		w.totals.Dead++
+		w.commit(j)
+	}
+	if stats := w.ledger.Stats(w.now); !w.view && stats.Backlog != int64(len(w.jobs)) || len(w.jobs) > 0 && stats.First > slices.Min(slices.Collect(maps.Keys(w.jobs))) {
+		w.Fatalf("the statistics are %+v, but %d jobs are unfinished", stats, len(w.jobs))
+	}
+}
+
+func (w *world) drain() {
+	w.crash()
+	for rounds := 0; len(w.jobs) > 0; rounds++ {
+		if rounds == 10_000 {
+			w.Fatalf("%d jobs never finish", len(w.jobs))
+		}
+		w.wait()
+		w.receive()
+		w.report()
+		w.bury()
+	}
+	w.crash()
+	pos := w.ledger.Position()
+	if got := (Position{Acknowledged: pos.Acknowledged, Failures: pos.Failures, Dead: pos.Dead, Discarded: pos.Discarded}); got != w.totals || w.ledger.Stats(w.now).Backlog != 0 {
+		w.Errorf("the totals are %+v, want %+v; %+v", got, w.totals, w.ledger.Stats(w.now))
+	}
+}
+
+func TestDelayedJobsTakeNoPlaceInTheWindow(t *testing.T) {
+	const jobs, month = 1_000_000, 30 * 24 * 3600e6
+	l, r := New(), rand.New(rand.NewPCG(1, 1))
+	l.Options.Delays = true
+	for offset := range ids.Offset(jobs) {
+		l.Index(1, []Record{{Offset: offset, Op: Insert, Arrival: 1, Due: 2 + r.Int64N(month)}}, 0, offset+1, MaxJobs)
+	}
+	if stats := l.Stats(1); l.Len() != 0 || l.Blocks() > jobs/blockOffsets || stats.Delayed != jobs {
+		t.Errorf("the window has %d jobs beside %d blocks: %+v", l.Len(), l.Blocks(), stats)
+	}
+}

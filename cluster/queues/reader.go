@@ -1,0 +1,208 @@
+package queues
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/queues/ledger"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/sql/define"
+)
+
+// reader reads the records of a shard. One goroutine uses it at a time; see shard.withReader.
+type reader struct {
+	*shard
+	queue *queue
+
+	start, limit ids.Offset // the part of the log that may be indexed
+	redriveTick  uint64
+	redriveEnd   ids.Offset
+	barrier      ids.Tick   // 0 if there is none
+	barrierEnd   ids.Offset // noOffset until it is final
+
+	cached     *batch // the last one that was read
+	cachedUsed bool
+
+	stream    *millracev1.Stream // for which the following fields were made
+	times     *Decoder
+	keyOf     func(value []byte) ([]byte, bool)
+	keySchema uint32
+}
+
+func (r *reader) readsChanges() bool { return r.queue.stream.ForQueue && !r.id.Redriven }
+
+func (r *reader) batches(from, to ids.Offset, fn func(*logformat.Batch) (bool, error)) (ids.Offset, error) {
+	return r.store.svc.Logs.ReadRange(r.store.partition, r.log, from, to, !r.queue.settings.GetReadUncommitted(), fn)
+}
+
+// cache replaces the cached batch, if the node has memory for it.
+func (r *reader) cache(b *batch) {
+	s := r.store.svc
+	if r.cached != nil {
+		s.cachedBytes.Add(-r.cached.bytes)
+	}
+	if r.cached = nil; b != nil && r.ctx.Err() == nil && s.cachedBytes.Load()+b.bytes <= s.MemoryBytes/2 {
+		r.cached = b
+		s.cachedBytes.Add(b.bytes)
+	}
+}
+
+// dropIdleBatch drops the cached batch if nothing was read since the last call.
+func (r *reader) dropIdleBatch() {
+	if !r.cachedUsed {
+		r.cache(nil)
+	}
+	r.cachedUsed = false
+}
+
+// visitor receives a record and its offset in the shard's log. It must copy the Record, whose slices stay valid and hold their batch in memory.
+type visitor func(ids.Offset, *Record) (more bool, err error)
+
+// each visits the records in a range of offsets, and returns where to continue.
+func (r *reader) each(from, to ids.Offset, visit visitor) (next ids.Offset, err error) {
+	if r.cachedUsed = true; r.id.Redriven {
+		visit = unwrapping(visit)
+	}
+	more := true
+	if b := r.cached; b != nil && b.base <= from && from < b.end {
+		if from, more, err = b.each(from, to, visit); !more || err != nil || from >= to {
+			return from, err
+		}
+	}
+	end, err := r.batches(from, to, func(stored *logformat.Batch) (bool, error) {
+		b, err := openBatch(r.queue.stream.Stream, r.store.partition, r.id.Partition, stored)
+		if err != nil {
+			return false, err
+		}
+		r.cache(b)
+		next, more, err = b.each(from, to, visit)
+		return more, err
+	})
+	if more {
+		next = end
+	}
+	return next, err
+}
+
+// describe returns up to limit records of a range as the ledger needs them, and where to continue.
+func (r *reader) describe(from, to ids.Offset, limit int) (out []ledger.Record, next ids.Offset, err error) {
+	out = make([]ledger.Record, 0, min(limit, int(to-from)))
+	next, err = r.each(from, to, func(offset ids.Offset, rec *Record) (_ bool, err error) {
+		d := ledger.Record{Offset: offset, Arrival: rec.Arrival, Bytes: uint32(rec.size()), Op: ledger.Insert}
+		if r.readsChanges() {
+			d.Op, d.Row, err = parseChange(rec.Value)
+		}
+		if r.queue.options.Ordered && err == nil {
+			if err = r.completeKey(rec); rec.Key != nil {
+				d.Key = logformat.KeyHash(rec.Key)
+			}
+		}
+		if r.queue.options.Delays && !r.id.Redriven && err == nil {
+			d.Due, err = r.dueTime(rec)
+		}
+		out = append(out, d)
+		return len(out) < limit, err
+	})
+	return out, next, err
+}
+
+// parseChange returns the operation of a change stream's record, and a hash of the row. The row's members follow the three own columns.
+func parseChange(value []byte) (ledger.Op, uint64, error) {
+	op, isChange := bytes.CutPrefix(value, []byte(`{"`+define.ChangelogOp+`":`))
+	_, rest, hasID := bytes.Cut(op, []byte(`"`+define.ChangelogRowID+`":`))
+	if !isChange || !hasID {
+		return 0, 0, fault.New(fault.Corrupted, "the queue's change stream has an invalid record")
+	}
+	return ledger.Op(op[0] - '0'), logformat.KeyHash(bytes.TrimLeft(rest, "0123456789")), nil
+}
+
+// followStream discards what was made for an earlier definition of the stream.
+func (r *reader) followStream() {
+	if now := r.queue.stream.Stream; r.stream != now {
+		r.stream, r.times, r.keyOf = now, nil, nil
+	}
+}
+
+// completeKey gives a record that was sent without a key the value of the stream's key column.
+func (r *reader) completeKey(rec *Record) (err error) {
+	if r.followStream(); rec.Key != nil || !formats.HasKey(r.stream) {
+		return nil
+	}
+	if rec.Schema > r.stream.Schema && r.stream.Log == 0 {
+		return fault.New(fault.Unavailable, "stream %q has just been altered; retry", r.stream.Name)
+	}
+	if schema := min(rec.Schema, r.stream.Schema); r.keyOf == nil || r.keySchema != schema {
+		if r.keyOf, err = formats.NewKeyExtractor(formats.SchemaAt(r.stream, schema)); err != nil {
+			return err
+		}
+		r.keySchema = schema
+	}
+	if key, ok := r.keyOf(rec.Value); ok {
+		rec.Key = append([]byte{}, key...)
+	}
+	return nil
+}
+
+// dueTime returns when a record is due. An invalid record is due at once, so that it reaches the dead-letter stream.
+func (r *reader) dueTime(rec *Record) (due int64, err error) {
+	due, column := rec.Arrival+r.queue.settings.DelayUs, r.queue.settings.DeliverAt
+	if column == "" {
+		return due, nil
+	}
+	if r.followStream(); r.times == nil {
+		if r.times, err = NewDecoder(r.stream, []string{column}); err != nil {
+			return 0, err
+		}
+		r.times.Avro = r.store.svc.Avro(r.ctx)
+	}
+	r.times.Rows.Reset()
+	if invalid, err := r.times.Add(rec); invalid != "" || err != nil {
+		return 0, err
+	}
+	if at := r.times.Rows.Cols[0].Value(0); !at.Null {
+		due = min(at.Int, ledger.Never-1)
+	}
+	return due, nil
+}
+
+// load returns the jobs for some deliveries, which it sorts by the offsets of their records. It drops the jobs whose records have been deleted.
+func (r *reader) load(deliveries []ledger.Delivery) ([]Job, error) {
+	const maxGap = 64 // offsets that are cheaper to read than to skip
+	slices.SortFunc(deliveries, func(a, b ledger.Delivery) int { return cmp.Compare(a.Version, b.Version) })
+	jobs, size := make([]Job, 0, len(deliveries)), 0
+	for i := range deliveries {
+		size += int(deliveries[i].Bytes)
+	}
+	memory := make([]byte, 0, size)
+	for len(deliveries) > 0 {
+		n := 1
+		for n < len(deliveries) && deliveries[n].Version <= deliveries[n-1].Version+maxGap {
+			n++
+		}
+		run := deliveries[:n]
+		dropBelow := func(offset ids.Offset) {
+			for ; len(run) > 0 && run[0].Version < offset; run = run[1:] {
+				r.update(func(l *ledger.Ledger, now int64) { l.Drop(now, run[0].Offset) })
+			}
+		}
+		_, err := r.each(run[0].Version, run[n-1].Version+1, func(offset ids.Offset, rec *Record) (_ bool, err error) {
+			if dropBelow(offset); run[0].Version == offset {
+				err = r.completeKey(rec)
+				d := &run[0]
+				jobs, run = append(jobs, Job{Receipt: Receipt{r.id, d.Offset, d.Lease}, Attempt: d.Attempts, Record: rec.detached(&memory), reason: d.Reason}), run[1:]
+			}
+			return true, err
+		})
+		if err != nil {
+			return nil, err
+		}
+		dropBelow(noOffset)
+		deliveries = deliveries[n:]
+	}
+	return jobs, nil
+}

@@ -1,0 +1,99 @@
+package queues
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/queues/ledger"
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// server implements internalv1.QueuesServer.
+type server struct {
+	internalv1.UnimplementedQueuesServer
+	svc *Service
+}
+
+// Register adds the service for other nodes.
+func (s *Service) Register(to grpc.ServiceRegistrar) {
+	internalv1.RegisterQueuesServer(to, server{svc: s})
+}
+
+// reach waits until this node's catalog is as new as the caller's.
+func (v server) reach(ctx context.Context, index uint64) error {
+	return v.svc.Applied.AwaitState(ctx, func(c *catalogcache.Snapshot) bool { return c != nil && c.State.Index >= index })
+}
+
+func (v server) Receive(ctx context.Context, req *internalv1.QueueReceiveRequest) (*internalv1.QueueReceiveResponse, error) {
+	if err := v.reach(ctx, req.Index); err != nil {
+		return nil, err
+	}
+	q, err := v.svc.layout().queue(req.Queue)
+	if err != nil {
+		return nil, err
+	}
+	shards := q.byNode[v.svc.Self]
+	d := &ledger.Demand{Lease: req.Lease, Jobs: int(req.MaxJobs), Bytes: int(req.MaxBytes), HasJobs: req.HasJobs}
+	if q.options.Ordered { // the worker's last commit may unblock a key
+		v.svc.awaitCommits(ctx, shards)
+	}
+	jobs, failed := v.svc.Acquire(ctx, shards, d)
+	for _, err := range failed {
+		if len(jobs) == 0 {
+			return nil, err
+		}
+	}
+	resp := &internalv1.QueueReceiveResponse{Complete: d.Jobs == 0, Jobs: make([]*internalv1.QueueDelivery, len(jobs))}
+	for i := range jobs {
+		j := &jobs[i]
+		resp.Tick = max(resp.Tick, uint64(j.Tick))
+		resp.Jobs[i] = &internalv1.QueueDelivery{Shard: j.Shard.message(), Offset: uint64(j.Offset), Attempt: j.Attempt, Record: j.Record.message()}
+	}
+	return resp, nil
+}
+
+func (v server) Await(ctx context.Context, req *internalv1.QueueAwaitRequest) (*internalv1.QueueAwaitResponse, error) {
+	q, err := v.svc.layout().queue(req.Queue)
+	if err != nil {
+		return nil, err
+	}
+	v.svc.Await(ctx, q.byNode[v.svc.Self])
+	return &internalv1.QueueAwaitResponse{}, nil
+}
+
+func (v server) Report(ctx context.Context, req *internalv1.QueueReport) (*internalv1.QueueReportResponse, error) {
+	o := ledger.Outcome{Action: ledger.Action(req.Action), Duration: -1, Reason: req.Reason}
+	if req.DurationUs != nil {
+		o.Duration = *req.DurationUs
+	}
+	outcomes := slices.Repeat([]ledger.Outcome{o}, len(req.Jobs))
+	for i, j := range req.Jobs {
+		outcomes[i].Offset, outcomes[i].Lease = ids.Offset(j.Offset), j.Lease
+	}
+	id, resp := shardIDOf(req.Shard), &internalv1.QueueReportResponse{}
+	stored, err := v.svc.Apply(id, outcomes)
+	if err != nil || o.Action == ledger.Check {
+		return resp, err
+	}
+	if err := stored.Wait(ctx); err != nil {
+		return nil, err
+	}
+	if sh, err := v.svc.shard(id); err == nil && o.Action != ledger.Extend {
+		ctx, cancel := context.WithTimeout(ctx, markerWait)
+		defer cancel()
+		tick, _ := sh.writeDeadLetters(ctx) // the outcome is durable, and the shard retries in the background
+		resp.Tick = uint64(tick)
+	}
+	return resp, nil
+}
+
+func (v server) Status(ctx context.Context, req *internalv1.QueueStatusRequest) (*internalv1.QueueStatusResponse, error) {
+	if err := v.reach(ctx, req.Index); err != nil {
+		return nil, err
+	}
+	return &internalv1.QueueStatusResponse{Shards: v.svc.currentStatuses(ctx, req.Queues)}, nil
+}
