@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"time"
@@ -14,13 +15,16 @@ import (
 	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/logreader"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/server/kafka"
 	"github.com/millrace/millrace/service/audit"
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/connectors"
@@ -111,11 +115,16 @@ func (n *Node) composeReads() error {
 
 // composeWrites creates the components that change logs across the cluster.
 func (n *Node) composeWrites() {
+	n.queues = &queues.Service{Deps: queues.Deps{
+		Self: n.id, Applied: &n.applied, Logs: n.host, Peers: n.peers, Avro: n.avro.Source, ShareOptions: kafka.ShareOptions, Log: n.log.With("part", "queues"),
+		MemoryBytes: n.budget.Total / 12, LogBytes: cmp.Or(min(n.cfg.CompactBytes, queues.MaxLogBytes), queues.MaxLogBytes), Timeout: n.cfg.StatementTimeout,
+	}}
 	n.commits = commits.New(commits.Deps{
-		Self: n.id, Logs: n.host, State: n.applied.State, Changed: n.applied.NextState, Peers: n.peers, Log: n.log.With("part", "commits"),
+		Self: n.id, Logs: n.queues.Gate(), State: n.applied.State, Changed: n.applied.NextState, Peers: n.peers, Log: n.log.With("part", "commits"),
 		Newest:  func() ids.Tick { t, _ := n.applied.Clock.Newest(); return t },
 		Propose: n.coord.Propose, JournalBytes: n.cfg.CompactBytes,
 	})
+	n.queues.Commits, n.rowLocks = n.commits, rowlocks.New(n.id, &n.applied, n.peers)
 	n.appender = ingest.New(ingest.Deps{
 		Limits: ingest.Limits{
 			MaxRecordBytes: n.cfg.MaxRecordBytes, MaxMessageBytes: n.cfg.MaxMessageBytes, ConnInFlightBytes: n.cfg.ConnInFlightBytes,
@@ -130,7 +139,7 @@ func (n *Node) composeWrites() {
 	changes := changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}
 	n.widener = widener.New(widener.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.host, Log: n.log})
-	n.loops = append(n.loops, n.commits.Run, changes.Run)
+	n.loops = append(n.loops, n.commits.Run, n.queues.Run, changes.Run)
 }
 
 // configure passes a cluster state to every component that depends on it. The coordinator calls it in Raft order, and it must not block.

@@ -184,6 +184,7 @@ func (n *Node) newHost() (*partition.Host, error) {
 	cfg.LowWater = func(p ids.PartitionID, stream ids.StreamID) (ids.Offset, ids.StreamID) {
 		return n.runtime.LowWater(stream, p)
 	}
+	cfg.QueuedFrom = func(p ids.PartitionID, stream ids.StreamID) ids.Offset { return n.queues.QueuedFrom(p, stream) }
 	return partition.NewHost(cfg, n.stores.log, n.peers, n.log.With("part", "partition"))
 }
 
@@ -309,10 +310,10 @@ func (n *Node) load() coordinator.Load {
 }
 
 // vital reports whether a log still accepts appends when the disk is nearly full. These are the tables through which operators learn of
-// problems, including that one, and the table that lets sinks keep exporting data.
+// problems, including that one, and the logs that let sinks and queues finish records.
 func (n *Node) vital(log ids.StreamID) bool {
 	c := n.applied.Snapshot()
-	return c != nil && slices.ContainsFunc([]string{internaltable.Problems, internaltable.Notified, internaltable.AlertHistory, internaltable.Sinks}, func(name string) bool {
+	return c != nil && slices.ContainsFunc([]string{internaltable.Problems, internaltable.Notified, internaltable.AlertHistory, internaltable.Sinks, internaltable.QueueState}, func(name string) bool {
 		o := c.ByName[name]
 		return c.Internal(o) && catalogcache.RecordsOf(o.Stream) == log
 	})

@@ -30,7 +30,7 @@ func (n *Node) composeKafka() (err error) {
 	n.servers.kafka = kafka.New(kafka.Deps{
 		Config: cfg, Self: n.id, Address: address, Log: n.log.With("part", "kafka"), Chores: &n.chores, JournalBytes: n.cfg.CompactBytes,
 		Logs: n.host, Viewed: n.runtime.Reads, State: n.applied.State, Changed: n.applied.NextState, Sync: n.applied.Sync, Fresh: n.applied.Fresh, Term: n.coord.Term, Peers: n.peers, Ends: n.commits, Ready: n.readiness.Ready,
-		Intake: n.appender.Admission, Pace: n.appender.Throttle, RowKey: n.appender.KeyExtractor, AdmitAvro: n.avro.Admit,
+		Queues: n.queues, Intake: n.appender.Admission, Pace: n.appender.Throttle, RowKey: n.appender.KeyExtractor, AdmitAvro: n.avro.Admit,
 		Rows:      rowguard.Guard{FindKey: n.sessions.FindKey, Timeout: n.cfg.StatementTimeout},
 		ViewTopic: n.topics.View, AwaitChanges: n.topics.AwaitRows,
 		Certs: n.ports.certs, TLS: n.ports.mode, Logins: n.gate.Logins, Policy: n.applied.Policy, Denied: n.audit.Refused,

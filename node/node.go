@@ -21,7 +21,9 @@ import (
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/coordinator"
@@ -100,6 +102,8 @@ type Node struct {
 	valid       deadletters.Valid
 	stats       *stats.Collector
 	commits     *commits.Server
+	queues      *queues.Service
+	rowLocks    *rowlocks.Service
 	appender    *ingest.Appender
 	truncator   *truncate.Truncator
 	topics      *changelog.Topics

@@ -84,6 +84,8 @@ func (n *Node) composeServers() {
 	n.runtime.Register(s)
 	n.servers.kafka.Register(s)
 	n.commits.Register(s)
+	n.queues.Register(s)
+	n.rowLocks.Register(s)
 
 	n.metrics.Add(func(scrape *monitor.Scrape) { n.servers.report(scrape, &n.ports) })
 }

@@ -67,7 +67,7 @@ func (n *Node) composeMonitor() {
 		Metrics: n.metrics, Readiness: n.readiness, Coord: n.coord, Versions: n.coord, Peers: n.peers, Stats: n.stats, SQL: n.sessions,
 		Security: monitor.Security{Certs: p.certs, TLS: p.mode, Dialer: p.dialer, Gossip: p.gossip, Exposed: p.addresses().exposed()},
 		Logs:     n.host, Views: n.runtime, LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
-		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor,
+		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues,
 	})
 	n.metrics.Add(monitor.Memory{
 		Budget: n.budget.byName(), Admission: n.appender.Admission, Queries: n.queries, Readers: n.records.Readers,
@@ -77,6 +77,7 @@ func (n *Node) composeMonitor() {
 		same, other := n.gateway.ZoneQueries()
 		s.Put("zone_queries_total", float64(same), "same_zone")
 		s.Put("zone_queries_total", float64(other), "other_zone")
+		monitor.ReportQueues(s, n.queues.LocalStatus())
 	})
 	n.loops = append(n.loops, n.monitor.RunSampler, n.monitor.RunProblemTable)
 }

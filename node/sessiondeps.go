@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/session/admin"
 	"github.com/millrace/millrace/session/connectorddl"
 	"github.com/millrace/millrace/session/ddl"
+	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql/plancache"
@@ -40,7 +41,7 @@ func (n *Node) sessionConfig() session.Config {
 			MaxRecordBytes: n.cfg.MaxRecordBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 			TransactionBytes: max(n.budget.Total/10, n.cfg.QueryMemoryBytes), BulkBytes: 8 * n.budget.Total,
 		},
-		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Memory: n.queries, Written: &n.written,
+		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Memory: n.queries, Written: &n.written, Queues: n.queues, RowLocks: n.rowLocks,
 		Leader: n.coord, Committer: n.commits, Appender: sessionAppender{n.appender, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
 		Jobs: &jobs.Client{
 			Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Lifetime: n.scope, StatementTimeout: n.cfg.StatementTimeout,
@@ -53,7 +54,8 @@ func (n *Node) sessionConfig() session.Config {
 		Log: n.log, Catalog: &n.applied, Statements: statements, Follower: n.follower, Fanout: n.fanout, Lifetime: n.scope, Member: n.coord, Auditor: n.audit, Metrics: n.metrics,
 		Engine: engine, Cluster: cluster, Registry: sessionRegistry{n.registry}, Stats: n.stats, Monitor: sessionMonitor{n.monitor, n.alerts, n.servers.kafka},
 		Activity: n.activity.Tracker,
-		Lists:    show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Usage: n.governor, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}},
+		Lists:    show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Usage: n.governor, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}, Queues: n.queues},
+		Queues:   queuesql.Config{Catalog: &n.applied, Queues: n.queues, Changelogs: n.sources, Serving: n.scope.Serving()},
 		Admin: admin.Config{
 			Catalog: &n.applied, Auditor: n.audit, Statements: n.activity, Groups: sessionGroups{n.servers.kafka}, Receivers: n.alerts,
 		},

@@ -110,6 +110,10 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 	if err := s.auth.Authorize(ctx, st); err != nil {
 		return nil, err
 	}
+	switch st.(type) {
+	case *syntax.Receive, *syntax.ReportJobs:
+		return s.queues.Describe(ctx, st, given)
+	}
 	d, err := resolve.Plan(ctx, s.names, func(c sql.Catalog) (*compile.Description, error) { return s.srv.cfg.Statements.Prepare(st, given, c) })
 	if err != nil {
 		return nil, err
@@ -156,6 +160,9 @@ func (s *Session) RunNested(ctx context.Context, st syntax.Statement, out result
 			return "", err
 		}
 	}
+	if txn.ObservesLocks(st) {
+		return s.writer.WithLocks(ctx, st, out, s.dispatch)
+	}
 	return s.dispatch(ctx, st, out)
 }
 
@@ -194,6 +201,10 @@ func (s *Session) dispatch(ctx context.Context, st syntax.Statement, out result.
 		return s.subscribe(ctx, st, out)
 	case *syntax.Set:
 		return s.setStatement(st, out)
+	case *syntax.Receive:
+		return s.queues.Receive(ctx, st, out)
+	case *syntax.ReportJobs:
+		return s.queues.Report(ctx, st)
 	case *syntax.Notify:
 		return "NOTIFY", s.listener.Notify(ctx, st.Channel, st.Payload)
 	case *syntax.Listen:
@@ -285,7 +296,7 @@ func (s *Session) dispatchDDL(ctx context.Context, st syntax.Statement, out resu
 	return s.dispatchAdmin(ctx, st, out)
 }
 
-// dispatchAdmin runs the statements about connectors, roles, privileges and administration.
+// dispatchAdmin runs the statements about connectors, queues, roles, privileges and administration.
 func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
 	switch st := st.(type) {
 	case *syntax.CreateSecret:
@@ -300,6 +311,10 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 		return s.connectors.Verify(ctx, st, out)
 	case *syntax.Resync:
 		return s.connectors.Resync(ctx, st, out)
+	case *syntax.CreateQueue:
+		return s.queues.Create(ctx, st, out)
+	case *syntax.AlterQueue:
+		return s.queues.Alter(ctx, st, out)
 	case *syntax.CreateRole:
 		return s.roles.CreateRole(ctx, st, out)
 	case *syntax.AlterRole:

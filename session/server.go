@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/session/connectorddl"
 	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/session/notify"
+	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
@@ -85,6 +86,7 @@ type Config struct {
 	Monitor    show.Monitor
 	Lists      show.Lists
 	Admin      admin.Config
+	Queues     queuesql.Config
 	Activity   *activity.Tracker
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/session/locks"
 	"github.com/millrace/millrace/session/notify"
+	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/roles"
 	"github.com/millrace/millrace/session/show"
@@ -49,6 +50,7 @@ type Session struct {
 	roles      *roles.Executor
 	show       *show.Executor
 	admin      *admin.Executor
+	queues     queuesql.Executor
 	locks      *locks.Set
 	listener   *notify.Client
 	backend    *activity.Backend // nil unless it is a connection of the PostgreSQL protocol
@@ -77,6 +79,7 @@ func New(srv *Server, who access.Identity) *Session {
 		Catalog: c.Catalog, Stats: c.Stats, Ticks: c.Member, Monitor: c.Monitor, Lists: &c.Lists, Node: srv, Settings: s, Auth: s.auth, Names: s.names, Tx: s.tx, Reader: s.reader,
 	})
 	s.admin = admin.New(&c.Admin, s.auth, s.tx)
+	s.queues = queuesql.Executor{Config: &c.Queues, Auth: s.auth, Tx: s.tx, Reader: s.reader, Writer: s.writer}
 	s.locks = locks.New(c.Catalog, c.Member, c.Lifetime, c.Log, s.tx, s.reader)
 	s.listener = srv.notify.NewClient(s.tx, s.reader)
 	return s
@@ -97,6 +100,9 @@ func Resume(srv *Server, who access.Identity, seen ids.Tick, settings map[string
 	clear(s.changed)
 	return s, nil
 }
+
+// Abandon rolls back the transaction that a gRPC request has left open.
+func (s *Session) Abandon() { s.tx.Abandon() }
 
 // Seen returns the newest tick that the session has read or written at.
 func (s *Session) Seen() ids.Tick { return s.reader.Seen }

@@ -39,6 +39,8 @@ func statementKind(st syntax.Statement) string {
 	case *syntax.Set, *syntax.SetConstraints, *syntax.Provided, *syntax.VacuumFull, *syntax.DoBlock, *syntax.PrepareStatement, *syntax.ExecutePrepared, *syntax.Deallocate, *syntax.Discard,
 		*syntax.Listen, *syntax.Unlisten, *syntax.Notify:
 		return "session"
+	case *syntax.Receive, *syntax.ReportJobs:
+		return "queue"
 	case *syntax.Subscribe:
 		return "subscribe"
 	}

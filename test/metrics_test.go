@@ -148,7 +148,7 @@ func TestMetrics(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "measured", "--partitions", "2")
 	sql(t, s.grpc, `CREATE STREAM clicks (a BIGINT) WITH (quiet_after = '1 day'); CREATE TABLE kept (a BIGINT PRIMARY KEY);
-		CREATE STREAM silent (a BIGINT) WITH (quiet_after = '1 second');
+		CREATE STREAM silent (a BIGINT) WITH (quiet_after = '1 second'); CREATE QUEUE jobs ON clicks;
 		CREATE MATERIALIZED VIEW shares AS SELECT a, count(*) AS n, sum(10 / a) AS x FROM clicks GROUP BY a`)
 	sql(t, s.grpc, fmt.Sprintf(`CREATE CONNECTION itself WITH (type = 'kafka', url = '%s');
 		CREATE STREAM echo (a BIGINT) WITH (connection = itself, topic = 'silent', format = 'json');

@@ -22,6 +22,7 @@ var sectionGroups = []sectionGroup{
 	{"Data", []section{
 		{"streams", "Streams", "/streams", "s"},
 		{"views", "Views", "/views", "v"},
+		{"queues", "Queues", "/queues", "j"},
 		{"connectors", "Connectors", "/connectors", "t"},
 		{"lineage", "Lineage", "/lineage", "l"},
 	}},

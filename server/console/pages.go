@@ -63,6 +63,7 @@ var pages = []page{
 	{path: "/registry", section: "schemas", template: "subjects", load: (*Server).loadSubjects}, // /schemas and /subjects belong to the registry's API
 	{path: "/registry/{name}", section: "schemas", template: "subject", load: (*Server).loadSubject},
 	{path: "/statements", section: "statements", template: "statements", load: (*Server).loadStatements, parts: []string{"list"}},
+	{path: "/queues", section: "queues", template: "queues", load: (*Server).loadQueues, parts: []string{"list"}, every: listRefresh},
 	{path: "/usage", section: "usage", template: "usage", load: (*Server).loadUsage, parts: []string{"list"}, every: listRefresh},
 	{path: "/backups", section: "backups", template: "backups", load: (*Server).loadBackups, parts: []string{"list"}, every: listRefresh},
 	{path: "/access", section: "access", template: "roles", load: (*Server).loadRoles},

@@ -216,7 +216,7 @@ func checkStatement(st syntax.Statement, inTransaction bool) error {
 	case *syntax.Transaction:
 		return fault.SQL(fault.Unsupported, "0A000", `transaction control statements are not supported in POST /sql; send the transaction's statements in "transaction"`)
 	case *syntax.Select, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Merge, *syntax.WithChanges, *syntax.Set, *syntax.SetConstraints,
-		*syntax.Show, *syntax.Notify, *syntax.LockTable:
+		*syntax.Show, *syntax.Notify, *syntax.LockTable, *syntax.ReportJobs:
 	default:
 		if inTransaction {
 			return fault.SQL(fault.Unsupported, "0A000", `"transaction" can only query and change rows; send this statement in a request of its own`)

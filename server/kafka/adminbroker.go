@@ -41,7 +41,10 @@ var (
 		doc: "How often a member of a group with group.protocol=consumer sends a heartbeat."}
 	sessionSetting = setting{name: "consumer.session.timeout.ms", kind: kmsg.ConfigTypeInt, value: "45000", min: 45000, max: 60000,
 		doc: "How long a member of a group with group.protocol=consumer may be silent before it is removed."}
-	groupSettings = []*setting{&heartbeatSetting, &sessionSetting}
+	groupSettings = []*setting{
+		&heartbeatSetting, &sessionSetting, &shareResetSetting, &shareAttemptsSetting, &shareHeartbeatSetting, &shareIsolationSetting, &shareLocksSetting,
+		&shareLockSetting, &shareRenewSetting, &shareSessionSetting,
+	}
 )
 
 // entityKey returns where a setting is stored. group is empty for a broker setting.
@@ -62,11 +65,15 @@ func (t *topics) stored(st *setting, group string) (value string, set bool) {
 	return string(all[i].Value), true
 }
 
-// duration returns a setting that counts units of time.
-func (t *topics) duration(st *setting, group string, unit time.Duration) time.Duration {
+func (t *topics) number(st *setting, group string) int64 {
 	value, _ := t.stored(st, group)
 	n, _ := strconv.ParseInt(value, 10, 64) // it was checked when it was set
-	return time.Duration(min(n, int64(math.MaxInt64/unit))) * unit
+	return n
+}
+
+// duration returns a setting that counts units of time.
+func (t *topics) duration(st *setting, group string, unit time.Duration) time.Duration {
+	return time.Duration(min(t.number(st, group), int64(math.MaxInt64/unit))) * unit
 }
 
 func (t *topics) autoCreates() bool {

@@ -19,11 +19,12 @@ import (
 type setting struct {
 	name     string
 	kind     kmsg.ConfigType
-	value    string   // unless it is set
-	broker   string   // what it is called as a default of a broker; empty: it has none
-	min, max float64  // of a number; max 0: none
-	also     string   // a value that is fine although it isn't between them, or none of words
-	words    []string // of a text or list: the only ones; nil: any
+	value    string                  // unless it is set
+	broker   string                  // what it is called as a default of a broker; empty: it has none
+	min, max float64                 // of a number; max 0: none
+	also     string                  // a value that is fine although it isn't between them, or none of words
+	words    []string                // of a text or list: the only ones; nil: any
+	accepts  func(value string) bool // further valid values; may be nil
 	doc      string
 }
 
@@ -105,7 +106,7 @@ func (s *setting) check(value *string) error {
 	bad := func(why string) error {
 		return refuse(kerr.InvalidConfig, "Invalid value %.100q for config %s: %s", *value, s.name, why)
 	}
-	if v == s.also && v != "" {
+	if v == s.also && v != "" || s.accepts != nil && s.accepts(v) {
 		return nil
 	}
 	switch s.kind {

@@ -121,6 +121,7 @@ func (c *conn) serve() {
 	c.complain(err, "id", c.who.id)
 	<-sent
 	c.fetches.Close()
+	c.srv.endShareSessions(c)
 }
 
 // complain says why a connection had to be closed.

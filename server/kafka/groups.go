@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"maps"
@@ -17,6 +18,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/consumers"
 	"github.com/millrace/millrace/server/kafka/group"
+	"github.com/millrace/millrace/server/kafka/share"
 )
 
 // Keys of the journal: groupPrefix, one of the kinds, and names with their lengths.
@@ -50,6 +52,7 @@ type consumerGroup struct {
 	members *group.Group // that assign their partitions by themselves
 	// consumers are the members while the coordinator assigns the partitions: then there are no others. nil: it doesn't.
 	consumers *consumers.Group
+	share     *share.Group // nil unless it is a share group, which has neither of those nor offsets
 	offsets   map[place]*internalv1.GroupOffset
 	pending   map[int64]map[place]*internalv1.GroupOffset // of producers' open transactions; on their way to the journal or there
 	stored    bool                                        // the journal has its members' record
@@ -94,6 +97,9 @@ func (l *groupLead) Apply(e journal.Entry) {
 		g.stored = len(e.Value) > 0
 		g.loadOwner(rec.Owner)
 		g.members.Restore(rec, time.Now())
+		if g.share = nil; rec.Share {
+			g.share = &share.Group{}
+		}
 		if g.consumers = nil; rec.Consumers != nil {
 			g.consumers = consumers.Restore(l.srv.consumersConfigOf(name), g.saveConsumers, rec.Consumers, time.Now())
 		}
@@ -155,7 +161,15 @@ func (l *groupLead) get(name string) *consumerGroup {
 // inGroup runs fn on a group that is coordinated here, with its lock held. Where there is none fn gets nil, or with create a new one. Who asks in ctx uses
 // the group: see consumerGroup.admits.
 func (s *Server) inGroup(ctx context.Context, name string, create bool, fn func(now time.Time, g *consumerGroup)) *kerr.Error {
-	return s.enterGroup(ctx, name, create, true, fn)
+	var otherType *kerr.Error
+	err := s.enterGroup(ctx, name, create, true, func(now time.Time, g *consumerGroup) {
+		if g != nil && g.share != nil {
+			otherType = kerr.GroupIDNotFound
+		} else {
+			fn(now, g)
+		}
+	})
+	return cmp.Or(err, otherType)
 }
 
 // lookAtGroup is inGroup for who only wants to see how it is.
@@ -191,6 +205,9 @@ func (s *Server) enterGroup(ctx context.Context, name string, create, uses bool,
 	}
 	if g != nil && g.consumers != nil {
 		g.consumers.Configure(s.consumersConfigOf(name))
+	}
+	if g != nil && g.share != nil {
+		g.share.Expire(now)
 	}
 	fn(now, g)
 	if g != nil {

@@ -38,7 +38,7 @@ func (s *Server) describeGroups(ctx context.Context, _ *client, req *kmsg.Descri
 			r.AuthorizedOperations = math.MinInt32
 		}
 		err := s.lookAtGroup(ctx, name, func(_ time.Time, g *consumerGroup) {
-			if g == nil || g.consumers != nil {
+			if g == nil || g.consumers != nil || g.share != nil {
 				if req.Version >= 6 {
 					r.ErrorCode, r.ErrorMessage = kerr.GroupIDNotFound.Code, groupNotFound(name, g, "classic")
 				}
@@ -88,10 +88,10 @@ func (s *Server) listGroups(_ context.Context, c *client, req *kmsg.ListGroupsRe
 func (s *Server) deleteGroups(ctx context.Context, _ *client, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResponse {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	for _, name := range req.Groups {
-		var refused *kerr.Error
-		written := make(chan error, 1)
-		err := s.inGroup(ctx, name, false, func(_ time.Time, g *consumerGroup) {
+		refused, written := s.unsubscribeAll(ctx, name), make(chan error, 1)
+		err := s.enterGroup(ctx, name, false, true, func(_ time.Time, g *consumerGroup) {
 			switch {
+			case refused != nil:
 			case g == nil:
 				refused = kerr.GroupIDNotFound
 			case !g.vacant():
@@ -141,7 +141,7 @@ func (g *consumerGroup) forget(done func(error)) {
 			entries = append(entries, journal.Entry{Key: pendingKey(g.name, at, producer)})
 		}
 	}
-	g.stored, g.owner = false, 0
+	g.stored, g.owner, g.share = false, 0, nil
 	clear(g.offsets)
 	clear(g.pending)
 	g.members, g.consumers = group.New(g.lead.srv.groupConfig, g.save), nil

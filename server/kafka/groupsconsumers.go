@@ -250,6 +250,10 @@ type present struct {
 
 // presence returns who is in the group.
 func (g *consumerGroup) presence(t *topics) presence {
+	if g.share != nil {
+		g.share.Expire(time.Now())
+		return presence{kind: shareType, state: g.share.State(), protocolType: shareType}
+	}
 	if g.consumers == nil {
 		d := g.members.Describe()
 		out := presence{kind: classic, state: d.State.String(), protocolType: d.ProtocolType, protocol: d.Protocol, emptySince: d.EmptySince}
@@ -276,7 +280,7 @@ func (g *consumerGroup) presence(t *topics) presence {
 
 // vacant tells whether nothing would be lost with the group, but for its offsets.
 func (g *consumerGroup) vacant() bool {
-	return g.members.Vacant() && (g.consumers == nil || g.consumers.Len() == 0)
+	return g.members.Vacant() && (g.consumers == nil || g.consumers.Len() == 0) && (g.share == nil || g.share.Len() == 0)
 }
 
 // subscribed returns a function that tells whether members consume a topic; not ok: nobody here knows what they need.

@@ -41,6 +41,7 @@ func (l *groupLead) sweep(now time.Time) {
 	for _, g := range l.groups {
 		gone := g.expired(topics, now)
 		switch idle := g.presence(topics).emptySince; {
+		case g.share != nil && len(topics.subscriptions()[g.name]) > 0: // as in Kafka, its offsets do not expire
 		case g.vacant() && len(g.pending) == 0 && len(gone) == len(g.offsets) && (len(gone) > 0 || now.Sub(idle) > sweepEvery):
 			g.forget(ignore)
 			g.settle()

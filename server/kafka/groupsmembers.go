@@ -120,6 +120,9 @@ func (s *Server) joinGroup(ctx context.Context, c *client, req *kmsg.JoinGroupRe
 		}
 		g.members.Join(now, q, func(r group.JoinReply) { reply <- r })
 	})
+	if err == kerr.GroupIDNotFound { // it is a share group
+		err = kerr.InconsistentGroupProtocol
+	}
 	if err != nil {
 		return joinAnswer(req, group.JoinReply{Err: err, Member: q.Member, Generation: -1})
 	}

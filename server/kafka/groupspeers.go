@@ -76,7 +76,7 @@ func (s *Server) groupsHere() []*internalv1.GroupRow {
 	for _, l := range s.groupLeads() {
 		l.mu.Lock()
 		for name, g := range l.groups {
-			if is, _ := topics.ofSource(name); !is {
+			if is, _ := topics.ofSource(name); !is && g.share == nil { // SHOW QUEUES lists the share groups
 				out = append(out, g.row(name, topics))
 			}
 		}

@@ -60,6 +60,15 @@ func handlers() map[int16]api {
 		kmsg.ConsumerGroupHeartbeat.Int16(): on(0, 1, reads, (*Server).consumerGroupHeartbeat),
 		kmsg.ConsumerGroupDescribe.Int16():  on(0, 1, loggedIn, (*Server).consumerGroupDescribe),
 
+		// Share groups.
+		kmsg.ShareGroupHeartbeat.Int16():       on(1, 1, reads, (*Server).shareGroupHeartbeat),
+		kmsg.ShareGroupDescribe.Int16():        on(1, 1, loggedIn, (*Server).shareGroupDescribe),
+		kmsg.ShareFetch.Int16():                on(1, 2, reads, (*Server).shareFetch),
+		kmsg.ShareAcknowledge.Int16():          on(1, 2, reads, (*Server).shareAcknowledge),
+		kmsg.DescribeShareGroupOffsets.Int16(): on(0, 1, sees, (*Server).describeShareGroupOffsets),
+		kmsg.AlterShareGroupOffsets.Int16():    on(0, 0, reads, (*Server).alterShareGroupOffsets),
+		kmsg.DeleteShareGroupOffsets.Int16():   on(0, 0, reads, (*Server).deleteShareGroupOffsets),
+
 		// Transactions.
 		kmsg.InitProducerID.Int16():       on(0, 5, loggedIn, (*Server).initProducerID),
 		kmsg.AddPartitionsToTxn.Int16():   on(0, 5, writes, (*Server).addPartitionsToTxn),

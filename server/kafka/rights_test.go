@@ -140,6 +140,13 @@ func each(t testing.TB) map[string]kmsg.Request {
 	member.Group, member.MemberID, member.SubscribedTopicNames, members.Groups = "g", "m", []string{topic}, []string{"g"}
 	put(member)
 	put(members)
+	put(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{topic}})
+	put(&kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"g"}})
+	put(&kmsg.ShareFetchRequest{GroupID: new("g"), MemberID: new("m"), MaxRecords: 1}) // test/queues asks for a partition
+	put(&kmsg.ShareAcknowledgeRequest{GroupID: new("g"), MemberID: new("other"), ShareSessionEpoch: 1})
+	put(&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
+	put(&kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}}})
+	put(&kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}})
 	begin := kmsg.NewPtrInitProducerIDRequest()
 	begin.TransactionalID, begin.TransactionTimeoutMillis = &id, 1000
 	put(begin)
@@ -184,6 +191,9 @@ var refusals = map[string]string{
 	"LeaveGroup": "GROUP_AUTHORIZATION_FAILED", "OffsetCommit": "TOPIC_AUTHORIZATION_FAILED", "OffsetFetch": "GROUP_AUTHORIZATION_FAILED",
 	"DescribeGroups": "GROUP_AUTHORIZATION_FAILED", "ListGroups": "", "DeleteGroups": "GROUP_AUTHORIZATION_FAILED", "OffsetDelete": "GROUP_AUTHORIZATION_FAILED",
 	"ConsumerGroupHeartbeat": "TOPIC_AUTHORIZATION_FAILED", "ConsumerGroupDescribe": "GROUP_AUTHORIZATION_FAILED",
+	"ShareGroupHeartbeat": "TOPIC_AUTHORIZATION_FAILED", "ShareGroupDescribe": "GROUP_AUTHORIZATION_FAILED", "ShareFetch": "",
+	"ShareAcknowledge": "SHARE_SESSION_NOT_FOUND", "DescribeShareGroupOffsets": "GROUP_AUTHORIZATION_FAILED",
+	"AlterShareGroupOffsets": "GROUP_AUTHORIZATION_FAILED", "DeleteShareGroupOffsets": "GROUP_AUTHORIZATION_FAILED",
 	"InitProducerID": "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "AddPartitionsToTxn": "TOPIC_AUTHORIZATION_FAILED", "AddOffsetsToTxn": "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
 	"TxnOffsetCommit": "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "EndTxn": "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "DescribeProducers": "TOPIC_AUTHORIZATION_FAILED",
 	"DescribeTransactions": "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "ListTransactions": "",

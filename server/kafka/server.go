@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/cluster/journal"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/rowguard"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
@@ -26,6 +27,7 @@ import (
 	"github.com/millrace/millrace/server/kafka/consumers"
 	"github.com/millrace/millrace/server/kafka/fetch"
 	"github.com/millrace/millrace/server/kafka/group"
+	"github.com/millrace/millrace/server/kafka/share"
 	"github.com/millrace/millrace/server/kafka/txn"
 )
 
@@ -72,6 +74,7 @@ type Deps struct {
 	Peers   partition.Peers
 	Ends    Ends // nil: each log has a tick of its own for what producers commit
 	Intake  Intake
+	Queues  *queues.Service
 	// Pace waits, up to most, until who asks in ctx may append size bytes more.
 	Pace   func(ctx context.Context, size int64, most time.Duration) error
 	Ready  func() (ok bool, why string) // whether the node can serve
@@ -137,6 +140,7 @@ type Server struct {
 	offsets         txn.Offsets
 	groupConfig     group.Config
 	consumersConfig consumers.Config
+	shareSessions   share.Sessions
 
 	mu     sync.Mutex
 	conns  map[*conn]struct{}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
@@ -26,6 +27,8 @@ type topics struct {
 	byLog    map[ids.StreamID]*topic           // by each lane
 	brokers  map[ids.NodeID]*internalv1.Member // those with a number that may serve
 	away     map[ids.NodeID]bool               // who holds replicas of which none is in sync, nor leads: a node that is down or new
+
+	subscriptions func() map[string]map[*topic]subscription // see indexSubscriptions
 }
 
 // notTopic tells what to take instead of something that has a name in SQL and isn't a topic: a stream that reads a topic's records, or a plain view.
@@ -54,6 +57,8 @@ func (t *topics) taken(name string) string {
 	switch {
 	case slices.ContainsFunc(t.state.GetSinks(), func(s *internalv1.SinkDef) bool { return s.Name == name }):
 		return "sink"
+	case name != "" && slices.ContainsFunc(t.state.GetQueues(), func(q *internalv1.QueueDef) bool { return q.Name == name }):
+		return "queue"
 	case slices.ContainsFunc(t.state.GetSequences(), func(s *internalv1.SequenceDef) bool { return s.Name == name }):
 		return "sequence"
 	case slices.ContainsFunc(t.state.GetTypes(), func(s *internalv1.TypeDef) bool { return s.Name == name }):
@@ -100,7 +105,7 @@ func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
 			t.brokers[ids.NodeID(m.Id)] = m
 		}
 	}
-	t.away = whoIsAway(st)
+	t.away, t.subscriptions = whoIsAway(st), sync.OnceValue(t.indexSubscriptions)
 	views := viewNames(st)
 	for _, def := range st.GetStreams() {
 		// An alias has no records of its own, and a lane is a part of its stream.

@@ -18,6 +18,7 @@ func (s *Server) apiVersions(_ context.Context, _ *client, req *kmsg.ApiVersions
 	resp.ApiKeys = s.served()
 	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{
 		{Name: "group.version", MaxVersion: 1}, {Name: "metadata.version", MinVersion: metadataVersion, MaxVersion: metadataVersion},
+		{Name: "share.version", MaxVersion: 1},
 	}
 	resp.FinalizedFeaturesEpoch = 0
 	for _, f := range resp.SupportedFeatures {

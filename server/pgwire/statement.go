@@ -366,7 +366,7 @@ func mayChange(st syntax.Statement) bool {
 
 func (c *conn) changesRows(st syntax.Statement) bool {
 	switch st := st.(type) {
-	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify:
+	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify, *syntax.ReportJobs:
 		return true
 	case *syntax.ExecutePrepared:
 		p := c.statements[st.Name]

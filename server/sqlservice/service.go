@@ -48,6 +48,7 @@ func (s *Service) Execute(req *millracev1.ExecuteRequest, stream millracev1.Sql_
 	if err != nil {
 		return err
 	}
+	defer sess.Abandon()
 	if len(req.Sql) > s.MaxStatementBytes {
 		return fault.SQL(fault.TooLarge, "54000", "the SQL text has %d bytes, but the limit is %d (--max-statement)", len(req.Sql), s.MaxStatementBytes)
 	}

@@ -65,6 +65,10 @@ func originOf(cmd *internalv1.Command) *internalv1.Origin {
 	case *internalv1.Command_ChangeResourceGroup:
 		action := strings.TrimPrefix(op.ChangeResourceGroup.Action.String(), "ACTION_")
 		return &internalv1.Origin{Action: action + " RESOURCE GROUP", Object: op.ChangeResourceGroup.Name}
+	case *internalv1.Command_AlterQueue:
+		if op.AlterQueue.RedriveTick != 0 {
+			return &internalv1.Origin{Action: "ALTER QUEUE", Object: syntax.Quoted(op.AlterQueue.Name) + " REDRIVE"}
+		}
 	case *internalv1.Command_AlterDashboard:
 		return &internalv1.Origin{Action: "ALTER DASHBOARD", Object: syntax.Quoted(op.AlterDashboard.Name) + dashboardChange(op.AlterDashboard)}
 	case *internalv1.Command_RenameObject:

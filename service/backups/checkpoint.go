@@ -144,7 +144,7 @@ type objectGroups map[uint64]uint64
 func connect(st *internalv1.ClusterState) objectGroups {
 	groups, g := objectGroups{}, depgraph.Of(st)
 	for _, n := range g.Nodes() {
-		if n.Class == depgraph.ChangeStream || n.Class == depgraph.Sink || n.Class == depgraph.Function { // no view's state depends on their inputs
+		if n.Class == depgraph.ChangeStream || n.Class == depgraph.Sink || n.Class == depgraph.Queue || n.Class == depgraph.Function { // no view's state depends on their inputs
 			continue
 		}
 		for _, e := range g.From(n.ID, depgraph.Reads|depgraph.Owns|depgraph.BoundCall) {

@@ -24,6 +24,7 @@ type Facts struct {
 	Archives   []Archive
 	Damage     []Damage
 	Connectors []Connector
+	Queues     []Queue
 
 	Unauthorized []Unauthorized
 	Deliveries   []Delivery // that have failed

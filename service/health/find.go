@@ -79,6 +79,7 @@ func Find(f Facts) []Problem {
 	out = append(out, skews(f.Loads)...)
 	out = append(out, suspendedRetention(f.Suspended)...)
 	out = append(out, pauseProblems(f)...)
+	out = append(out, queueProblems(f.Queues)...)
 	for _, c := range f.Connectors {
 		if !c.Working {
 			out = append(out, connector(c))

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/deadletters"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/ids"
@@ -86,6 +87,7 @@ type Deps struct {
 	Alerts      Deliveries
 	Backups     Backups
 	Archive     Archive
+	Queues      *queues.Service
 }
 
 // Monitor reports the state of a node and its cluster. It does not check privileges.

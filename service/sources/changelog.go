@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views"
 )
 
@@ -51,17 +52,23 @@ func (r *Runner) ChangelogTicks(ctx context.Context, c *catalogcache.Snapshot) (
 		if def.ChangelogOf == 0 {
 			continue
 		}
-		at, err := r.loadCheckpoint(ctx, KeyOf(def))
+		tick, err := r.ChangelogTick(ctx, def)
 		if err != nil {
 			return nil, err
 		}
-		p, err := changelogPositionOf(at.splits)
-		if err != nil {
-			return nil, err
-		}
-		ticks[def.Stream.Id] = p.tick
+		ticks[def.Stream.Id] = tick
 	}
 	return ticks, nil
+}
+
+// ChangelogTick returns the tick up to which one changelog has been written.
+func (r *Runner) ChangelogTick(ctx context.Context, def *internalv1.StreamDef) (ids.Tick, error) {
+	at, err := r.loadCheckpoint(ctx, KeyOf(def))
+	if err != nil {
+		return 0, err
+	}
+	p, err := changelogPositionOf(at.splits)
+	return p.tick, err
 }
 
 // changelogSource implements connect.Source over the changes of a materialized view or table.

@@ -17,6 +17,9 @@ func KindOf(c *catalogcache.Snapshot, name string) (syntax.ObjectKind, bool) {
 	if def, _ := c.Function(name); def != nil {
 		return syntax.ObjectFunction, true
 	}
+	if c.Queue(name) != nil {
+		return syntax.ObjectQueue, true
+	}
 	if c.Types[name] != nil {
 		return syntax.ObjectType, true
 	}

@@ -91,6 +91,13 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.CreateDashboard](): statementRule((*Principal).mayCreateDashboard),
 	reflect.TypeFor[*syntax.AlterDashboard]():  statementRule((*Principal).mayAlterDashboard),
 
+	reflect.TypeFor[*syntax.CreateQueue](): statementRule(func(pr *Principal, st *syntax.CreateQueue) error {
+		return cmp.Or(pr.mayCreate(st.Name, false), pr.MayRead(st.On))
+	}),
+	reflect.TypeFor[*syntax.AlterQueue](): statementRule(func(pr *Principal, st *syntax.AlterQueue) error { return pr.Owns(st.Name) }),
+	reflect.TypeFor[*syntax.Receive]():    statementRule((*Principal).mayRunReceive),
+	reflect.TypeFor[*syntax.ReportJobs](): free, // it authorizes itself, because its receipts name the queues
+
 	reflect.TypeFor[*syntax.CreateReceiver]():   superusers,
 	reflect.TypeFor[*syntax.CreateSecret]():     superusers,
 	reflect.TypeFor[*syntax.CreateConnection](): superusers,
@@ -146,6 +153,9 @@ func superusers(pr *Principal, st syntax.Statement) error {
 
 // StatementTag returns the name of a statement for messages and the audit log.
 func StatementTag(st syntax.Statement) string {
+	if report, ok := st.(*syntax.ReportJobs); ok {
+		return string(report.Verb)
+	}
 	name := reflect.TypeOf(st).Elem().Name()
 	out := make([]byte, 0, len(name)+2)
 	for i := range len(name) {

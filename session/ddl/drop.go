@@ -33,6 +33,8 @@ func (ex *Executor) Drop(ctx context.Context, st *syntax.Drop, out result.Output
 		tag = "DROP RECEIVER"
 	case syntax.ObjectSilence:
 		tag = "DROP SILENCE"
+	case syntax.ObjectQueue:
+		kind, tag = internalv1.ObjectKind_OBJECT_KIND_QUEUE, "DROP QUEUE"
 	case syntax.ObjectSink:
 		kind, tag = internalv1.ObjectKind_OBJECT_KIND_SINK, "DROP SINK"
 	case syntax.ObjectConnection:

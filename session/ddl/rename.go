@@ -23,6 +23,8 @@ func (ex *Executor) Rename(ctx context.Context, st *syntax.Rename, out result.Ou
 		kind, tag = internalv1.ObjectKind_OBJECT_KIND_PLAIN_VIEW, "ALTER VIEW"
 	case syntax.ObjectAlert:
 		kind, tag = internalv1.ObjectKind_OBJECT_KIND_ALERT, "ALTER ALERT"
+	case syntax.ObjectQueue:
+		kind, tag = internalv1.ObjectKind_OBJECT_KIND_QUEUE, "ALTER QUEUE"
 	case syntax.ObjectSink:
 		kind, tag = internalv1.ObjectKind_OBJECT_KIND_SINK, "ALTER SINK"
 	case syntax.ObjectSequence:

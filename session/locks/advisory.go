@@ -114,7 +114,7 @@ func (ls *Set) UnlockAll() error {
 // ReleaseTransaction releases the locks of a transaction that has ended. A failure must not fail the COMMIT, so the next statement or the end of
 // the session retries.
 func (ls *Set) ReleaseTransaction() {
-	if len(ls.of) == 0 || ls.tx.CanContinue() {
+	if ls.tx.ReleaseRows(); len(ls.of) == 0 || ls.tx.CanContinue() {
 		return
 	}
 	for l, held := range ls.of {

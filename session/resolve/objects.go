@@ -76,6 +76,9 @@ func Exists(c sql.Catalog, kind syntax.ObjectKind, name string) error {
 	if kind == syntax.ObjectSink || kind == syntax.ObjectConnection || kind == syntax.ObjectSecret {
 		return c.(*catalogcache.Snapshot).HasConnected(kind, name)
 	}
+	if kind == syntax.ObjectQueue {
+		return c.(*catalogcache.Snapshot).HasQueue(name)
+	}
 	if kind == syntax.ObjectDashboard {
 		_, err := c.(*catalogcache.Snapshot).Dashboard(name)
 		return err

@@ -105,7 +105,7 @@ func (c *request) allRelations(schemas []string) ([]string, error) {
 			return nil, resolve.ErrNoSchema(name)
 		}
 	}
-	names := known.Names()
+	names := append(known.Names(), known.QueueNames()...)
 	for _, sink := range c.state.Sinks {
 		names = append(names, sink.Name)
 	}

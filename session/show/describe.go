@@ -28,6 +28,8 @@ func (ex *Executor) Describe(ctx context.Context, st *syntax.Describe, out resul
 		return ex.showCreateFunction(ctx, st, out)
 	case syntax.ObjectDashboard:
 		return ex.showCreateDashboard(ctx, st, out)
+	case syntax.ObjectQueue:
+		return ex.showCreateQueue(ctx, st, out)
 	case syntax.ObjectReceiver:
 		return ex.showCreateReceiver(ctx, st, out)
 	case syntax.ObjectSink, syntax.ObjectConnection, syntax.ObjectSecret:

@@ -37,6 +37,7 @@ type Lists struct {
 	Usage      Usage
 	Logs       Logs
 	Subjects   Subjects
+	Queues     Queues
 }
 
 // Stats gathers the statistics of all nodes. See stats.Collector.

@@ -42,10 +42,10 @@ func (ex *Executor) showReaders(ctx context.Context, name string, out result.Out
 	return t, nil
 }
 
-// catalogReaders calls add for each view, alert, sink and stream that reads o directly.
+// catalogReaders calls add for each view, alert, sink, queue and stream that reads o directly.
 func catalogReaders(c *catalogcache.Snapshot, o *sql.Object, add func(name, kind string)) {
 	readers := c.Graph.Readers(o.ID)
-	for _, classes := range [][]depgraph.Class{{depgraph.View, depgraph.Alert}, {depgraph.PlainView}, {depgraph.Sink}, {depgraph.Stream}} {
+	for _, classes := range [][]depgraph.Class{{depgraph.View, depgraph.Alert}, {depgraph.PlainView}, {depgraph.Sink}, {depgraph.Queue}, {depgraph.Stream}} {
 		for _, n := range readers {
 			if slices.Contains(classes, n.Class) && !n.Hidden() && !strings.HasPrefix(n.Name, catalogcache.TemporaryPrefix) {
 				add(n.Name, n.Class.String())

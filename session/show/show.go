@@ -41,6 +41,8 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t, err = ex.showUsage(ctx, out)
 	case "resource groups":
 		t, err = ex.showResourceGroups(ctx)
+	case "queues":
+		t = ex.showQueues(ctx)
 	case "jobs":
 		t, err = ex.showJobs(ctx)
 	case "subjects":
@@ -134,6 +136,8 @@ func showFields(what string) record.Schema {
 		return usageFields
 	case "resource groups":
 		return resourceGroupsFields
+	case "queues":
+		return queuesFields
 	case "jobs":
 		return jobsFields
 	case "subjects":

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -19,7 +20,8 @@ type changeSet struct {
 	undoing bool     // there is a savepoint
 	// recheck is set if COMMIT must check constraints again, because some are deferred or were checked at a later tick.
 	recheck  bool
-	notified map[string]bool // the values of the notifications among the records
+	notified map[string]bool         // the values of the notifications among the records
+	receipts map[queues.Receipt]bool // of the acknowledged jobs
 }
 
 // tableChanges holds a transaction's changes of one table.
@@ -67,7 +69,9 @@ type streamChanges struct {
 }
 
 // Empty reports whether there is nothing to write.
-func (c *changeSet) Empty() bool { return c == nil || len(c.tables) == 0 && len(c.streams) == 0 }
+func (c *changeSet) Empty() bool {
+	return c == nil || len(c.tables) == 0 && len(c.streams) == 0 && len(c.receipts) == 0
+}
 
 // of returns the changes of a table by the ID of its rows, or nil.
 func (c *changeSet) of(rows uint64) *tableChanges {

@@ -54,12 +54,16 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 			if err := addChanges(set, tables, changes.streams); err != nil {
 				return err
 			}
+			if err := set.acknowledge(changes.receipts); err != nil {
+				return err
+			}
 			if err := set.serialize(reads, tick); err != nil {
 				return err
 			}
 			return changes.claim(set, since)
 		})
 		if err == nil {
+			wr.tc.unlockRows(stamped)
 			if wr.reader.Acknowledge(stamped); changes.notified != nil {
 				wr.tc.NotifiedAt = stamped
 				wr.engine.leader.AwaitTicks() // listeners are notified with the next tick

@@ -45,7 +45,7 @@ func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
 
 // Writes returns the set in the form that package commits accepts.
 func (c *CommitSet) Writes() []commits.Write {
-	var out []commits.Write
+	out := slices.Clip(c.finished)
 	for _, l := range c.order {
 		l.flush()
 		w := commits.Write{Partition: l.place.partition, Log: l.place.log, Since: l.since, Batches: l.full}
@@ -72,7 +72,7 @@ func (wr *Writer) apply(ctx context.Context, set *CommitSet) (ids.Tick, error) {
 	switch {
 	case len(writes) == 0:
 		return 0, nil
-	case len(writes) == 1 && len(writes[0].Batches) == 1 && writes[0].Batches[0].Claims == nil && len(set.claims) == 0:
+	case len(writes) == 1 && len(writes[0].Batches) == 1 && writes[0].Batches[0].Claims == nil && len(set.claims)+len(set.finished) == 0:
 		return wr.send(ctx, set.order[0], writes[0]) // a single batch is atomic without a commit protocol
 	}
 	res, err := wr.engine.committer.Commit(ctx, wr.reader.Seen, writes, set.claims...)
@@ -143,6 +143,8 @@ type CommitSet struct {
 	catalog *catalogcache.Snapshot
 	// claims are the facts that the changes rely on or break; see claims.go.
 	claims []commits.Claim
+	// finished acknowledges jobs. Only the commit protocol validates their receipts.
+	finished []commits.Write
 }
 
 type logChanges struct {

@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record"
@@ -142,6 +143,12 @@ func (wr *Writer) mergeInto(changes *changeSet, table *sql.Object, own *ownWrite
 	}
 	if err := wr.tc.reserve(size); err != nil {
 		return err
+	}
+	held := wr.tc.lockHolder()
+	for _, r := range own.rows {
+		if old := own.of.row(r.key); r.stored && (old == nil || old.shared) { // other transactions cannot see a new row
+			held.Add(rowlocks.Key(table.Stream.Id, []byte(r.key)), r.shared)
+		}
 	}
 	wr.tc.tx.changes.change(table, own.rules, own.rows)
 	return nil

@@ -7,7 +7,9 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/commits"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -69,6 +71,11 @@ type Jobs interface {
 	Run(context.Context, *internalv1.Command, jobs.Request) (*internalv1.CommandResult, error)
 }
 
+// Queues turns receipts into the writes that acknowledge their jobs. See queues.Service.
+type Queues interface {
+	Acknowledgments([]queues.Receipt) ([]commits.Write, error)
+}
+
 // Config lists the components that an Engine uses.
 type Config struct {
 	Limits     Limits
@@ -83,6 +90,8 @@ type Config struct {
 	Quotas     Quotas
 	Auditor    Auditor
 	Jobs       Jobs
+	Queues     Queues
+	RowLocks   *rowlocks.Service
 }
 
 // Engine is shared by the sessions of a node. It is safe for concurrent use.
@@ -99,6 +108,8 @@ type Engine struct {
 	quotas     Quotas
 	auditor    Auditor
 	jobs       Jobs
+	queues     Queues
+	rowLocks   *rowlocks.Service
 
 	tables  tableWriters
 	writers activeWriters
@@ -108,7 +119,7 @@ type Engine struct {
 func NewEngine(c Config) *Engine {
 	return &Engine{
 		limits: c.Limits, catalog: c.Catalog, statements: c.Statements, gateway: c.Gateway, memory: c.Memory, written: c.Written,
-		leader: c.Leader, committer: c.Committer, appender: c.Appender, quotas: c.Quotas, auditor: c.Auditor, jobs: c.Jobs,
+		leader: c.Leader, committer: c.Committer, appender: c.Appender, quotas: c.Quotas, auditor: c.Auditor, jobs: c.Jobs, queues: c.Queues, rowLocks: c.RowLocks,
 	}
 }
 

@@ -34,11 +34,14 @@ const (
 func (tc *Controller) JoinImplicit(ctx context.Context, st syntax.Statement) error {
 	followed := tc.Followed
 	tc.Followed = false
+	if r, ok := st.(*syntax.ReportJobs); ok && r.Verb != syntax.AcknowledgeJobs {
+		return tc.EndImplicit(ctx)
+	}
 	if t, ok := st.(*syntax.Truncate); ok && (t.Restart || tc.writer.namesStream(t)) { // these cannot be rolled back
 		return tc.EndImplicit(ctx)
 	}
 	switch st.(type) {
-	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify:
+	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify, *syntax.ReportJobs:
 		if followed && tc.tx.status == txIdle {
 			tc.beginImplicit()
 		}

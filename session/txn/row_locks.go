@@ -21,6 +21,9 @@ func (wr *Writer) LockingQuery(ctx context.Context, st *syntax.Select, out resul
 	if err := wr.tc.Writable("SELECT FOR UPDATE"); err != nil {
 		return "", err
 	}
+	if st.Lock.Observes() {
+		return wr.lockFreeRows(ctx, st, out)
+	}
 	tag, err := wr.lockRows(ctx, st, out, true)
 	if reading.NotAsNow(err) {
 		return wr.lockRows(ctx, st, out, false)
@@ -117,8 +120,13 @@ func (wr *Writer) newRowLocks(t compile.LockedTable, shared bool) (*rowLocks, er
 	return r, r.prepare()
 }
 
+// rowsIn returns the table's columns of a query's result.
+func (r *rowLocks) rowsIn(d *record.Delta) *record.Delta {
+	return &record.Delta{N: d.N, Cols: d.Cols[r.at : r.at+len(r.ch.Table.Columns)]}
+}
+
 func (r *rowLocks) take(d *record.Delta) error {
-	rows := &record.Delta{N: d.N, Cols: d.Cols[r.at : r.at+len(r.ch.Table.Columns)]}
+	rows := r.rowsIn(d)
 	for i := range rows.N {
 		if rows.Cols[r.key[0]].Null(i) {
 			continue // the NULL side of an outer join

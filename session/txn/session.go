@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/authz"
@@ -53,6 +54,7 @@ type Controller struct {
 	writer   *Writer
 	tx       transaction
 	outbox   outbox
+	held     *rowlocks.Holder // nil until the transaction locks or changes a row
 }
 
 // Reader chooses the ticks at which a session reads, and runs its queries. A session never reads a state older than one that its client has seen.

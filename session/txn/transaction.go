@@ -64,6 +64,7 @@ func (tc *Controller) Execute(ctx context.Context, st *syntax.Transaction, out r
 }
 
 func (tc *Controller) begin(m syntax.TransactionModes) {
+	tc.unlockRows(0)
 	tc.tx = transaction{
 		status: txOpen, readOnly: m.ReadOnly || tc.DefaultReadOnly && !m.ReadWrite, values: tc.settings.SaveSettings(), local: map[string]string{}, changes: &changeSet{},
 		isolation: cmp.Or(m.Isolation, tc.DefaultIsolation),
@@ -143,10 +144,14 @@ func (tc *Controller) commitAll(ctx context.Context, tx *transaction) error {
 }
 
 // Abandon discards the transaction of a disconnected client.
-func (tc *Controller) Abandon() { tc.tx = transaction{status: txIdle} }
+func (tc *Controller) Abandon() {
+	tc.tx = transaction{status: txIdle}
+	tc.unlockRows(0)
+}
 
 // Fail marks an open transaction as failed. It keeps the changes before the last savepoint.
 func (tc *Controller) Fail() {
+	defer tc.ReleaseRows()
 	tc.outbox.take()
 	if tc.tx.implicit != nil {
 		tc.tx = transaction{status: txIdle}

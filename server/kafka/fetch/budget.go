@@ -77,3 +77,11 @@ func (r *budget) used() int64 {
 	defer r.mu.Unlock()
 	return r.size - r.free
 }
+
+// Reserve returns how many bytes, up to most, another kind of response may hold. It returns 0 if none became free in time.
+func (s *Service) Reserve(ctx context.Context, most int64) int64 {
+	return s.memory.take(ctx, most, true)
+}
+
+// Free returns reserved bytes. A negative number accounts for a response that exceeds its reservation.
+func (s *Service) Free(bytes int64) { s.memory.give(bytes) }

@@ -1,0 +1,90 @@
+package queuesql
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/queues"
+	"github.com/millrace/millrace/cluster/queues/ledger"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// outcomes has the defaults of each statement. The commit of ACKNOWLEDGE finishes its jobs, so the statement only checks them.
+var outcomes = map[syntax.JobVerb]ledger.Outcome{
+	syntax.AcknowledgeJobs: {Action: ledger.Check},
+	syntax.ReleaseJobs:     {Action: ledger.Release, Duration: -1, Reason: queues.Released},
+	syntax.RejectJobs:      {Action: ledger.Reject, Reason: queues.Rejected},
+	syntax.ExtendJobs:      {Action: ledger.Extend, Duration: -1},
+}
+
+// Report runs ACKNOWLEDGE, RELEASE, REJECT and EXTEND.
+func (ex *Executor) Report(ctx context.Context, st *syntax.ReportJobs) (tag string, err error) {
+	o := outcomes[st.Verb]
+	if err = ex.Tx.Writable(string(st.Verb)); err == nil && st.Duration != nil {
+		o.Duration, err = durationOf(&st.Base, st.Duration)
+	}
+	if err == nil && st.Reason != nil {
+		o.Reason, err = textOf(&st.Base, st.Reason)
+	}
+	if err != nil {
+		return "", err
+	}
+	receipts, err := ex.receiptsOf(ctx, st)
+	if err == nil && (st.Verb != syntax.AcknowledgeJobs || ex.Tx.IsOpen()) {
+		var tick ids.Tick
+		tick, err = ex.Queues.Report(ctx, receipts, o)
+		ex.Reader.Acknowledge(tick)
+	}
+	if err == nil && st.Verb == syntax.AcknowledgeJobs {
+		err = ex.Writer.Acknowledge(ctx, receipts)
+	}
+	if err != nil {
+		return "", err
+	}
+	return string(st.Verb) + " " + strconv.Itoa(len(receipts)), nil
+}
+
+// receiptsOf returns the distinct receipts of a statement, and checks the privileges on their queues.
+func (ex *Executor) receiptsOf(ctx context.Context, st *syntax.ReportJobs) ([]queues.Receipt, error) {
+	if len(st.Receipts) > queues.MaxReceive {
+		return nil, fault.SQL(fault.TooLarge, "54000", "%s accepts at most %d receipts", st.Verb, queues.MaxReceive)
+	}
+	out, seen := make([]queues.Receipt, 0, len(st.Receipts)), make(map[queues.Receipt]bool, len(st.Receipts))
+	for _, operand := range st.Receipts {
+		text, err := textOf(&st.Base, operand)
+		if err != nil {
+			return nil, err
+		}
+		r, err := queues.ParseReceipt(text)
+		if err == nil && (len(out) == 0 || out[len(out)-1].Shard != r.Shard) {
+			err = ex.authorize(ctx, r)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !seen[r] {
+			seen[r], out = true, append(out, r)
+		}
+	}
+	return out, nil
+}
+
+func (ex *Executor) authorize(ctx context.Context, r queues.Receipt) error {
+	var q *internalv1.QueueDef
+	found, err := ex.Catalog.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
+		q = catalog.QueueByID(c.State, r.Shard.Queue)
+		return q.GetName() != "" && ex.Queues.Exists(r.Shard)
+	})
+	if err != nil {
+		return err
+	}
+	if !found {
+		return r.Stale()
+	}
+	return ex.Auth.MayReport(q.Name)
+}
