@@ -1,0 +1,210 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/record"
+)
+
+// ErrReject sends a job to the dead-letter stream without further attempts, if a handler's error wraps it.
+var ErrReject = errors.New("rejected")
+
+// Job is one delivery of a queue's job.
+type Job struct {
+	Attempt int64 // the first is 1
+	Receipt string
+
+	row        Rows
+	statements []string
+}
+
+// Columns returns the columns of the queue's stream or view.
+func (j *Job) Columns() record.Schema { return j.row.columns }
+
+// Scan copies those columns to dest, as Rows.Scan does.
+func (j *Job) Scan(dest ...any) error { return j.row.Scan(dest...) }
+
+// OnAcknowledge adds a statement to the transaction that acknowledges the job, so that it takes effect exactly once. If the statement fails, the job
+// is released.
+func (j *Job) OnAcknowledge(sql string, args ...any) error {
+	text, err := bind(sql, args)
+	if err == nil {
+		j.statements = append(j.statements, text)
+	}
+	return err
+}
+
+// Worker processes the jobs of a queue.
+type Worker struct {
+	Queue string
+	// Handle processes one job, whose lock is extended meanwhile. Returning nil acknowledges the job. An error or a panic releases it for another
+	// attempt; see also ErrReject. The context ends if the lock is lost.
+	Handle func(context.Context, *Job) error
+	// Concurrency is the number of jobs that are handled at once. The default is 1.
+	Concurrency int
+	// OnError, unless it is nil, receives the errors after which the worker continues. Several goroutines may call it at once.
+	OnError func(error)
+}
+
+const (
+	receiveWait = time.Second // bounds how long Work takes to notice the end of its context
+	maxReceive  = 1000        // jobs in one request
+	// commitAttempts bounds the attempts of a job's transaction after serialization failures.
+	commitAttempts = 20
+)
+
+// workLoop is a running Worker.
+type workLoop struct {
+	Worker
+	client *Client
+	name   string // of the queue, quoted
+	lock   time.Duration
+}
+
+// Work runs a worker until ctx ends, waits for its running handlers, and returns nil. It continues through failures of nodes, and returns only
+// permanent errors, such as a missing queue or privilege.
+func (c *Client) Work(ctx context.Context, w Worker) (err error) {
+	loop := &workLoop{Worker: w, client: c, name: `"` + strings.ReplaceAll(w.Queue, `"`, `""`) + `"`}
+	var handlers sync.WaitGroup
+	defer handlers.Wait()
+	busy := make(chan struct{}, max(w.Concurrency, 1))
+	lasting := context.WithoutCancel(ctx) // a canceled request could leave jobs locked
+	for ctx.Err() == nil {
+		select {
+		case busy <- struct{}{}:
+			<-busy
+		case <-ctx.Done():
+			return nil
+		}
+		jobs, err := loop.receive(lasting, min(cap(busy)-len(busy), maxReceive))
+		for _, j := range jobs {
+			busy <- struct{}{}
+			handlers.Go(func() {
+				loop.report(loop.finish(lasting, j, loop.handle(lasting, j)))
+				<-busy
+			})
+		}
+		if err != nil && !Retryable(err) && !isSerializationFailure(err) && fault.KindOf(err) != fault.Deadline {
+			return err
+		}
+		if loop.report(err); err != nil {
+			_ = retry.Pause(ctx, retry.Jitter(receiveWait/4)) // the loop checks ctx
+		}
+	}
+	return nil
+}
+
+func (w *workLoop) report(err error) {
+	if err != nil && w.OnError != nil {
+		w.OnError(err)
+	}
+}
+
+func isSerializationFailure(err error) bool {
+	f, ok := errors.AsType[*fault.Error](err)
+	return ok && f.GetSQLState() == "40001"
+}
+
+var lockOption = regexp.MustCompile(`\(max_attempts = \d+, lock_timeout = '([^']+)'`)
+
+// readLockTimeout finds out how often locks must be extended.
+func (w *workLoop) readLockTimeout(ctx context.Context) error {
+	rows, err := w.client.Query(ctx, "SHOW CREATE QUEUE "+w.name)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	var name, definition string
+	if !rows.Next() || rows.Scan(&name, &definition) != nil || !lockOption.MatchString(definition) {
+		return cmp.Or[error](rows.Err(), fault.New(fault.Internal, "the definition of queue %s has no lock_timeout", w.name))
+	}
+	v, err := record.ParseText(record.IntervalT, lockOption.FindStringSubmatch(definition)[1])
+	w.lock = time.Duration(v.Interval.Days)*24*time.Hour + time.Duration(v.Interval.Micros)*time.Microsecond
+	return err
+}
+
+func (w *workLoop) receive(ctx context.Context, count int) (jobs []*Job, err error) {
+	if w.lock == 0 {
+		if err := w.readLockTimeout(ctx); err != nil {
+			return nil, err
+		}
+	}
+	rows, err := w.client.Query(ctx, "RECEIVE $1 FROM "+w.name+" WAIT $2", count, receiveWait)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		own := len(rows.values) - 2 // _attempt and _receipt are last
+		jobs = append(jobs, &Job{
+			Attempt: rows.values[own].Int, Receipt: string(rows.values[own+1].Bytes), row: Rows{columns: rows.columns[:own], values: slices.Clone(rows.values[:own])},
+		})
+	}
+	return jobs, rows.Err()
+}
+
+// handle runs the handler, and extends the job's lock until it returns.
+func (w *workLoop) handle(ctx context.Context, j *Job) (err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var extending sync.WaitGroup
+	defer extending.Wait()
+	defer cancel(nil)
+	extending.Go(func() {
+		for retry.Pause(ctx, w.lock/3) == nil {
+			if _, err := w.client.Exec(ctx, "EXTEND $1 FOR $2", j.Receipt, w.lock); Reason(err) == staleReceipt {
+				cancel(err)
+			} else if ctx.Err() == nil {
+				w.report(err)
+			}
+		}
+	})
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v", p)
+		}
+	}()
+	return w.Handle(ctx, j)
+}
+
+const staleReceipt = "STALE_RECEIPT"
+
+// finish reports the result of a handler.
+func (w *workLoop) finish(ctx context.Context, j *Job, failure error) error {
+	if failure == nil {
+		if failure = w.acknowledge(ctx, j); failure == nil || Reason(failure) == staleReceipt {
+			return failure
+		}
+	}
+	verb := "RELEASE"
+	if errors.Is(failure, ErrReject) {
+		verb = "REJECT"
+	}
+	reason := strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.1000v", failure), "\x00", " "), "?")
+	_, err := w.client.Exec(ctx, verb+" $1 REASON $2", j.Receipt, reason)
+	return errors.Join(failure, err)
+}
+
+// acknowledge commits the job's transaction. Repeating it after an unknown outcome is safe, because only one commit can use the receipt.
+func (w *workLoop) acknowledge(ctx context.Context, j *Job) error {
+	text, err := bind("ACKNOWLEDGE $1", []any{j.Receipt})
+	if err != nil {
+		return err
+	}
+	if len(j.statements) > 0 { // a statement may end with a comment
+		text = "BEGIN; " + text + "; " + strings.Join(j.statements, "\n;") + "\n; COMMIT"
+	}
+	return retry.Do(ctx, retry.AfterConflict, func(attempt int) (bool, error) {
+		_, err := w.client.Exec(ctx, text)
+		return (Retryable(err) || isSerializationFailure(err)) && attempt < commitAttempts, err
+	})
+}
