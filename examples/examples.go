@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/examples/fraud"
 	"github.com/millrace/millrace/examples/internal/sim"
 	"github.com/millrace/millrace/examples/logs"
+	"github.com/millrace/millrace/examples/orders"
 	"github.com/millrace/millrace/examples/pricing"
 	"github.com/millrace/millrace/examples/sensors"
 	"github.com/millrace/millrace/examples/sports"
@@ -75,6 +76,11 @@ var All = []*Example{
 		Name: "logs", Summary: "server logs: traffic, latency and error alerts from raw access log lines", generator: logs.New, History: 5 * time.Minute,
 		Watch:    "SELECT endpoint, requests, errors, round(p95_ms) AS p95_ms FROM endpoints ORDER BY requests DESC",
 		Consumer: "tail_errors.py",
+	},
+	{
+		Name: "orders", Summary: "order processing: work queues for loyalty points and payment reminders", generator: orders.New, History: 2 * time.Minute,
+		Watch:    "SELECT * FROM unpaid ORDER BY id DESC LIMIT 8",
+		Consumer: "worker.py", Postgres: true,
 	},
 }
 

@@ -11,7 +11,7 @@ import (
 func TestNamesAndFlags(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"--list":            "flights fraud pricing trucks feeds stocks sensors sports logs",
+		"--list":            "flights fraud pricing trucks feeds stocks sensors sports logs orders",
 		"frod":              `demo "frod" does not exist; use one of flights, fraud,`,
 		"fraud --replay 5s": "use --duration",
 		"--seed 2":          "use --replay",
