@@ -52,6 +52,7 @@ func main() {
 	pipeline := flag.Bool("pipeline", false, "only: Nexmark as JSON from a Kafka producer to a visible result; with -peers beside Kafka and Flink")
 	files := flag.Bool("files", false, "only: millrace send of a JSON file, and a full scan of its records; with -peers beside DuckDB")
 	history := flag.Bool("history", false, "only: the CPU time of queries over 2 and 20 million sealed records; with -peers beside ClickHouse and DuckDB; -only selects logs or samples")
+	queues := flag.Bool("queues", false, "only: jobs per CPU second, and the memory of a backlog; with -peers beside Kafka and RabbitMQ; -only selects cpu or memory")
 	var compare comparison
 	compare.flags()
 	var served serving
@@ -78,6 +79,8 @@ func main() {
 				*kafkaRounds = 0
 			}
 			return b.failovers(*rounds, *only, *kafkaRounds)
+		case *queues:
+			return b.queueTables(nex, *peers, *only)
 		case *files:
 			return b.filesTable(nex, compare)
 		case *history:
