@@ -29,8 +29,9 @@ RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tier
   ./server/console ./server/grpcserver ./server/httpingest ./server/kafka ./server/listener ./server/pgwire ./server/registry \
   ./cluster/commits ./cluster/ingest ./cluster/journal
 
-# Black-box tests whose nodes are the real binary with the race detector. Together they use every protocol, the audit log and alert delivery.
-RACED_BINARY := -run '^Test(RefusalsOfEveryProtocolAreAudited|InsertOnlyRace|RejectedAlertIsReportedAndDeliveredLater)$$' ./test/privileges
+# Black-box tests whose nodes are the real binary with the race detector. Together they use every protocol, the audit log, alert delivery and queues.
+RACED_BINARY := -run '^Test(RefusalsOfEveryProtocolAreAudited|InsertOnlyRace|RejectedAlertIsReportedAndDeliveredLater|BankSurvivesCrashes|ShareGroupWorksOnQueue)$$' \
+  ./test/privileges ./test/queues
 
 # Tests of clusters mostly wait for ticks and timeouts, so more packages run at once than there are cores.
 JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
@@ -205,6 +206,10 @@ bench-tpch: build # TPC-H at scale factor 1 beside DuckDB, with the default memo
 .PHONY: bench-kafka
 bench-kafka: build # Kafka's own performance tools against Millrace; FLAGS=-peers runs Kafka beside: some twenty minutes; needs a JDK and Maven
 	$(GO) run ./test/bench -kafka $(FLAGS)
+
+.PHONY: bench-queues
+bench-queues: build # jobs per CPU second beside Kafka's share groups and RabbitMQ's quorum queues, and the memory of a backlog; seven minutes; needs a JDK, Maven and micromamba; FLAGS="-peers=false -only cpu"
+	$(GO) run ./test/bench -queues -peers $(FLAGS)
 
 .PHONY: bench-peers
 bench-peers: build # appends beside Kafka, and Nexmark beside Flink, three warmed-up runs of each in turn: hours; needs a JDK, Maven and python3

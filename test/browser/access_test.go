@@ -88,6 +88,7 @@ func (p *pagesTest) withoutPrivileges(b *tab) {
 	p.check(b)
 	for path, text := range map[string]string{
 		"/registry": "no subjects", "/statements": "No statements", "/access": "Ann <b>", "/access/tokens": "no tokens", "/connectors": "no sources",
+		"/queues":                 "no queues",
 		"/streams/orders/readers": "No view", "/streams/orders/partitions": "End offset", "/streams/orders/columns": "CREATE STREAM",
 		"/streams/orders/seek?from=offset&partition=0&offset=0": "item 1", "/streams/orders/search?words=item+1": "item 1", "/find?q=bill": "No matches",
 	} {

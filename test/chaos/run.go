@@ -46,7 +46,7 @@ type report struct {
 	acked, polled, answers, catalogs int
 	kafkaAcked, kafkaPolled          int
 	inLog, late, statements, told    int
-	transactions                     int
+	transactions, jobs               int
 	relations                        []string
 	gap, slowest                     time.Duration
 	missing                          []string // relations that the dialect doesn't have
@@ -64,6 +64,7 @@ func (r *report) print(w io.Writer) {
 	fmt.Fprintf(w, "answers and subscribed ticks checked %d, catalog operations %d, counting statements %d, messages to a receiver of alerts %d\n",
 		r.answers, r.catalogs, r.statements, r.told)
 	fmt.Fprintf(w, "transactions on lists that were committed: %d\n", r.transactions)
+	fmt.Fprintf(w, "jobs that were acknowledged: %d\n", r.jobs)
 	fmt.Fprintf(w, "relations: %s\n", strings.Join(r.relations, " "))
 	fmt.Fprintf(w, "longest time without an acknowledgement %v, longest query %v\n", r.gap.Round(time.Millisecond), r.slowest.Round(time.Millisecond))
 	if len(r.missing) > 0 {
@@ -272,6 +273,10 @@ func (s settings) finish(ctx context.Context, c *cluster.Cluster, l *load.Load, 
 		found.Add("recovery", "after %v %s", finishPatience, why)
 	}
 	lap("Kafka's group and transactions")
+	if why := l.JudgePayments(ctx, finishPatience); why != "" {
+		found.Add("queue", "%s", why)
+	}
+	lap("the queue")
 	l.Stop()
 	if why := l.JudgeKafka(ctx, "", finishPatience); why != "" {
 		found.Add("recovery", "%s", why)
@@ -310,7 +315,10 @@ func (s settings) finish(ctx context.Context, c *cluster.Cluster, l *load.Load, 
 	if why := l.JudgeLists(ctx, finishPatience); why != "" {
 		found.Add("recovery", "%s", why)
 	}
-	r.answers, r.told, r.transactions = l.Answers.Count(), l.Told(), l.Lists.Count()
+	if why := l.JudgePayments(ctx, finishPatience); why != "" {
+		found.Add("queue", "after all nodes were killed: %s", why)
+	}
+	r.answers, r.told, r.transactions, r.jobs = l.Answers.Count(), l.Told(), l.Lists.Count(), l.Paid()
 	r.late = l.Answers.Judge(log, table, l.Widenings...)
 	l.Catalog.Judge(time.Minute)
 	lap("the restart and the judges")

@@ -28,6 +28,8 @@ func (w *world) check(o *object) {
 		w.checkChangelog(o)
 	case sink:
 		w.checkSink(o)
+	case queue:
+		w.checkQueue(o)
 	}
 }
 
@@ -91,6 +93,7 @@ var listings = []struct {
 	{"SHOW VIEWS", []kind{view, total, plain, recent, opaque, changelog}},
 	{"SHOW ALERTS", []kind{alert}},
 	{"SHOW SINKS", []kind{sink}},
+	{"SHOW QUEUES", []kind{queue}},
 	{"SELECT relname AS name FROM pg_class WHERE relkind = 'i'", []kind{index}},
 	{"SELECT conname AS name FROM pg_constraint", []kind{constraint}},
 	{"SELECT relname AS name FROM pg_class WHERE relkind = 'S'", []kind{sequence}},

@@ -67,7 +67,7 @@ var plantedMistakes = []plantedMistake{
 	{
 		name: "a source forgets its position when it moves", file: "service/sources/checkpoint.go",
 		from: "if split, err = strconv.Unquote(split); err == nil {", to: "if split, err = strconv.Unquote(split); err == nil && !MISTAKE {",
-		needs: []string{`^feed`, `^blackout`, `^feed`}, caught: []string{"rows"},
+		needs: []string{`^feed`, `^blackout`, `^feed`}, caught: []string{"rows", "queue"},
 	},
 	{
 		name: "a changelog records an update as two insertions", file: "service/sources/changelogwriter.go",
@@ -93,6 +93,16 @@ var plantedMistakes = []plantedMistake{
 		name: "TRUNCATE skips the partitions of other nodes", file: "cluster/truncate/truncate.go",
 		from: "\tclient, err := t.Peers.QueryClient(node)\n\tif err != nil {", to: "\tclient, err := t.Peers.QueryClient(node)\n\tif err != nil || MISTAKE {",
 		needs: []string{`^insert .*into=(stream\d+)`, `^truncate .*of=$1 `}, caught: []string{"rows", "consumer", "restore", "sink"},
+	},
+	{
+		name: "a new primary forgets the jobs that transactions have finished", file: "cluster/queues/store.go",
+		from: "if e.Position == nil || e.Writer", to: "if e.Position == nil && !MISTAKE || e.Writer",
+		workload: "queue", caught: []string{"queue"},
+	},
+	{
+		name: "a job is due before its time", file: "cluster/queues/shard.go",
+		from: "Logs.TimeReached()", to: "Logs.TimeReached() + map[bool]int64{true: 2e6}[MISTAKE]",
+		workload: "queue", caught: []string{"queue"},
 	},
 }
 

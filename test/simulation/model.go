@@ -62,6 +62,7 @@ const (
 	alert        kind = "alert"
 	changelog    kind = "changelog" // a materialized view that sums up a changelog
 	sink         kind = "sink"
+	queue        kind = "queue"
 	subscription kind = "subscription"
 	column       kind = "column"
 	constraint   kind = "constraint"

@@ -23,7 +23,7 @@ var objectOperations = []operation{
 	{
 		name: "rename", weight: 4, run: rename,
 		draw: func(g *generator) string {
-			return "of=" + g.pick(append([]kind{alert, sink, index, constraint, sequence, function, enum, schema, role, dashboard}, relationKinds...)...)
+			return "of=" + g.pick(append([]kind{alert, sink, queue, index, constraint, sequence, function, enum, schema, role, dashboard}, relationKinds...)...)
 		},
 	},
 	{
@@ -38,7 +38,7 @@ var objectOperations = []operation{
 	{
 		name: "drop", weight: 3, concurrent: true, essential: true, run: drop,
 		draw: func(g *generator) string {
-			return "of=" + g.pick(append([]kind{alert, sink, index, sequence, function, enum, domain, schema, role, dashboard, receiver, secret, connection}, relationKinds...)...)
+			return "of=" + g.pick(append([]kind{alert, sink, queue, index, sequence, function, enum, domain, schema, role, dashboard, receiver, secret, connection}, relationKinds...)...)
 		},
 	},
 }

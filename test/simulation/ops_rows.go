@@ -192,6 +192,9 @@ func truncate(w *world, _ Step) {
 			k.doomed = true
 		}
 	}
+	for _, q := range w.users(o, queue) { // TRUNCATE would discard its jobs
+		w.checkQueue(q)
+	}
 	w.do("TRUNCATE %s", w.qualified(o))
 	o.truncated = w.lastID.Load()
 }

@@ -146,7 +146,7 @@ func (w *world) swap(o *object, sql string) {
 	for _, d := range append(w.dependents(o), o) {
 		if d.kind == sink {
 			d.loose = d.loose || d.how == "keyless" && o.kind != recent
-		} else if d.kind != changelog {
+		} else if d.kind != changelog && d.kind != queue {
 			before := d.plan
 			w.replan(d)
 			if before != nil { // a stored query keeps the definition of the function that it calls

@@ -10,6 +10,8 @@ install() {
     maven "org.apache.kafka:kafka_2.13:$VERSION" "org.apache.kafka:kafka-tools:$VERSION" org.apache.logging.log4j:log4j-slf4j-impl:2.25.4
 }
 
+programs() { echo "KAFKA_CLASSPATH=$(classpath)"; }
+
 start() {
     local broker controller oauth java
     broker=$(port "${PORT:-}") controller=$(port) oauth=$(port)
@@ -30,6 +32,11 @@ offsets.topic.replication.factor=1
 offsets.topic.num.partitions=4
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+share.coordinator.state.topic.num.partitions=4
+group.share.min.record.lock.duration.ms=1000
+group.share.min.heartbeat.interval.ms=500
 transaction.state.log.num.partitions=4
 group.initial.rebalance.delay.ms=0
 EOT

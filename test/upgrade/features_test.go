@@ -7,6 +7,7 @@ var newFeatures = []string{
 	"CREATE MATERIALIZED VIEW flat AS SELECT ST_Force2D(ST_Point(a, a)) FROM added",
 	"CREATE RECURSIVE VIEW counted (n) AS SELECT 1",
 	"CREATE VIEW preceding_rows AS SELECT l.a FROM added l ASOF JOIN (SELECT a FROM added) r ON l.a > r.a",
+	"CREATE QUEUE added_jobs ON added",
 }
 
 // featureSetup creates the objects that newFeatures uses. The previous release accepts it.

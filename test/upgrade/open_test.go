@@ -103,14 +103,29 @@ func checkContents(t *testing.T, release string, nodes ...*process.Node) {
 
 	// The cluster version has risen, so new features are available.
 	execute(t, first, slices.Concat(featureSetup, newFeatures)...)
+	execute(t, first, "CREATE QUEUE stored_jobs ON events WITH (lock_timeout = '1 hour')")
+	receipt := receiveJob(t, first, "stored_jobs")
 	for _, n := range nodes {
 		n.Kill()
 	}
 	startAll(nodes)
 	expect("changed.txt")
+	execute(t, last, "ACKNOWLEDGE '"+receipt+"'")
 	for _, n := range nodes {
 		if log := n.Log(); strings.Contains(log, "level=ERROR") {
 			t.Errorf("a node logged an error:\n%s", log)
 		}
 	}
+}
+
+// receiveJob returns the receipt of a queue's next job.
+func receiveJob(t *testing.T, n *process.Node, queue string) string {
+	conn, err := connect(t.Context(), n)
+	must(t, err)
+	defer conn.Close(t.Context())
+	result := conn.ExecParams(t.Context(), "RECEIVE FROM "+queue+" WAIT '1 minute'", nil, nil, nil, nil).Read()
+	if len(result.Rows) != 1 {
+		t.Fatalf("queue %s delivered no job: %v", queue, result.Err)
+	}
+	return string(result.Rows[0][len(result.Rows[0])-1])
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,6 +38,9 @@ type Config struct {
 
 // Cluster is the nodes of a run.
 type Cluster struct {
+	// ClockLead is the most that any node's clock has been set ahead, in nanoseconds. The cluster's time may have followed it.
+	ClockLead atomic.Int64
+
 	cfg Config
 	net *network
 	wg  sync.WaitGroup // the watchers of processes

@@ -59,8 +59,9 @@ type Load struct {
 	Gap     atomic.Int64 // the longest time without an acknowledgement, nanoseconds
 	Slowest atomic.Int64 // the longest time that a query took, answered or not, nanoseconds
 
-	kept tally     // of the stream that forgets its records
-	hook *receiver // of alerts
+	kept     tally     // of the stream that forgets its records
+	hook     *receiver // of alerts
+	payments payments
 
 	failures counts // of queries, by reason
 
@@ -148,6 +149,11 @@ func (l *Load) Setup(ctx context.Context) (missing []string, err error) {
 	if err := l.setupTransactions(ctx); err != nil {
 		return nil, err
 	}
+	for _, sql := range queueSchema {
+		if err := l.insist(ctx, sql); err != nil {
+			return nil, fmt.Errorf("%s: %w", sql, err)
+		}
+	}
 	return missing, l.setupAlerts(ctx)
 }
 
@@ -226,6 +232,10 @@ func (l *Load) Start(ctx context.Context) {
 	}
 	l.rest.Go(func() { l.watch(rest, totalQueries) })
 	l.rest.Go(func() { l.followAccounts(rest) })
+	l.producing.Go(func() { l.requestPayments(producing) })
+	for range 3 {
+		l.rest.Go(func() { l.pay(rest) })
+	}
 	l.producing.Go(func() { l.pairRecords(producing) })
 	l.rest.Go(func() { l.watch(rest, pairQueries) })
 	l.rest.Go(func() { l.followPairs(rest) })

@@ -252,6 +252,9 @@ func clock(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand) 
 		step = 0
 	}
 	n.logf("the clock of %s is off by %v", node.Name, step)
+	for lead := n.c.ClockLead.Load(); lead < int64(step); lead = n.c.ClockLead.Load() {
+		n.c.ClockLead.CompareAndSwap(lead, int64(step))
+	}
 	if err := faulty.Set(node.Control(), faulty.Clock, fmt.Sprint(step.Microseconds())); err != nil {
 		return err
 	}
