@@ -144,8 +144,8 @@ var deliberateFaults = []mistakes.Mistake{
 		if !ifNotExists {`,
 	), Caught: []string{"names"}},
 	{Name: "a view over what was dropped", Edits: mistakes.In(
-		"../catalog/dependencies.go", "if !n.IsRelation() || n.Class == depgraph.Sink {",
-		`if (!n.IsRelation() || n.Class == depgraph.Sink) && !mistake("a view over what was dropped") {`,
+		"../catalog/dependencies.go", "if !n.IsRelation() || n.Class == depgraph.Sink || n.Class == depgraph.Queue {",
+		`if (!n.IsRelation() || n.Class == depgraph.Sink || n.Class == depgraph.Queue) && !mistake("a view over what was dropped") {`,
 	), Caught: []string{"depends"}},
 	{Name: "dropped with users", Edits: mistakes.In(
 		"../catalog/drop.go", "if len(users) == 0 {", `if len(users) == 0 || mistake("dropped with users") {`,
