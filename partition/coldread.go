@@ -26,6 +26,7 @@ func (s *scan) cold(x replica.Extent) error {
 		return s.h.notArchived(s.Partition, s.Stream, s.Next, x, g)
 	}
 	s.kept = false
+	defer func() { s.archivedFile = nil }()
 	for i := g.BlockOf(s.Next); i < len(g.Blocks) && s.Next < x.Local && !s.finished; i++ {
 		if s.to != 0 && s.Next >= s.to {
 			s.finished = true
@@ -35,7 +36,7 @@ func (s *scan) cold(x replica.Extent) error {
 		if err != nil {
 			return s.h.unlessExpired(s.Partition, s.Stream, s.Next, err)
 		}
-		s.rebuilt = b.Rebuilt
+		s.rebuilt, s.archivedFile = b.Rebuilt, b.File
 		for j := b.Search(func(h *logformat.Header) bool { return h.End() > s.Next }); j < b.Len() && !s.finished; j++ {
 			head, payload := b.Batch(j)
 			if err := s.give(&head, payload); err != nil {

@@ -16,7 +16,7 @@ import (
 // A column file has the decoded rows of a range of a log (dataflow/columnscan). Each replica builds its own, and they belong to the stream
 // that decodes the rows. The files of the stream that owns the log also replace its batches (seal.go).
 
-// ColumnFiles reads and writes the column files of one stream in one partition. It is not safe for concurrent use.
+// ColumnFiles reads and writes the column files of one stream in one partition. Find and Close are not safe for concurrent use.
 type ColumnFiles struct {
 	h           *Host
 	hd          *hosted
@@ -48,6 +48,11 @@ func (c *ColumnFiles) SameLog(o *ColumnFiles) bool {
 // no such file. The file is valid only during the call.
 func (c *ColumnFiles) Next(after ids.Offset, fn func(file io.ReaderAt, size int64) error) (end ids.Offset, err error) {
 	return logformat.NextColumnFile(c.h.store, c.hd.r.ID(), c.stream, after, fn)
+}
+
+// LastEnd returns the end of the last local file, or 0.
+func (c *ColumnFiles) LastEnd() (ids.Offset, error) {
+	return logformat.LastColumnFile(c.h.store, c.hd.r.ID(), c.stream, math.MaxInt64-1)
 }
 
 // Find is Next for a scan up to an offset, and includes the files in the archive. It may return an end without calling fn: there is no file

@@ -60,8 +60,9 @@ type scan struct {
 	finished bool
 	kept     bool // the batches come from memory
 
-	rebuilt *sealing.Rebuilt // the last batches that were rebuilt
-	lazy    bool             // sealed batches are rebuilt by Batch.Raw
+	rebuilt      *sealing.Rebuilt // the last batches that were rebuilt
+	archivedFile []byte           // the tiering.Block.File of the batches that are being read
+	lazy         bool             // sealed batches are rebuilt by Batch.Raw
 
 	ctx  context.Context // ends a wait for the archive; nil: only the host's stop does
 	to   ids.Offset      // no batch from here on is delivered or prefetched; 0: no bound
@@ -131,9 +132,13 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 func (s *scan) rebuild(h *logformat.Header) (err error) {
 	b := &s.batch
 	if b.Payload = s.rebuilt.Payload(h.Base, b.CRC); b.Payload == nil {
-		head := *h
+		head, file := *h, s.archivedFile
 		b.Rebuild = func() (_ []byte, err error) {
-			s.rebuilt, err = s.h.rebuildLatest(&head, b.CRC)
+			if file != nil {
+				s.rebuilt, err = s.h.rebuildArchived(file, &head, b.CRC)
+			} else {
+				s.rebuilt, err = s.h.rebuildLatest(&head, b.CRC)
+			}
 			return s.rebuilt.Payload(head.Base, b.CRC), err
 		}
 		if s.lazy {

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"bytes"
 	"io"
 	"math"
 	"runtime"
@@ -11,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/sealing"
+	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -85,13 +87,30 @@ func (c *rebuiltCache) dropIdle() {
 }
 
 // rebuildIn returns batches that include a sealed one, whose stub with a checksum is in the snapshot. Errors: those of the store; Corrupted.
-func (h *Host) rebuildIn(snapshot *storage.Snapshot, head *logformat.Header, checksum uint32) (r *sealing.Rebuilt, err error) {
+func (h *Host) rebuildIn(snapshot *storage.Snapshot, head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
+	return h.rebuildFrom(head, checksum, func(use func(io.ReaderAt, int64) error) error {
+		_, err := logformat.NextColumnFile(snapshot, head.Partition, head.Stream, head.Base, use)
+		return err
+	})
+}
+
+// rebuildArchived is rebuildIn for a file from the archive. Errors: tiering.ReasonArchiveDamaged.
+func (h *Host) rebuildArchived(file []byte, head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
+	r, err := h.rebuildFrom(head, checksum, func(use func(io.ReaderAt, int64) error) error { return use(bytes.NewReader(file), int64(len(file))) })
+	if err != nil {
+		return nil, fault.Wrap(fault.Corrupted, err, "in the archive").WithReason(tiering.ReasonArchiveDamaged)
+	}
+	return r, nil
+}
+
+// rebuildFrom calls withFile for the file of a sealed batch, unless the batch is cached.
+func (h *Host) rebuildFrom(head *logformat.Header, checksum uint32, withFile func(use func(io.ReaderAt, int64) error) error) (r *sealing.Rebuilt, err error) {
 	if r = h.rebuilt.get(head, checksum); r != nil {
 		return r, nil
 	}
 	h.rebuilt.turns <- struct{}{}
 	defer func() { <-h.rebuilt.turns }()
-	_, err = logformat.NextColumnFile(snapshot, head.Partition, head.Stream, head.Base, func(file io.ReaderAt, size int64) (err error) {
+	err = withFile(func(file io.ReaderAt, size int64) (err error) {
 		r, err = sealing.Rebuild(file, size, head.Base, ids.Offset(math.MaxInt64), rebuildBytes)
 		return err
 	})

@@ -23,6 +23,8 @@ import (
 const (
 	// stubsPerWrite bounds the batches that one write replaces, because appends queue behind it.
 	stubsPerWrite = 1024
+	// restoredPerWrite bounds the bytes of the batches that one write restores. A series file can have gigabytes of them.
+	restoredPerWrite = 16 << 20
 	// smallRecordsBytes is the size up to which the records of a file are stored whatever that saves.
 	smallRecordsBytes = 1 << 10
 )
@@ -37,6 +39,8 @@ type NewFile struct {
 	Format  string // of the stream
 	// MaxBytes bounds the uncompressed batches that the file replaces. They are in memory at once.
 	MaxBytes int
+	// Rebuilds, if not nil, makes the file a series file, which has its records already. It has the checksums of the batches that it rebuilds.
+	Rebuilds map[ids.Offset]uint32
 	// Step is called about every millisecond.
 	Step func()
 }
@@ -60,6 +64,11 @@ func (c *ColumnFiles) reseal(ctx context.Context, from, to ids.Offset, f *NewFil
 		return err
 	}
 	s := &sealWrite{ColumnFiles: c, file: f, snapshot: c.h.store.Snapshot(), content: f.Content}
+	s.writeRestored = func() (err error) {
+		slices.SortFunc(s.restored, byBase)
+		version, err = c.write(ctx, version, nil, s.restored)
+		return cmp.Or(err, c.h.store.Room())
+	}
 	err = s.prepare(from, to)
 	if err := cmp.Or(err, s.snapshot.Close()); err != nil {
 		return err
@@ -67,7 +76,7 @@ func (c *ColumnFiles) reseal(ctx context.Context, from, to ids.Offset, f *NewFil
 	// A crash between these writes leaves some batches unsealed beside their file, which only costs space.
 	n := min(len(s.stubs), stubsPerWrite)
 	batches := slices.Concat(s.restored, s.stubs[:n])
-	slices.SortFunc(batches, func(a, b replica.StoredBatch) int { return cmp.Compare(a.Base, b.Base) })
+	slices.SortFunc(batches, byBase)
 	for files := s.files; files != nil || len(batches) > 0; files = nil {
 		if version, err = c.write(ctx, version, files, batches); err != nil {
 			return err
@@ -78,6 +87,8 @@ func (c *ColumnFiles) reseal(ctx context.Context, from, to ids.Offset, f *NewFil
 	}
 	return nil
 }
+
+func byBase(a, b replica.StoredBatch) int { return cmp.Compare(a.Base, b.Base) }
 
 // settledVersion returns the log's version, once the store shows it.
 func (c *ColumnFiles) settledVersion(ctx context.Context) (replica.LogVersion, error) {
@@ -120,6 +131,8 @@ type sealWrite struct {
 	replaced        int64 // payload bytes of the batches that it has sealed
 	files           []logformat.Mutation
 	restored, stubs []replica.StoredBatch
+	restoredBytes   int
+	writeRestored   func() error // ahead of the files, which is safe: a restored batch needs none
 }
 
 type candidate struct {
@@ -173,6 +186,9 @@ func (s *sealWrite) collect(from, to ids.Offset) error {
 		if err != nil {
 			return err
 		}
+		if s.replaceVerified(&head) {
+			continue
+		}
 		wanted := head.Base >= s.file.From && head.End() <= s.file.End && !head.Flags.Has(logformat.FlagControl) && s.bytes < s.file.MaxBytes &&
 			(s.file.HasRows || head.Compression == millracev1.Compression_COMPRESSION_NONE)
 		if !wanted && head.Form != logformat.Sealed {
@@ -189,6 +205,18 @@ func (s *sealWrite) collect(from, to ids.Offset) error {
 		}
 	}
 	return it.Error()
+}
+
+// replaceVerified seals a batch if the new file is a series file that rebuilds it.
+func (s *sealWrite) replaceVerified(head *logformat.Header) bool {
+	checksum, verified := s.file.Rebuilds[head.Base]
+	if !verified {
+		return false
+	}
+	if s.replaced += int64(head.PayloadLen); head.Form != logformat.Sealed {
+		s.stubs = append(s.stubs, replica.StoredBatch{Base: head.Base, End: head.End(), Value: head.Seal(checksum, recordbatch.None)})
+	}
+	return true
 }
 
 // consider adds a batch to s.batches, unless it is not sealed and should stay so.
@@ -235,7 +263,7 @@ func (s *sealWrite) pack() error {
 		switch {
 		case identical[i]:
 			if replaced, sealed = replaced+int64(c.PayloadLen), sealed || c.stub != nil; c.stub == nil {
-				s.stubs = append(s.stubs, replica.StoredBatch{Base: c.Base, End: c.End(), Value: c.Seal(s.batches[i].Raw, c.codec)})
+				s.stubs = append(s.stubs, replica.StoredBatch{Base: c.Base, End: c.End(), Value: c.Seal(formats.Checksum(s.batches[i].Raw), c.codec)})
 			}
 		case c.stub != nil:
 			if err := s.restore(c.Header, c.stub); err != nil {
@@ -254,5 +282,9 @@ func (s *sealWrite) pack() error {
 func (s *sealWrite) restore(head logformat.Header, stub []byte) error {
 	payload, err := s.h.unseal(s.snapshot, &head, stub)
 	s.restored = append(s.restored, replica.StoredBatch{Base: head.Base, End: head.End(), Value: append(head.Bytes(len(payload)), payload...)})
+	if s.restoredBytes += len(payload); err == nil && s.restoredBytes >= restoredPerWrite {
+		err = s.writeRestored()
+		s.restored, s.restoredBytes = nil, 0
+	}
 	return err
 }

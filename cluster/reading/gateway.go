@@ -386,7 +386,7 @@ func (gw Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySpr
 	g := &gathering{stage: &p.Stages[last], tick: l.Tick, stream: last == 1 && Linear(&p.Stages[last])}
 	env := operator.Env{AppendOnly: g.stream}
 	if l.System != nil {
-		env.System = l.System.Function
+		env.System = l.System.FunctionsIn(ctx)
 	}
 	defer g.close(gw.n)
 	err := g.open(ctx, gw.n, memory, 1, env, emit)

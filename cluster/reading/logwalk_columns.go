@@ -70,7 +70,12 @@ func (w *logWalk) loadFile(ctx context.Context, from, to ids.Offset) (f loadedFi
 			w.scanner = columnscan.NewScanner(w.scanning)
 		}
 		r, current, err := w.scanner.Open(file, size)
-		if err != nil || !current || r.Omitted || r.From >= to || r.Lowest < w.walk.First {
+		if err != nil || !current || r.From >= to || r.Lowest < w.walk.First {
+			return err
+		}
+		if r.Omitted {
+			f.from = max(from, r.From)
+			f.to, err = w.scanner.LoadSeries(file, size, f.from, min(to, r.End))
 			return err
 		}
 		f.from, f.to = max(from, r.From), min(to, r.End)

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/record/sample"
 )
 
 // filesPerTurn bounds the files that one log gets before the other logs have their turn.
@@ -45,7 +46,7 @@ func (s *sealer) pass(ctx context.Context) (more bool) {
 	s.done = make(map[logID]sealedTo, len(before))
 	for log, def := range s.n.userLogs(ctx, false) {
 		end, err := s.n.host.End(log.p, catalogcache.RecordsOf(def))
-		if err != nil || end.Local == end.End || def.Log != 0 && !columnscan.Applies(def) {
+		if err != nil || end.Local == end.End || def.Log != 0 && !columnscan.Applies(def) || sample.IsStream(def) { // see cluster/timeseries
 			continue
 		}
 		done, files := before[log], s.n.host.ColumnFiles(log.p, log.stream)

@@ -97,6 +97,8 @@ type Scanner struct {
 	selected []int32
 	all      bool // every row of the file is selected, and selected is unset
 	delta    record.Delta
+
+	series *seriesRows // of the last series file
 }
 
 type schemaInfo struct {

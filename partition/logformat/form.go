@@ -31,10 +31,10 @@ const (
 	StubLen = 5
 )
 
-// Seal returns the header and the stub that replace a batch. raw is its uncompressed payload.
-func (h Header) Seal(raw []byte, codec recordbatch.Codec) []byte {
+// Seal returns the header and the stub that replace a batch. checksum is that of its uncompressed payload.
+func (h Header) Seal(checksum uint32, codec recordbatch.Codec) []byte {
 	h.Form = Sealed
-	stub := binary.LittleEndian.AppendUint32(h.Bytes(StubLen), crc32.Checksum(raw, castagnoli))
+	stub := binary.LittleEndian.AppendUint32(h.Bytes(StubLen), checksum)
 	return append(stub, byte(codec))
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/columnar"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/record/series"
 )
 
 // Rebuilt is the uncompressed payloads of consecutive batches of a file. It is immutable.
@@ -47,6 +48,11 @@ func (r *Rebuilt) Bytes() int { return cap(r.raw) + 24*cap(r.batches) }
 // Rebuild rebuilds the batches of a file that begin from `from` up to `to`, and stops once they have maxBytes.
 // Errors: those of the file; Corrupted, also if it has no records; version.Newer.
 func Rebuild(file io.ReaderAt, size int64, from, to ids.Offset, maxBytes int) (*Rebuilt, error) {
+	if f, err := series.Open(file, size, nil); err != nil {
+		return nil, err
+	} else if f != nil {
+		return rebuildSeries(f, from, to, maxBytes)
+	}
 	r := rebuilders.Get().(*rebuilder)
 	defer r.close()
 	if err := r.open(file, size); err != nil {
@@ -71,8 +77,12 @@ func Rebuild(file io.ReaderAt, size int64, from, to ids.Offset, maxBytes int) (*
 	return out, nil
 }
 
-// Check verifies all checksums of a file that has records, and returns the size of its rebuilt batches. Errors: as Rebuild.
+// Check verifies all checksums of a file that has records. It returns the size of its rebuilt batches, or of the file if it is RebuiltInParts.
+// Errors: as Rebuild.
 func Check(file []byte) (rebuiltBytes int, err error) {
+	if f := openSeries(file); f != nil {
+		return len(file), f.Verify()
+	}
 	r := rebuilders.Get().(*rebuilder)
 	defer r.close()
 	if err := r.open(bytes.NewReader(file), int64(len(file))); err != nil {

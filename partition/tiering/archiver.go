@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record/sample"
 )
 
 const (
@@ -23,6 +24,8 @@ const (
 	maxArchivePause = 8
 	// These bound the time for which a due upload waits for column files.
 	sealingWait, sealingWaitWhenOld = 10 * time.Minute, time.Minute
+	// seriesWait takes their place for a metrics stream. It exceeds the time that a series file can cover.
+	seriesWait = 3 * time.Hour
 )
 
 // archiver schedules the uploads and evictions of a node. Each log has at most one job at a time.
@@ -260,6 +263,9 @@ func (a *archiver) uploadEnd(l *replicaLog, s *archiveState, old bool, backlog u
 	enough, patience := uint64(cfg.SegmentBytes/2), sealingWait
 	if old {
 		enough, patience = uint64(cfg.MinSegmentBytes), sealingWaitWhenOld
+	}
+	if sample.IsStream(l.Catalog.Streams[l.Stream].Stream) {
+		patience, old = seriesWait, false
 	}
 	at, err := logformat.Search(t.store, l.Partition, l.Stream, max(sealed, l.Local), l.Committed, func(*logformat.Header) bool { return true })
 	if err != nil || at.Bytes >= first.StreamBytes+enough {

@@ -39,7 +39,8 @@ type blockID struct {
 // Block is a block of a segment as readers need it.
 type Block struct {
 	*logformat.Block
-	Rebuilt *sealing.Rebuilt // has the payloads of all its sealed batches
+	Rebuilt *sealing.Rebuilt // has the payloads of all its sealed batches, unless File is set
+	File    []byte           // a verified column file that is sealing.RebuiltInParts
 }
 
 // memory returns the size of the decoded block.
@@ -56,6 +57,11 @@ func decodeBlock(g *logformat.Segment, i int, stored []byte) (b *Block, err erro
 	d := g.Blocks[i]
 	b = &Block{}
 	if b.Block, err = logformat.DecodeBlock(d, stored[:d.Size]); err != nil || len(stored) == int(d.Size) {
+		return b, err
+	}
+	if file := stored[d.Size:]; sealing.RebuiltInParts(file) {
+		b.File = bytes.Clone(file) // stored may be a part of a whole segment
+		_, err := sealing.Check(file)
 		return b, err
 	}
 	if b.Rebuilt, err = sealing.Rebuild(bytes.NewReader(stored[d.Size:]), int64(d.FileSize), ids.Offset(d.Base), g.Last[i].End(), math.MaxInt); err != nil {

@@ -346,6 +346,8 @@ type Command struct {
 	//	*Command_CreateQueue
 	//	*Command_AlterQueue
 	//	*Command_ChangeShareGroup
+	//	*Command_CreateRules
+	//	*Command_DropRules
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1080,6 +1082,24 @@ func (x *Command) GetChangeShareGroup() *ChangeShareGroup {
 	return nil
 }
 
+func (x *Command) GetCreateRules() *CreateRules {
+	if x != nil {
+		if x, ok := x.Op.(*Command_CreateRules); ok {
+			return x.CreateRules
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDropRules() *DropRules {
+	if x != nil {
+		if x, ok := x.Op.(*Command_DropRules); ok {
+			return x.DropRules
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1376,6 +1396,14 @@ type Command_ChangeShareGroup struct {
 	ChangeShareGroup *ChangeShareGroup `protobuf:"bytes,212,opt,name=change_share_group,json=changeShareGroup,proto3,oneof"`
 }
 
+type Command_CreateRules struct {
+	CreateRules *CreateRules `protobuf:"bytes,220,opt,name=create_rules,json=createRules,proto3,oneof"`
+}
+
+type Command_DropRules struct {
+	DropRules *DropRules `protobuf:"bytes,221,opt,name=drop_rules,json=dropRules,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1521,6 +1549,10 @@ func (*Command_CreateQueue) isCommand_Op() {}
 func (*Command_AlterQueue) isCommand_Op() {}
 
 func (*Command_ChangeShareGroup) isCommand_Op() {}
+
+func (*Command_CreateRules) isCommand_Op() {}
+
+func (*Command_DropRules) isCommand_Op() {}
 
 // StartJob records a job. It is rejected if the catalog would reject one of the plan's changes, and it returns their notices.
 type StartJob struct {
@@ -8505,7 +8537,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xad,\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xb9-\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -8603,7 +8635,10 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\fcreate_queue\x18\xd2\x01 \x01(\v2!.millrace.internal.v1.CreateQueueH\x00R\vcreateQueue\x12D\n" +
 	"\valter_queue\x18\xd3\x01 \x01(\v2 .millrace.internal.v1.AlterQueueH\x00R\n" +
 	"alterQueue\x12W\n" +
-	"\x12change_share_group\x18\xd4\x01 \x01(\v2&.millrace.internal.v1.ChangeShareGroupH\x00R\x10changeShareGroupB\x04\n" +
+	"\x12change_share_group\x18\xd4\x01 \x01(\v2&.millrace.internal.v1.ChangeShareGroupH\x00R\x10changeShareGroup\x12G\n" +
+	"\fcreate_rules\x18\xdc\x01 \x01(\v2!.millrace.internal.v1.CreateRulesH\x00R\vcreateRules\x12A\n" +
+	"\n" +
+	"drop_rules\x18\xdd\x01 \x01(\v2\x1f.millrace.internal.v1.DropRulesH\x00R\tdropRulesB\x04\n" +
 	"\x02op\"\x82\x01\n" +
 	"\bStartJob\x12+\n" +
 	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
@@ -9363,42 +9398,44 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*CreateDashboard)(nil),          // 120: millrace.internal.v1.CreateDashboard
 	(*AlterDashboard)(nil),           // 121: millrace.internal.v1.AlterDashboard
 	(*DropDashboard)(nil),            // 122: millrace.internal.v1.DropDashboard
-	(*Job)(nil),                      // 123: millrace.internal.v1.Job
-	(*JobError)(nil),                 // 124: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 125: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 126: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 127: millrace.internal.v1.Member
-	(*Access)(nil),                   // 128: millrace.internal.v1.Access
-	(MemberState)(0),                 // 129: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 130: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 131: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 132: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 133: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 134: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 135: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 136: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 137: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 138: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 139: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 140: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 141: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 142: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 143: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 144: millrace.v1.Check
-	(*v1.Column)(nil),                // 145: millrace.v1.Column
-	(v1.Identity)(0),                 // 146: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 147: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 148: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 149: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 150: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 151: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 152: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 153: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 154: millrace.internal.v1.SinkDef
-	(*ViewPause)(nil),                // 155: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 156: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 157: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 158: millrace.internal.v1.ExpiredRows
+	(*CreateRules)(nil),              // 123: millrace.internal.v1.CreateRules
+	(*DropRules)(nil),                // 124: millrace.internal.v1.DropRules
+	(*Job)(nil),                      // 125: millrace.internal.v1.Job
+	(*JobError)(nil),                 // 126: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 127: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 128: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 129: millrace.internal.v1.Member
+	(*Access)(nil),                   // 130: millrace.internal.v1.Access
+	(MemberState)(0),                 // 131: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 132: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 133: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 134: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 135: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 136: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 137: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 138: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 139: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 140: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 141: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 142: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 143: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 144: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 145: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 146: millrace.v1.Check
+	(*v1.Column)(nil),                // 147: millrace.v1.Column
+	(v1.Identity)(0),                 // 148: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 149: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 150: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 151: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 152: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 153: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 154: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 155: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 156: millrace.internal.v1.SinkDef
+	(*ViewPause)(nil),                // 157: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 158: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 159: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 160: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	118, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
@@ -9475,121 +9512,123 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	105, // 71: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
 	106, // 72: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
 	107, // 73: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
-	123, // 74: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
-	6,   // 75: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	7,   // 76: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	108, // 77: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
-	8,   // 78: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
-	9,   // 79: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
-	10,  // 80: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
-	4,   // 81: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
-	4,   // 82: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	124, // 83: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
-	1,   // 84: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	125, // 85: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
-	4,   // 86: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	124, // 87: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
-	2,   // 88: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	126, // 89: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	127, // 90: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	128, // 91: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	127, // 92: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	129, // 93: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	129, // 94: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	130, // 95: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	131, // 96: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	22,  // 97: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	132, // 98: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	109, // 99: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 100: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	110, // 101: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	111, // 102: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	133, // 103: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	134, // 104: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 105: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	135, // 106: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	136, // 107: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	136, // 108: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	137, // 109: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	138, // 110: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	139, // 111: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	140, // 112: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	141, // 113: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	141, // 114: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	142, // 115: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 116: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 117: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	50,  // 118: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	143, // 119: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	136, // 120: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	49,  // 121: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	144, // 122: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	48,  // 123: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	112, // 124: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	145, // 125: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	144, // 126: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	146, // 127: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	147, // 128: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	148, // 129: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	149, // 130: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	113, // 131: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	150, // 132: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	151, // 133: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	152, // 134: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	153, // 135: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	154, // 136: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 137: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	114, // 138: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	130, // 139: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	136, // 140: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 141: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	75,  // 142: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	126, // 143: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	126, // 144: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	126, // 145: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	80,  // 146: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	127, // 147: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 148: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	79,  // 149: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	86,  // 150: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	87,  // 151: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	115, // 152: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	84,  // 153: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 154: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	116, // 155: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	95,  // 156: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	96,  // 157: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	129, // 158: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	83,  // 159: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	155, // 160: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 161: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	117, // 162: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	156, // 163: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	130, // 164: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	130, // 165: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	157, // 166: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	156, // 167: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	158, // 168: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	49,  // 169: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	81,  // 170: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	83,  // 171: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	89,  // 172: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	93,  // 173: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	91,  // 174: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	99,  // 175: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	97,  // 176: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	82,  // 177: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	88,  // 178: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	90,  // 179: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	94,  // 180: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	92,  // 181: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	82,  // 182: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	98,  // 183: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	177, // [177:184] is the sub-list for method output_type
-	170, // [170:177] is the sub-list for method input_type
-	170, // [170:170] is the sub-list for extension type_name
-	170, // [170:170] is the sub-list for extension extendee
-	0,   // [0:170] is the sub-list for field type_name
+	123, // 74: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
+	124, // 75: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
+	125, // 76: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	6,   // 77: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	7,   // 78: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	108, // 79: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	8,   // 80: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	9,   // 81: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	10,  // 82: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	4,   // 83: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	4,   // 84: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	126, // 85: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 86: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	127, // 87: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	4,   // 88: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	126, // 89: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	2,   // 90: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	128, // 91: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	129, // 92: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	130, // 93: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	129, // 94: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	131, // 95: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	131, // 96: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	132, // 97: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	133, // 98: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	22,  // 99: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	134, // 100: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	109, // 101: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 102: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	110, // 103: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	111, // 104: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	135, // 105: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	136, // 106: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 107: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	137, // 108: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	138, // 109: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	138, // 110: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	139, // 111: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	140, // 112: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	141, // 113: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	142, // 114: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	143, // 115: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	143, // 116: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	144, // 117: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 118: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 119: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	50,  // 120: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	145, // 121: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	138, // 122: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	49,  // 123: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	146, // 124: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	48,  // 125: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	112, // 126: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	147, // 127: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	146, // 128: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	148, // 129: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	149, // 130: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	150, // 131: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	151, // 132: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	113, // 133: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	152, // 134: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	153, // 135: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	154, // 136: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	155, // 137: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	156, // 138: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 139: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	114, // 140: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	132, // 141: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	138, // 142: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 143: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	75,  // 144: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	128, // 145: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	128, // 146: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	128, // 147: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	80,  // 148: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	129, // 149: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 150: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	79,  // 151: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	86,  // 152: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	87,  // 153: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	115, // 154: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	84,  // 155: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 156: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	116, // 157: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	95,  // 158: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	96,  // 159: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	131, // 160: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	83,  // 161: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	157, // 162: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 163: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	117, // 164: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	158, // 165: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	132, // 166: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	132, // 167: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	159, // 168: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	158, // 169: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	160, // 170: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	49,  // 171: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	81,  // 172: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	83,  // 173: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	89,  // 174: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	93,  // 175: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	91,  // 176: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	99,  // 177: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	97,  // 178: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	82,  // 179: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	88,  // 180: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	90,  // 181: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	94,  // 182: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	92,  // 183: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	82,  // 184: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	98,  // 185: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	179, // [179:186] is the sub-list for method output_type
+	172, // [172:179] is the sub-list for method input_type
+	172, // [172:172] is the sub-list for extension type_name
+	172, // [172:172] is the sub-list for extension extendee
+	0,   // [0:172] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -9600,6 +9639,7 @@ func file_millrace_internal_v1_control_proto_init() {
 	file_millrace_internal_v1_access_proto_init()
 	file_millrace_internal_v1_dashboard_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
+	file_millrace_internal_v1_series_proto_init()
 	file_millrace_internal_v1_state_proto_init()
 	file_millrace_internal_v1_control_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_Bootstrap)(nil),
@@ -9675,6 +9715,8 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_CreateQueue)(nil),
 		(*Command_AlterQueue)(nil),
 		(*Command_ChangeShareGroup)(nil),
+		(*Command_CreateRules)(nil),
+		(*Command_DropRules)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[46].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),

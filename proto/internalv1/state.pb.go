@@ -392,6 +392,7 @@ type ClusterState struct {
 	ResourceGroups     []*ResourceGroupDef `protobuf:"bytes,200,rep,name=resource_groups,json=resourceGroups,proto3" json:"resource_groups,omitempty"` // by name; the default group is listed only once it has been altered
 	Queues             []*QueueDef         `protobuf:"bytes,210,rep,name=queues,proto3" json:"queues,omitempty"`                                       // by ID
 	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"` // ID of the internal stream _queue_state; 0 before the first queue
+	RuleFiles          []*RuleFileDef      `protobuf:"bytes,220,rep,name=rule_files,json=ruleFiles,proto3" json:"rule_files,omitempty"`                // by name
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -718,6 +719,13 @@ func (x *ClusterState) GetQueueStateLog() uint64 {
 		return x.QueueStateLog
 	}
 	return 0
+}
+
+func (x *ClusterState) GetRuleFiles() []*RuleFileDef {
+	if x != nil {
+		return x.RuleFiles
+	}
+	return nil
 }
 
 // ResourceGroupDef is a resource group. Roles and views refer to it by its name.
@@ -3680,6 +3688,7 @@ type AlertDef struct {
 	ForUs         int64                  `protobuf:"varint,6,opt,name=for_us,json=forUs,proto3" json:"for_us,omitempty"`             // how long the condition must hold before it fires, microseconds
 	KeepUs        int64                  `protobuf:"varint,7,opt,name=keep_us,json=keepUs,proto3" json:"keep_us,omitempty"`          // how long it fires on after that, microseconds
 	BuiltIn       bool                   `protobuf:"varint,8,opt,name=built_in,json=builtIn,proto3" json:"built_in,omitempty"`       // about the cluster itself, made by it
+	Prometheus    bool                   `protobuf:"varint,220,opt,name=prometheus,proto3" json:"prometheus,omitempty"`              // its rows are the instances of Prometheus rules, which have their own state, labels and annotations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3766,6 +3775,13 @@ func (x *AlertDef) GetKeepUs() int64 {
 func (x *AlertDef) GetBuiltIn() bool {
 	if x != nil {
 		return x.BuiltIn
+	}
+	return false
+}
+
+func (x *AlertDef) GetPrometheus() bool {
+	if x != nil {
+		return x.Prometheus
 	}
 	return false
 }
@@ -3944,6 +3960,7 @@ type PlainViewDef struct {
 	Comments      map[string]string      `protobuf:"bytes,7,rep,name=comments,proto3" json:"comments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as a StreamDef's
 	Temporary     *Session               `protobuf:"bytes,8,opt,name=temporary,proto3" json:"temporary,omitempty"`                                                                         // of a temporary view: the session that it ends with
 	Reported      []string               `protobuf:"bytes,12,rep,name=reported,proto3" json:"reported,omitempty"`                                                                          // for each column, the declaration that queries report instead of its own, or empty
+	Metric        bool                   `protobuf:"varint,220,opt,name=metric,proto3" json:"metric,omitempty"`                                                                            // PromQL sees its rows as the samples of a metric with its name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4039,6 +4056,13 @@ func (x *PlainViewDef) GetReported() []string {
 		return x.Reported
 	}
 	return nil
+}
+
+func (x *PlainViewDef) GetMetric() bool {
+	if x != nil {
+		return x.Metric
+	}
+	return false
 }
 
 // Former is an object as the text of a view means it that was made before the object was renamed or got more columns.
@@ -4175,7 +4199,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a\x18millrace/v1/ingest.proto\"\xeb\x10\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xae\x11\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4230,7 +4254,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"lost_ticks\x18\xbe\x01 \x03(\v2\x1f.millrace.internal.v1.LostTicksR\tlostTicks\x12P\n" +
 	"\x0fresource_groups\x18\xc8\x01 \x03(\v2&.millrace.internal.v1.ResourceGroupDefR\x0eresourceGroups\x127\n" +
 	"\x06queues\x18\xd2\x01 \x03(\v2\x1e.millrace.internal.v1.QueueDefR\x06queues\x12'\n" +
-	"\x0fqueue_state_log\x18\xd3\x01 \x01(\x04R\rqueueStateLog\"\xad\x01\n" +
+	"\x0fqueue_state_log\x18\xd3\x01 \x01(\x04R\rqueueStateLog\x12A\n" +
+	"\n" +
+	"rule_files\x18\xdc\x01 \x03(\v2!.millrace.internal.v1.RuleFileDefR\truleFiles\"\xad\x01\n" +
 	"\x10ResourceGroupDef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12J\n" +
 	"\x06limits\x18\x02 \x03(\v22.millrace.internal.v1.ResourceGroupDef.LimitsEntryR\x06limits\x1a9\n" +
@@ -4604,7 +4630,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"watermarks\x1a=\n" +
 	"\x0fWatermarksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xda\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xfb\x01\n" +
 	"\bAlertDef\x12\x16\n" +
 	"\x06labels\x18\x01 \x03(\tR\x06labels\x12\x16\n" +
 	"\x06notify\x18\x02 \x03(\tR\x06notify\x12\x1d\n" +
@@ -4614,7 +4640,10 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\asummary\x18\x05 \x01(\tR\asummary\x12\x15\n" +
 	"\x06for_us\x18\x06 \x01(\x03R\x05forUs\x12\x17\n" +
 	"\akeep_us\x18\a \x01(\x03R\x06keepUs\x12\x19\n" +
-	"\bbuilt_in\x18\b \x01(\bR\abuiltIn\"\xdf\x01\n" +
+	"\bbuilt_in\x18\b \x01(\bR\abuiltIn\x12\x1f\n" +
+	"\n" +
+	"prometheus\x18\xdc\x01 \x01(\bR\n" +
+	"prometheus\"\xdf\x01\n" +
 	"\vReceiverDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -4631,7 +4660,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\tcondition\x18\x03 \x01(\tR\tcondition\x12\x17\n" +
 	"\afrom_us\x18\x04 \x01(\x03R\x06fromUs\x12\x19\n" +
 	"\buntil_us\x18\x05 \x01(\x03R\auntilUs\x12\x18\n" +
-	"\acomment\x18\x06 \x01(\tR\acomment\"\xaa\x03\n" +
+	"\acomment\x18\x06 \x01(\tR\acomment\"\xc3\x03\n" +
 	"\fPlainViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4642,7 +4671,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05reads\x18\x06 \x03(\v2\x1c.millrace.internal.v1.FormerR\x05reads\x12L\n" +
 	"\bcomments\x18\a \x03(\v20.millrace.internal.v1.PlainViewDef.CommentsEntryR\bcomments\x12;\n" +
 	"\ttemporary\x18\b \x01(\v2\x1d.millrace.internal.v1.SessionR\ttemporary\x12\x1a\n" +
-	"\breported\x18\f \x03(\tR\breported\x1a;\n" +
+	"\breported\x18\f \x03(\tR\breported\x12\x17\n" +
+	"\x06metric\x18\xdc\x01 \x01(\bR\x06metric\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
@@ -4737,9 +4767,10 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*Change)(nil),           // 54: millrace.internal.v1.Change
 	(*DashboardDef)(nil),     // 55: millrace.internal.v1.DashboardDef
 	(*QueueDef)(nil),         // 56: millrace.internal.v1.QueueDef
-	(*v1.Check)(nil),         // 57: millrace.v1.Check
-	(*v1.Stream)(nil),        // 58: millrace.v1.Stream
-	(*v1.Column)(nil),        // 59: millrace.v1.Column
+	(*RuleFileDef)(nil),      // 57: millrace.internal.v1.RuleFileDef
+	(*v1.Check)(nil),         // 58: millrace.v1.Check
+	(*v1.Stream)(nil),        // 59: millrace.v1.Stream
+	(*v1.Column)(nil),        // 60: millrace.v1.Column
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	21, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
@@ -4767,55 +4798,56 @@ var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	8,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	6,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
 	56, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	41, // 25: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	1,  // 26: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
-	2,  // 27: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	3,  // 28: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	10, // 29: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	26, // 30: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	39, // 31: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	57, // 32: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	42, // 33: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	43, // 34: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	44, // 35: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	45, // 36: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	18, // 37: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 38: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	58, // 39: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	46, // 40: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	18, // 41: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	47, // 42: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	28, // 43: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	29, // 44: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	26, // 45: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	48, // 46: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	25, // 47: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	24, // 48: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	4,  // 49: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	26, // 50: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	57, // 51: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	59, // 52: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	40, // 53: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	39, // 54: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	35, // 55: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	49, // 56: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	12, // 57: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	33, // 58: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	34, // 59: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	32, // 60: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	31, // 61: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	7,  // 62: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	50, // 63: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	51, // 64: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	59, // 65: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	39, // 66: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	52, // 67: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	26, // 68: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	57, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	41, // 26: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 27: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 28: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 29: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	10, // 30: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	26, // 31: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	39, // 32: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	58, // 33: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	42, // 34: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	43, // 35: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	44, // 36: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	45, // 37: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	18, // 38: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 39: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	59, // 40: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	46, // 41: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	18, // 42: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	47, // 43: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	28, // 44: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	29, // 45: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	26, // 46: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	48, // 47: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	25, // 48: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	24, // 49: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	4,  // 50: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	26, // 51: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	58, // 52: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	60, // 53: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	40, // 54: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	39, // 55: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	35, // 56: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	49, // 57: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	12, // 58: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	33, // 59: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	34, // 60: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	32, // 61: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	31, // 62: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	7,  // 63: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	50, // 64: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	51, // 65: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	60, // 66: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	39, // 67: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	52, // 68: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	26, // 69: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -4826,6 +4858,7 @@ func file_millrace_internal_v1_state_proto_init() {
 	file_millrace_internal_v1_access_proto_init()
 	file_millrace_internal_v1_dashboard_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
+	file_millrace_internal_v1_series_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
