@@ -109,7 +109,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks, Functions: st.Functions,
 		Archive: st.Archive, Dashboards: st.Dashboards, OriginalPartitions: st.OriginalPartitions, Growths: st.Growths,
 		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups, Queues: st.Queues, QueueStateLog: st.QueueStateLog,
-		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId,
+		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId, RuleFiles: st.RuleFiles,
 	}
 }
 
@@ -259,6 +259,10 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		return a.alterDashboard(op.AlterDashboard)
 	case *internalv1.Command_DropDashboard:
 		return a.dropDashboards(op.DropDashboard)
+	case *internalv1.Command_CreateRules:
+		return a.createRules(op.CreateRules)
+	case *internalv1.Command_DropRules:
+		return a.dropRules(op.DropRules)
 	case *internalv1.Command_CreateQueue:
 		return a.createQueue(op.CreateQueue)
 	case *internalv1.Command_AlterQueue:

@@ -73,5 +73,5 @@ func (c *Coordinator) untouched(st *internalv1.ClusterState) bool {
 		!slices.ContainsFunc(st.Streams, func(s *internalv1.StreamDef) bool { return !s.Internal }) &&
 		!slices.ContainsFunc(st.Views, func(v *internalv1.ViewDef) bool { return v.Table == 0 && !v.Alert.GetBuiltIn() }) &&
 		len(st.PlainViews)+len(st.Dashboards)+len(st.Receivers)+len(st.Silences)+len(st.Secrets)+len(st.Connections)+len(st.Sinks)+len(st.Schemas)+len(st.Sequences)+len(st.Types)+
-			len(st.KafkaEntities)+len(st.Functions) == 0
+			len(st.KafkaEntities)+len(st.Functions)+len(st.RuleFiles) == 0
 }

@@ -83,6 +83,10 @@ func repeatable(cmd *internalv1.Command) bool {
 		return op.CreateSecret.IfNotExists || op.CreateSecret.Replace
 	case *internalv1.Command_CreateConnection:
 		return op.CreateConnection.IfNotExists || op.CreateConnection.Replace
+	case *internalv1.Command_CreateRules:
+		return op.CreateRules.Replace
+	case *internalv1.Command_DropRules:
+		return op.DropRules.IfExists
 	case *internalv1.Command_CreateQueue:
 		return op.CreateQueue.IfNotExists
 	case *internalv1.Command_CreateSink:

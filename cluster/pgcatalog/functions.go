@@ -20,7 +20,7 @@ func constantFunction(result uint32, v Value) function {
 // functions are all that give a value, by name.
 var functions = sync.OnceValue(func() map[string]*function {
 	made := map[string]function{}
-	for _, add := range []func(map[string]function){addSession, addVisible, addDescriptions, addDefinitions, addProcedures, addMadeFunctions, addPrivileges, addNumbered, addNames, addLocks, addNotify, addSignals, addHashes} {
+	for _, add := range []func(map[string]function){addSession, addVisible, addDescriptions, addDefinitions, addProcedures, addMadeFunctions, addPrivileges, addNumbered, addNames, addLocks, addNotify, addSignals, addHashes, addPromQL} {
 		add(made)
 	}
 	out := map[string]*function{}

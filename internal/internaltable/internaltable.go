@@ -24,6 +24,8 @@ const (
 	Ends = "_ends"
 	// KafkaState is a raw stream with the state of Kafka groups and transactional IDs.
 	KafkaState = "_kafka_state"
+	// MetricMetadata has the types and descriptions of metrics, by the ID of their stream.
+	MetricMetadata = "_metric_metadata"
 	// Notifications is the stream of NOTIFY payloads. Listeners follow its end, and older records are retained only for inspection.
 	Notifications = "_notifications"
 	// Notified stores what the receivers of alerts have been sent, by alert and endpoint.
@@ -34,6 +36,10 @@ const (
 	QueueState = "_queue_state"
 	// Registry has the schema registry's entries. Privileges on it apply to all subjects.
 	Registry = "_registry"
+	// RuleAlerts has the instances of Prometheus alerting rules.
+	RuleAlerts = "_rule_alerts"
+	// RuleGroups has the outcome of the last evaluation of each group of Prometheus rules.
+	RuleGroups = "_rule_groups"
 	// SinkDead has the rows that the targets of sinks have rejected.
 	SinkDead = "_sink_dead"
 	// Sinks stores the progress of sinks.
@@ -48,11 +54,15 @@ var definitions = map[string]string{
 	labels JSONB, severity TEXT, summary TEXT, PRIMARY KEY (alert, instance, fired_at))`,
 	Audit: `CREATE STREAM _audit (at TIMESTAMPTZ, node TEXT, role TEXT, address TEXT, action TEXT, object TEXT, outcome TEXT, times BIGINT)
 	WITH (format = 'json', retention = '90 days')`,
-	Notifications: `CREATE STREAM _notifications (node TEXT, session BIGINT, channel TEXT, payload TEXT) WITH (format = 'json', retention = '1 hour', retention_bytes = 268435456)`,
+	MetricMetadata: `CREATE TABLE _metric_metadata (stream BIGINT, name TEXT, type TEXT, help TEXT, unit TEXT, seen TIMESTAMPTZ, PRIMARY KEY (stream, name))`,
+	Notifications:  `CREATE STREAM _notifications (node TEXT, session BIGINT, channel TEXT, payload TEXT) WITH (format = 'json', retention = '1 hour', retention_bytes = 268435456)`,
 	Notified: `CREATE TABLE _notified (alert TEXT, receiver TEXT, endpoint TEXT, version BIGINT NOT NULL, told JSONB NOT NULL,
 	PRIMARY KEY (alert, receiver, endpoint))`,
 	Problems: `CREATE TABLE _problems (problem TEXT, object TEXT, severity TEXT, text TEXT, advice TEXT, PRIMARY KEY (problem, object))`,
 	Registry: `CREATE TABLE _registry (number BIGINT PRIMARY KEY, entry JSONB NOT NULL)`,
+	RuleAlerts: `CREATE TABLE _rule_alerts (rule_group TEXT, instance TEXT, rule TEXT, alert TEXT, labels JSONB, annotations JSONB, value TEXT, state TEXT,
+	since TIMESTAMPTZ, fired_at TIMESTAMPTZ, absent_at TIMESTAMPTZ, resolved_at TIMESTAMPTZ, PRIMARY KEY (rule_group, instance))`,
+	RuleGroups: `CREATE TABLE _rule_groups (rule_group TEXT PRIMARY KEY, evaluated_at TIMESTAMPTZ, seconds DOUBLE PRECISION, rules JSONB)`,
 	SinkDead: `CREATE TABLE _sink_dead (sink BIGINT, tick BIGINT, number BIGINT, "row" JSONB NOT NULL, error TEXT NOT NULL, "time" TIMESTAMPTZ NOT NULL,
 	PRIMARY KEY (sink, tick, number))`,
 	Sinks: `CREATE TABLE _sinks (sink BIGINT PRIMARY KEY, epoch BIGINT NOT NULL, round BIGINT NOT NULL, tick BIGINT NOT NULL, passed BIGINT NOT NULL,

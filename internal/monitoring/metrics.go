@@ -114,6 +114,7 @@ var Metrics = []Metric{
 	{Name: "readers", Kind: Gauge, Help: "Stream reads and subscriptions that this node is serving."},
 	{Name: "query_held_bytes", Kind: Gauge, Help: "Bytes of rows that ad-hoc statements hold in memory on this node."},
 	{Name: "query_refused_total", Kind: Counter, Help: "Statements that failed because they exceeded --query-memory or --query-memory-total."},
+	{Name: "series_read_bytes_total", Kind: Counter, Help: "Bytes that PromQL queries have read from series files and from batches without an index."},
 	{Name: "grpc_call_seconds", Kind: Histogram, Buckets: []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .5, 1, 5, 30}, Labels: []string{"method", "code"}, Help: "Duration of gRPC calls, including streaming calls and calls from other nodes."},
 	{Name: "kafka_request_seconds", Kind: Histogram, Buckets: quick, Labels: []string{"request"}, Help: "Time from the receipt of a Kafka request to its response. It includes the time that Fetch waits for records and JoinGroup waits for members."},
 	{Name: "kafka_received_bytes_total", Kind: Counter, Help: "Bytes of requests received from Kafka clients."},

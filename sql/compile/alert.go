@@ -18,6 +18,9 @@ import (
 // the alert uses. Errors are those of PlanView, 42703 (an unknown column in the labels or the summary), 42P10 (rows without a key) and 22023 (rows that
 // are never removed, so that the alert cannot resolve).
 func PlanAlert(s *syntax.CreateAlert, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, err error) {
+	if s.Prometheus {
+		return planRuleAlert(s, c)
+	}
 	p, dependsOn, err = planAlert(s, c)
 	if err != nil && s.StaysByWindow {
 		if p, dependsOn, ok := planNewest(s, c); ok {

@@ -200,6 +200,9 @@ func viewDefinition(o *sql.Object) (string, error) {
 	if o.Kind == syntax.ObjectPlainView {
 		what = "CREATE VIEW "
 	}
+	if v.Metric {
+		what = "CREATE METRIC "
+	}
 	if v.Recursive {
 		return what + qualifiedName(o) + v.Src.Text[v.NameEnd:v.Query.Base.From] + v.QueryText(), nil
 	}
@@ -225,6 +228,9 @@ func alertDefinition(o *sql.Object) (string, error) {
 		return "", err
 	}
 	var options []string
+	if s.Prometheus {
+		options = append(options, "prometheus = true")
+	}
 	if s.For > 0 {
 		options = append(options, "for = "+syntax.LiteralText(syntax.DurationText(s.For)))
 	}

@@ -113,7 +113,8 @@ func showCreate(c *cursor.Cursor) (*syntax.Describe, error) {
 		case c.Accept("secret"):
 			d.Kind = syntax.ObjectSecret
 		default:
-			_ = c.Accept("stream") || c.Accept("source") || c.Accept("table") || c.Accept("view") || c.Accept("materialized", "view") || c.Accept("alert")
+			_ = c.Accept("stream") || c.Accept("source") || c.Accept("table") || c.Accept("view") || c.Accept("materialized", "view") || c.Accept("alert") ||
+				c.Tokens[i].Kind != token.Dot && c.Accept("metric")
 		}
 	}
 	var err error

@@ -11,6 +11,8 @@ type CreateAlert struct {
 	For    int64    // microseconds that a row must be there before the alert fires
 	Keep   int64    // microseconds that it fires on after the row went
 
+	Prometheus bool // the query has the instances of Prometheus rules, with their state
+
 	LabelsAt   int
 	Until      *Option // the condition that ends it; nil: the row goes
 	Summarized *Option

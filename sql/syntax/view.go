@@ -30,6 +30,8 @@ type CreateView struct {
 	Query   *Select
 	// Recursive says that Query has been wrapped in the WITH clause that CREATE RECURSIVE VIEW implies.
 	Recursive bool
+	// Metric says that a plain view is defined with CREATE METRIC.
+	Metric bool
 }
 
 // OptionStateTTL is how long a view keeps the state of a key for which no record arrives.

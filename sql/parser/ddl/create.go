@@ -62,6 +62,10 @@ func Create(c *cursor.Cursor, parse ParseFunc) (syntax.Statement, error) {
 		return createDashboard(c, false)
 	case c.Accept("create", "or", "replace", "dashboard"):
 		return createDashboard(c, true)
+	case c.Accept("create", "metric"), c.Accept("create", "or", "replace", "metric"):
+		return createMetric(c, c.Word(1) == "or")
+	case c.Accept("create", "rules"), c.Accept("create", "or", "replace", "rules"):
+		return createRules(c, c.Word(1) == "or")
 	case c.Word(1) == "type":
 		return createType(c)
 	case c.Word(1) == "domain":

@@ -12,7 +12,7 @@ import (
 
 var (
 	alertSettings = []string{"notify", "severity", "summary"}
-	alertOptions  = append([]string{"for", "keep", "until", "labels"}, alertSettings...)
+	alertOptions  = append([]string{"for", "keep", "until", "labels", "prometheus"}, alertSettings...)
 )
 
 // maxAlertWait bounds for and keep, in microseconds: 30 days.
@@ -53,6 +53,8 @@ func setAlertOption(s *syntax.CreateAlert, o *syntax.Option) (err error) {
 		s.For, err = alertWait(s.Src, *o)
 	case "keep":
 		s.Keep, err = alertWait(s.Src, *o)
+	case "prometheus":
+		s.Prometheus, s.Src.NewSyntax = syntax.LowerASCII(o.Value) == "true", "the option prometheus"
 	case "until":
 		s.Until = o
 	case "labels":

@@ -62,6 +62,10 @@ func panel(c *cursor.Cursor) (p *syntax.Panel, err error) {
 	if p.Options, err = displayOptions(c, syntax.PanelOptions); err != nil {
 		return nil, err
 	}
+	if c.Accept("as", "promql") {
+		p.Query, err = promQLPanel(c, p.Options["type"])
+		return p, err
+	}
 	if !c.Accept("as") || !c.AcceptToken(token.Open) {
 		return nil, c.Expected("AS and the query in parentheses")
 	}

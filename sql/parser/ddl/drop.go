@@ -32,7 +32,9 @@ func Drop(c *cursor.Cursor) (syntax.Statement, error) {
 		d.Kind = syntax.ObjectTable
 	case c.Accept("materialized", "view"):
 		d.Kind = syntax.ObjectView
-	case c.Accept("view"):
+	case c.Accept("rules"):
+		return dropRules(c)
+	case c.Accept("view"), c.Accept("metric"):
 		d.Kind = syntax.ObjectPlainView
 	case c.Accept("alert"):
 		d.Kind = syntax.ObjectAlert

@@ -1,0 +1,37 @@
+package convert
+
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// promQLColumns are the columns of the table function promql.
+var promQLColumns = record.Schema{
+	{Name: "time", Type: record.TimestampTZ}, {Name: "name", Type: record.Text}, {Name: "labels", Type: record.JSONB},
+	{Name: "value", Type: record.Double}, {Name: "series", Type: record.Text},
+}
+
+// promQL converts promql(query [, time]) and promql(query, start, end [, step]) to a subquery that unpacks the result of a system function.
+func (c *converter) promQL(f *syntax.FromItem, args []syntax.Expr) error {
+	at := syntax.At(f.NameAt)
+	if len(args) < 1 || len(args) > 4 || f.Ordinality {
+		return c.src.Fail(f.NameAt, syntax.StateNoFunction, "write promql(query [, time]) or promql(query, start, end [, step])", "invalid call of promql")
+	}
+	c.src.NewSyntax = "PromQL"
+	rows := &syntax.FromItem{
+		At: at, Kind: syntax.FromFunction, Name: "jsonb_array_elements", NameAt: f.NameAt, Lateral: true, Alias: "value",
+		Args: []syntax.Expr{&syntax.Call{At: at, Name: syntax.PromQLFunction, Args: args}},
+	}
+	f.Kind, f.Lateral, f.Alias = syntax.FromSubquery, true, cmp.Or(f.Alias, f.Name)
+	f.Sub = &syntax.Select{Base: syntax.Base{Src: c.src, From: f.NameAt, To: c.to}, At: f.NameAt, From: []*syntax.FromItem{rows}}
+	for _, column := range promQLColumns {
+		member := &syntax.Operator{At: at, Op: "->>", Left: &syntax.ColumnRef{At: at, Name: "value"}, Right: &syntax.Constant{At: at, Kind: syntax.LitString, Text: column.Name}}
+		if column.Type == record.JSONB {
+			member.Op = "->"
+		}
+		f.Sub.Items = append(f.Sub.Items, syntax.SelectItem{Expr: &syntax.CastTo{At: at, Arg: member, Type: column.Type, Name: column.Type.String()}, Alias: column.Name})
+	}
+	return nil
+}
