@@ -296,7 +296,7 @@ func (s *Session) dispatchDDL(ctx context.Context, st syntax.Statement, out resu
 	return s.dispatchAdmin(ctx, st, out)
 }
 
-// dispatchAdmin runs the statements about connectors, queues, roles, privileges and administration.
+// dispatchAdmin runs the statements about connectors, queues, rules, roles, privileges and administration.
 func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
 	switch st := st.(type) {
 	case *syntax.CreateSecret:
@@ -315,6 +315,10 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 		return s.queues.Create(ctx, st, out)
 	case *syntax.AlterQueue:
 		return s.queues.Alter(ctx, st, out)
+	case *syntax.CreateRules:
+		return s.ddl.CreateRules(ctx, st, out)
+	case *syntax.DropRules:
+		return s.ddl.DropRules(ctx, st, out)
 	case *syntax.CreateRole:
 		return s.roles.CreateRole(ctx, st, out)
 	case *syntax.AlterRole:

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/millrace/millrace/access"
@@ -13,6 +14,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
@@ -129,3 +131,16 @@ func (s *Session) CatchUp(ctx context.Context) error { return s.reader.CatchUp(c
 
 // Role returns the identity that the session's statements run as.
 func (s *Session) Role() access.Identity { return s.auth.Current() }
+
+// AppendSamples is AppendRecords for the canonical records of a metrics stream.
+func (s *Session) AppendSamples(ctx context.Context, stream string, samples *sample.Batch) error {
+	if o := s.catalog.Snapshot().ByName[stream]; o != nil && sample.IsStream(o.Stream) && o.Stream.Key == "" {
+		return s.writer.AppendSamples(ctx, stream, samples)
+	}
+	records := make([]*millracev1.Record, samples.Len())
+	for i := range records {
+		value, _ := samples.Record(i)
+		records[i] = &millracev1.Record{Value: bytes.Clone(value)} // an append may outlive its caller, who reuses the batch
+	}
+	return s.AppendRecords(ctx, stream, records)
+}

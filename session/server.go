@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/activity"
+	"github.com/millrace/millrace/service/promquery"
 	"github.com/millrace/millrace/session/admin"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/connectorddl"
@@ -88,6 +89,7 @@ type Config struct {
 	Admin      admin.Config
 	Queues     queuesql.Config
 	Activity   *activity.Tracker
+	PromQL     *promquery.Service
 }
 
 // Server holds what the sessions of a node share. It can be allocated before Init, because some of its dependencies also depend on it.

@@ -2,7 +2,9 @@ package alerts
 
 import (
 	"context"
+	"encoding/json"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +29,8 @@ const (
 	alertPace = 500 * time.Millisecond
 	// alertRetry is the delay before an alert is followed again after an error.
 	alertRetry = time.Second
+	// maxAnnotation bounds an annotation of a Prometheus rule, in characters.
+	maxAnnotation = 4096
 )
 
 // alertRows implements notify.Rows with the current rows of an alert.
@@ -75,7 +79,7 @@ func (r *alertRows) publish(alert *notify.Alert, tick ids.Tick) {
 // end publishes that the alert was dropped.
 func (r *alertRows) end() {
 	r.mu.Lock()
-	ended := &notify.Alert{Name: r.alert.Name, Severity: r.alert.Severity, URL: r.alert.URL, Home: r.alert.Home, Ended: true}
+	ended := &notify.Alert{Name: r.alert.Name, Severity: r.alert.Severity, URL: r.alert.URL, Home: r.alert.Home, Prometheus: r.alert.Prometheus, Ended: true}
 	r.mu.Unlock()
 	r.publish(ended, 0)
 }
@@ -224,7 +228,7 @@ func (f *alertFollower) wait(tick ids.Tick) error {
 
 func (f *alertFollower) alert() *notify.Alert {
 	return &notify.Alert{
-		Name: f.def.view.Name, Severity: f.def.view.Alert.Severity, URL: f.def.url, Home: f.def.home,
+		Name: f.def.view.Name, Severity: f.def.view.Alert.Severity, URL: f.def.url, Home: f.def.home, Prometheus: f.def.view.Alert.Prometheus,
 		Instances: maps.Clone(f.all), More: int(f.count) - len(f.all),
 	}
 }
@@ -245,6 +249,9 @@ func (f *alertFollower) instance(d *record.Delta, i int) *notify.Instance {
 		return time.UnixMicro(d.Cols[c].Ints[i])
 	}
 	out := &notify.Instance{Labels: fields(f.labels), Values: fields(f.values)}
+	if f.def.view.Alert.Prometheus {
+		out.Labels, out.Values, out.ValueRunes = membersOf(&d.Cols[0], i), membersOf(&d.Cols[1], i), maxAnnotation
+	}
 	out.Key = notify.MakeKey(out.Labels)
 	out.State = notify.State(record.AppendText(nil, &d.Cols[f.state], i))
 	out.Fired, out.Resolved = at(f.state+2), at(f.state+3)
@@ -257,10 +264,23 @@ func (f *alertFollower) instance(d *record.Delta, i int) *notify.Instance {
 		}
 	}
 	out.Summary = summary.String()
+	if at := slices.IndexFunc(out.Values, func(v notify.Field) bool { return v.Name == "summary" }); f.def.view.Alert.Prometheus && out.Summary == "" && at >= 0 {
+		out.Summary = out.Values[at].Value
+	}
 	for _, s := range f.silences {
 		if s.until.After(out.Silenced) && (s.holds == nil || s.holds.Holds(d, i)) {
 			out.Silenced = s.until
 		}
+	}
+	return out
+}
+
+// membersOf returns the strings of a JSON object, by name.
+func membersOf(column *record.Column, i int) (out []notify.Field) {
+	var members map[string]string
+	_ = json.Unmarshal(column.At(i), &members) // other values stay empty
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		out = append(out, notify.Field{Name: name, Value: members[name]})
 	}
 	return out
 }

@@ -6,25 +6,26 @@ import "time"
 type Facts struct {
 	MaxPartitions int // the most that the cluster can grow to
 
-	Leader     bool     // the cluster has one, and it answers
-	Voters     int      // of Raft
-	Missing    []string // voters that don't answer, while there is no leader
-	Replicas   int      // wanted of each partition
-	Logins     bool     // clients have to log in
-	Nodes      []Node
-	Partitions []Partition
-	Views      []View
-	Streams    []Stream
-	Loads      []Load
-	Suspended  []Suspended
-	Paused     []Paused
-	Holds      []Hold
-	Incomplete []Incomplete
-	Tables     []Inconsistency
-	Archives   []Archive
-	Damage     []Damage
-	Connectors []Connector
-	Queues     []Queue
+	Leader       bool     // the cluster has one, and it answers
+	Voters       int      // of Raft
+	Missing      []string // voters that don't answer, while there is no leader
+	Replicas     int      // wanted of each partition
+	Logins       bool     // clients have to log in
+	Nodes        []Node
+	Partitions   []Partition
+	Views        []View
+	Streams      []Stream
+	Loads        []Load
+	Suspended    []Suspended
+	Paused       []Paused
+	Holds        []Hold
+	Incomplete   []Incomplete
+	Tables       []Inconsistency
+	Archives     []Archive
+	Damage       []Damage
+	Connectors   []Connector
+	Queues       []Queue
+	FailingRules map[string][]string // by rule file
 
 	Unauthorized []Unauthorized
 	Deliveries   []Delivery // that have failed

@@ -80,6 +80,7 @@ func Find(f Facts) []Problem {
 	out = append(out, suspendedRetention(f.Suspended)...)
 	out = append(out, pauseProblems(f)...)
 	out = append(out, queueProblems(f.Queues)...)
+	out = append(out, ruleProblems(f.FailingRules)...)
 	for _, c := range f.Connectors {
 		if !c.Working {
 			out = append(out, connector(c))

@@ -16,6 +16,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/service/rules"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views"
 )
@@ -88,6 +89,7 @@ type Deps struct {
 	Backups     Backups
 	Archive     Archive
 	Queues      *queues.Service
+	Rules       *rules.Service
 }
 
 // Monitor reports the state of a node and its cluster. It does not check privileges.

@@ -65,11 +65,13 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 	var answers []*internalv1.HealthResponse // by member
 	var silent []string
 	var queues []health.Queue
+	var failing map[string][]string
+	g.Go(func() error { failing = mon.failingRules(ctx); return nil })
 	g.Go(func() error { queues = mon.queueFacts(ctx, c); return nil })
 	g.Go(func() error { overview, _ = mon.overviewOf(ctx); return nil })
 	g.Go(func() error { answers, silent = mon.allHealth(ctx, c); return nil })
 	_ = g.Wait() // the goroutines return no errors
-	f := health.Facts{Leader: overview != nil, Replicas: int(c.State.Replicas), Logins: !mon.Applied.Policy().Open(), Queues: queues}
+	f := health.Facts{Leader: overview != nil, Replicas: int(c.State.Replicas), Logins: !mon.Applied.Policy().Open(), Queues: queues, FailingRules: failing}
 	for _, m := range c.State.Members {
 		if m.Voter {
 			f.Voters++

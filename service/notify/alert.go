@@ -45,6 +45,8 @@ type Instance struct {
 	Summary  string
 	Silenced time.Time // until when a silence holds messages of it back; zero: none does
 	Tick     uint64    // that the row has changed in; 0: that isn't known
+
+	ValueRunes int // if not 0, the length at which its Values are cut
 }
 
 // Alert is an alert with its rows as of a tick.
@@ -58,6 +60,8 @@ type Alert struct {
 	At        time.Time // the tick
 	Fresh     bool      // the rows are as new as they should be: what isn't in them isn't there
 	Ended     bool      // the alert was dropped: nothing of it fires any more
+
+	Prometheus bool // the instances come from Prometheus rules, and have all their labels already
 }
 
 // Trim leaves out the rows beyond most: what fires stays, the longest first, then what has ended last.
@@ -105,13 +109,13 @@ func keyLabels(key string) []Field {
 // labels are what identifies an instance to receivers: the alert's name, its severity unless a column says it, and its own labels.
 func (a *Alert) labels(i *Instance) map[string]string {
 	out := map[string]string{"alertname": a.Name}
-	if a.Severity != "" {
+	if a.Severity != "" && !a.Prometheus {
 		out["severity"] = a.Severity
 	}
 	own := map[string]bool{}
 	for _, f := range i.Labels[:min(len(i.Labels), maxFields)] {
 		name := labelName(f.Name)
-		if name == "alertname" {
+		if name == "alertname" && !a.Prometheus {
 			name = "exported_alertname"
 		}
 		for own[name] { // "a b" and "a_b" are two columns
@@ -133,7 +137,7 @@ func (a *Alert) labels(i *Instance) map[string]string {
 func (i *Instance) annotations() map[string]string {
 	out := map[string]string{}
 	for _, f := range i.Values[:min(len(i.Values), maxFields)] {
-		out[labelName(f.Name)] = cut(f.Value, maxValueRunes)
+		out[labelName(f.Name)] = cut(f.Value, cmp.Or(i.ValueRunes, maxValueRunes))
 	}
 	if i.Summary != "" {
 		out["summary"] = cut(i.Summary, maxSummaryRune)

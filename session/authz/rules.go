@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -57,6 +58,9 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.CreateTableAs](): statementRule(func(pr *Principal, st *syntax.CreateTableAs) error { return pr.mayCreateTemporary(st.Name, false) }),
 	reflect.TypeFor[*syntax.CreateView]():    statementRule(func(pr *Principal, st *syntax.CreateView) error { return pr.mayCreate(st.Name, st.Replace) }),
 	reflect.TypeFor[*syntax.CreatePlainView](): statementRule(func(pr *Principal, st *syntax.CreatePlainView) error {
+		if st.Metric {
+			return pr.mayCreateMetric(st)
+		}
 		return pr.mayCreateTemporary(st.Name, st.Replace)
 	}),
 	reflect.TypeFor[*syntax.CreateAlert]():     statementRule(func(pr *Principal, st *syntax.CreateAlert) error { return pr.mayCreate(st.Name, st.Replace) }),
@@ -99,6 +103,8 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.ReportJobs](): free, // it authorizes itself, because its receipts name the queues
 
 	reflect.TypeFor[*syntax.CreateReceiver]():   superusers,
+	reflect.TypeFor[*syntax.CreateRules]():      superusers, // rules run with the privileges of the node
+	reflect.TypeFor[*syntax.DropRules]():        superusers,
 	reflect.TypeFor[*syntax.CreateSecret]():     superusers,
 	reflect.TypeFor[*syntax.CreateConnection](): superusers,
 
@@ -189,6 +195,14 @@ func (pr *Principal) Authorize(ctx context.Context, st syntax.Statement) error {
 		}
 	}
 	return err
+}
+
+// mayCreateMetric requires INSERT on the default metrics stream, because a metric adds series to the queries and rules on it.
+func (pr *Principal) mayCreateMetric(st *syntax.CreatePlainView) error {
+	if pr.catalog.Snapshot().ByName[sample.DefaultStream] == nil {
+		return cmp.Or(pr.mayCreate(st.Name, st.Replace), pr.mayCreate(sample.DefaultStream, false))
+	}
+	return cmp.Or(pr.mayCreate(st.Name, st.Replace), pr.Check(access.Insert, access.Object{Class: access.Relation, Name: sample.DefaultStream, Kind: "stream"}))
 }
 
 // mayControlView lets the owner pause and resume a view, but not escape the limits of its resource group.

@@ -27,7 +27,7 @@ func (ex *Executor) CreateAlert(ctx context.Context, st *syntax.CreateAlert, out
 	}
 	def := &internalv1.AlertDef{
 		Notify: st.Notify, NotifyAll: st.NotifyAll, Severity: st.Severity, Summary: st.Summary, ForUs: st.For, KeepUs: st.Keep,
-		BuiltIn: authz.IsCluster(ctx),
+		BuiltIn: authz.IsCluster(ctx), Prometheus: st.Prometheus,
 	}
 	old := ex.catalog.Snapshot().ByName[st.Name]
 	res, err := ex.proposeView(ctx, &st.CreateView, def, out, func(c sql.Catalog) (viewPlan, error) {

@@ -205,7 +205,11 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	if err := ex.requireSyntax(st.Src); err != nil {
 		return "", err
 	}
-	if err := ex.tx.BeginDDL("CREATE VIEW"); err != nil {
+	tag := "CREATE VIEW"
+	if st.Metric {
+		tag = "CREATE METRIC"
+	}
+	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}
 	if st.HasOptions() { // the previous release could not parse the stored text
@@ -216,6 +220,9 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (checkedView, error) {
 			columns, depends, err := compile.CheckPlainView(st, c)
+			if err == nil && st.Metric {
+				err = compile.CheckMetric(st, columns, c)
+			}
 			return checkedView{columns, compile.ReportedByView(st, c), depends}, err
 		})
 		if err != nil {
@@ -224,7 +231,7 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 		if err := ex.tx.CommitBeforeCreate(ctx, st.Name, st.Replace); err != nil {
 			return err
 		}
-		def := &internalv1.PlainViewDef{Name: st.Name, Sql: st.Text(), Columns: catalogcache.ColumnsOf(v.columns), DependsOn: v.depends}
+		def := &internalv1.PlainViewDef{Name: st.Name, Sql: st.Text(), Columns: catalogcache.ColumnsOf(v.columns), DependsOn: v.depends, Metric: st.Metric}
 		ex.keepDeclared(def)
 		if catalog.Upgraded(ex.catalog.Snapshot().State) {
 			def.Reported = v.reported
@@ -238,7 +245,7 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	if err != nil {
 		return "", err
 	}
-	return "CREATE VIEW", ex.tx.Created("CREATE VIEW", st.Name, out)
+	return tag, ex.tx.Created(tag, st.Name, out)
 }
 
 // keepDeclared omits lengths and precisions from the new definition if the replaced view was created by a release that did not store them.

@@ -41,12 +41,14 @@ type Runner interface {
 	SaveSettings() map[string]string
 }
 
-// Node reads with the privileges of the node.
+// Node acts with the privileges of the node.
 type Node interface {
 	// QueryAsNode runs a query at a tick no older than seen.
 	QueryAsNode(ctx context.Context, seen ids.Tick, query string, out result.Output) error
 	// Names returns a catalog for the planner that checks no privileges.
 	Names(*catalogcache.Snapshot) sql.Catalog
+	// MakeInternal creates an internal table unless it exists.
+	MakeInternal(ctx context.Context, name string) error
 }
 
 // Stats reports the state of streams and views across the cluster.

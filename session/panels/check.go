@@ -33,7 +33,7 @@ func planQuery(query *syntax.Select, w Window, c sql.Catalog) (*plan.Plan, error
 		call = e.Func
 		_, harmless := plan.Volatile(call)
 		f := c.(sql.SystemCatalog).SystemFunction(call)
-		return !harmless && f != nil && f.Volatile
+		return !harmless && call != syntax.PromQLFunction && f != nil && f.Volatile
 	}
 	if p.HasExpr(hasEffect) {
 		return nil, fault.SQL(fault.Invalid, "25006", "a panel cannot call %s(), because the query of a panel must be read-only", call)

@@ -1,6 +1,8 @@
 package resolve
 
 import (
+	"context"
+
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/reading"
@@ -112,3 +114,8 @@ func (s *frozenSource) Listening() []string { return s.Source.(pgcatalog.Notifie
 
 // QueueUsage implements pgcatalog.Notifier.
 func (s *frozenSource) QueueUsage() float64 { return s.Source.(pgcatalog.Notifier).QueueUsage() }
+
+// PromQL implements pgcatalog.Metrics.
+func (s *frozenSource) PromQL(ctx context.Context, who access.Identity, query string, times []int64) ([]byte, error) {
+	return s.Source.(pgcatalog.Metrics).PromQL(ctx, who, query, times)
+}

@@ -83,6 +83,7 @@ func (ex *Executor) alertStatuses(ctx context.Context) ([]*alertStatus, error) {
 	if err := cmp.Or(g.Wait(), ctx.Err()); err != nil {
 		return nil, err
 	}
+	ex.judgeRules(ctx, out)
 	for _, a := range out {
 		switch {
 		case a.firing > 0: // even if stale: an alert fires until it is known to be resolved

@@ -38,6 +38,7 @@ type Lists struct {
 	Logs       Logs
 	Subjects   Subjects
 	Queues     Queues
+	Rules      Rules
 }
 
 // Stats gathers the statistics of all nodes. See stats.Collector.

@@ -43,6 +43,10 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t, err = ex.showResourceGroups(ctx)
 	case "queues":
 		t = ex.showQueues(ctx)
+	case "rules":
+		t, err = ex.showRules(ctx)
+	case "metrics":
+		t = ex.showMetrics()
 	case "jobs":
 		t, err = ex.showJobs(ctx)
 	case "subjects":
@@ -138,6 +142,10 @@ func showFields(what string) record.Schema {
 		return resourceGroupsFields
 	case "queues":
 		return queuesFields
+	case "rules":
+		return rulesFields
+	case "metrics":
+		return metricsFields
 	case "jobs":
 		return jobsFields
 	case "subjects":

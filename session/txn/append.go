@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/sample"
 )
 
 // appendRows and appendBytes bound one append of a statement that writes many records.
@@ -51,4 +52,12 @@ func (wr *Writer) AppendRecords(ctx context.Context, stream string, records []*m
 		records = records[n:]
 	}
 	return nil
+}
+
+// AppendSamples appends to a metrics stream.
+func (wr *Writer) AppendSamples(ctx context.Context, stream string, samples *sample.Batch) error {
+	wr.engine.quotas.Charge(wr.auth.Login.Role, int64(samples.Bytes()))
+	tick, err := wr.engine.appender.AppendSamples(ctx, stream, samples, wr.reader.Seen)
+	wr.reader.Acknowledge(tick)
+	return err
 }

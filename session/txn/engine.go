@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/sql/plancache"
 )
@@ -50,6 +51,7 @@ type Appender interface {
 	// Send sends the only batch of a write to its partition's primary.
 	Send(ctx context.Context, stream *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error))
 	Append(context.Context, *millracev1.AppendRequest) (*millracev1.AppendResponse, error)
+	AppendSamples(ctx context.Context, stream string, samples *sample.Batch, seen ids.Tick) (ids.Tick, error)
 	// Ends returns the end offset of each partition of a stream. The cluster must be upgraded.
 	Ends(ctx context.Context, stream uint64) ([]uint64, ids.Tick, error)
 }

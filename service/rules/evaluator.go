@@ -1,0 +1,197 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+
+	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record/sample"
+	"github.com/millrace/millrace/service/promquery"
+)
+
+// outageTolerance is the longest time without evaluations across which a pending instance keeps its timer, unless the interval is longer.
+const outageTolerance = time.Hour
+
+// evaluator evaluates one group. It is used by one goroutine.
+type evaluator struct {
+	*Service
+	group *Group
+	at    time.Time // of the current or last evaluation
+	// written has the series that each rule wrote last, which get staleness markers when they disappear.
+	written map[string][]labels.Labels
+}
+
+// evaluate evaluates all rules at a time. The error of a rule is stored, and leaves its instances as they are.
+func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
+	began := time.Now()
+	before, err := e.instances(ctx, at)
+	if err != nil {
+		return err
+	}
+	previous := e.at
+	e.at = at
+	done := Evaluation{Group: e.group.key(), At: at, Rules: map[string]Outcome{}}
+	for i := range e.group.Rules {
+		r, start, outcome := &e.group.Rules[i], time.Now(), Outcome{}
+		if r.Alert != "" {
+			err = e.alert(ctx, r, before[r.id])
+		} else {
+			err = e.record(ctx, r, previous)
+		}
+		if outcome.Seconds = time.Since(start).Seconds(); err != nil {
+			outcome.Error = storable(fmt.Sprintf("%.1000s", err))
+		}
+		done.Rules[r.id] = outcome
+	}
+	if err := cmp.Or(ctx.Err(), e.endOthers(ctx, before, done.Rules)); err != nil {
+		return err
+	}
+	done.Seconds = time.Since(began).Seconds()
+	return save(ctx, e.SQL, internaltable.RuleGroups, done)
+}
+
+// instances returns the stored instances by their rules.
+func (e *evaluator) instances(ctx context.Context, at time.Time) (map[string][]Instance, error) {
+	rows, err := load[Instance](ctx, e.SQL, internaltable.RuleAlerts, e.group.key())
+	byRule := map[string][]Instance{}
+	for _, i := range rows {
+		if i.State == plan.AlertPending && !e.at.IsZero() && at.Sub(e.at)-e.group.Interval > outageTolerance {
+			i.Since = at
+		}
+		byRule[i.Rule] = append(byRule[i.Rule], i)
+	}
+	return byRule, err
+}
+
+// endOthers resolves the instances, and ends the series, of rules that a reload has removed.
+func (e *evaluator) endOthers(ctx context.Context, instances map[string][]Instance, present map[string]Outcome) (err error) {
+	for _, id := range slices.Sorted(maps.Keys(instances)) {
+		if _, ok := present[id]; !ok {
+			err = cmp.Or(err, save(ctx, e.SQL, internaltable.RuleAlerts, new(Rule).advance(instances[id], nil, e.at)...))
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(e.written)) {
+		if _, ok := present[id]; !ok {
+			_ = e.write(ctx, id, nil) // without markers, the series end after the lookback period
+			delete(e.written, id)
+		}
+	}
+	return err
+}
+
+// query implements template.QueryFunc.
+func (e *evaluator) query(ctx context.Context, text string, at time.Time) (vector promql.Vector, err error) {
+	err = e.SQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, r *promquery.Reader) error {
+		result, err := r.Evaluate(ctx, promquery.Query{Text: text, End: at})
+		if err == nil {
+			vector, err = promquery.AsVector(result.Value)
+		}
+		for i, s := range vector {
+			if s.H != nil { // the engine reuses its memory
+				vector[i].H = s.H.Copy()
+			}
+		}
+		return err
+	})
+	return vector, err
+}
+
+// result evaluates a rule's expression.
+func (e *evaluator) result(ctx context.Context, r *Rule, at time.Time) (promql.Vector, error) {
+	result, err := e.query(ctx, r.Expr, at.Add(-e.group.Offset))
+	if limit := e.group.Limit; err == nil && limit > 0 && len(result) > limit {
+		return nil, fmt.Errorf("exceeded limit of %d with %d series", limit, len(result))
+	}
+	return result, err
+}
+
+func (e *evaluator) alert(ctx context.Context, r *Rule, before []Instance) error {
+	result, err := e.result(ctx, r, e.at)
+	if err != nil {
+		return err
+	}
+	found, err := r.instancesOf(ctx, result, e.at, e.query)
+	if err != nil {
+		return err
+	}
+	after := r.advance(before, found, e.at)
+	after = slices.DeleteFunc(after, func(i Instance) bool { return !i.Active() && !i.Deleted && !i.Resolved.Equal(e.at) }) // unchanged
+	for i := range after {
+		after[i].Group = e.group.key()
+	}
+	if err := save(ctx, e.SQL, internaltable.RuleAlerts, after...); err != nil {
+		return err
+	}
+	if _, known := e.written[r.id]; !known {
+		e.written[r.id] = labelsOf(alertSeries(before))
+	}
+	return e.write(ctx, r.id, alertSeries(after))
+}
+
+// record evaluates a recording rule. previous is the time of the group's last evaluation on any node, or zero.
+func (e *evaluator) record(ctx context.Context, r *Rule, previous time.Time) error {
+	if _, known := e.written[r.id]; !known && !previous.IsZero() { // the series that another node has written
+		earlier, _ := e.recorded(ctx, r, previous) // if the rule failed then, it wrote none
+		e.written[r.id] = labelsOf(earlier)
+	}
+	result, err := e.recorded(ctx, r, e.at)
+	if err != nil {
+		return err
+	}
+	return e.write(ctx, r.id, result)
+}
+
+// recorded returns the samples that a recording rule yields at a time.
+func (e *evaluator) recorded(ctx context.Context, r *Rule, at time.Time) (promql.Vector, error) {
+	result, err := e.result(ctx, r, at)
+	for i, s := range result {
+		b := labels.NewBuilder(s.Metric).Set(model.MetricNameLabel, r.Record)
+		for name, value := range r.Labels {
+			b.Set(name, value)
+		}
+		result[i].Metric = b.Labels()
+	}
+	if result.ContainsSameLabelset() {
+		return nil, errors.New("several series of the result have the same labels once the rule's name and labels are applied")
+	}
+	return result, err
+}
+
+func labelsOf(samples promql.Vector) (out []labels.Labels) {
+	for _, s := range samples {
+		out = append(out, s.Metric)
+	}
+	return out
+}
+
+// write appends the samples of a rule, and staleness markers for the series that it no longer has.
+func (e *evaluator) write(ctx context.Context, rule string, samples promql.Vector) (err error) {
+	var batch sample.Batch
+	millis, present := e.at.Add(-e.group.Offset).UnixMilli(), map[uint64]bool{}
+	for _, s := range samples {
+		present[s.Metric.Hash()] = true
+		err = cmp.Or(err, batch.AddSeries(sample.Key{}, s.Metric, millis, s.F, s.H))
+	}
+	for _, series := range e.written[rule] {
+		if !present[series.Hash()] {
+			err = cmp.Or(err, batch.AddSeries(sample.Key{}, series, millis, sample.Stale(), nil))
+		}
+	}
+	if err == nil && batch.Len() > 0 {
+		err = e.SQL.OwnSamples(ctx, e.group.Stream, &batch)
+	}
+	if err == nil {
+		e.written[rule] = labelsOf(samples)
+	}
+	return err
+}
