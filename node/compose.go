@@ -43,6 +43,7 @@ func (n *Node) compose() error {
 		return err
 	}
 	n.composeServices()
+	n.composeTimeSeries()
 	n.composeMonitor()
 	n.sessions.Init(n.sessionConfig())
 	n.composeServers()

@@ -43,6 +43,7 @@ type Budget struct {
 	Backlog   int64 // view state in transit to other replicas
 	Queries   int64 // rows and groups of ad hoc queries
 	Archive   int64 // with tiered storage: segments that are being uploaded, and fetched blocks
+	Series    int64 // with metrics streams: their newest samples, and the indexes of their files
 	Statement int64 // the share of Queries that one statement may use
 }
 
@@ -70,10 +71,11 @@ func budget(total int64) Budget {
 	b.divide()
 	b.Queries = max(min(b.Queries, b.Heap-fixedHeap-b.parts()), b.Statement)
 	b.Archive = max(min(total/8, 320*mib, b.Heap-fixedHeap-b.parts()-b.Queries), 10*mib)
+	b.Series = max(min(total/6, b.Heap-fixedHeap-b.parts()-b.Queries), total/12)
 	return b
 }
 
-// parts returns the sum of the heap's parts except Queries and Archive, with InFlight counted twice.
+// parts returns the sum of the heap's parts except Queries, Archive and Series, with InFlight counted twice.
 func (b *Budget) parts() int64 {
 	return 2*b.InFlight + b.Ingest + b.Batches + b.Dirty + b.State + b.Exchange + b.Decoded + b.Scratch + b.Changes + b.Backlog
 }
@@ -87,7 +89,7 @@ func (b *Budget) byName() map[string]int64 {
 	return map[string]int64{
 		"total": b.Total, "heap": b.Heap, "tables": b.Tables, "block_cache": b.BlockCache, "in_flight": b.InFlight, "ingest": b.Ingest,
 		"batches": b.Batches, "dirty": b.Dirty, "state": b.State, "exchange": b.Exchange, "decoded": b.Decoded, "scratch": b.Scratch,
-		"changes": b.Changes, "backlog": b.Backlog, "queries": b.Queries, "statement": b.Statement, "archive": b.Archive,
+		"changes": b.Changes, "backlog": b.Backlog, "queries": b.Queries, "statement": b.Statement, "archive": b.Archive, "series": b.Series,
 	}
 }
 

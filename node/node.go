@@ -25,6 +25,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/timeseries"
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/chores"
@@ -46,6 +47,8 @@ import (
 	"github.com/millrace/millrace/service/generator"
 	"github.com/millrace/millrace/service/governor"
 	"github.com/millrace/millrace/service/monitor"
+	"github.com/millrace/millrace/service/promquery"
+	"github.com/millrace/millrace/service/rules"
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
 	"github.com/millrace/millrace/service/trace"
@@ -95,6 +98,9 @@ type Node struct {
 	queries     *reading.Memory
 	gateway     reading.Gateway
 	reads       reading.Partitions
+	series      *timeseries.Service
+	promQL      *promquery.Service
+	rules       *rules.Service
 	follower    reading.Follower
 	fanout      *fanout.Hub
 	records     *logreader.Reader

@@ -54,7 +54,8 @@ func (n *Node) composeServers() {
 			Sessions: n.sessions, Auth: n.gate, Scope: n.scope, Memory: n.queries,
 			Origins: n.cfg.HTTPOrigins, KnownHost: pages.KnownHost, MaxStatementBytes: n.cfg.MaxStatementBytes, MaxRequestBytes: n.cfg.MaxMessageBytes,
 		}),
-		PProf: n.cfg.PProf, IngestBytes: n.cfg.IngestBytes, MaxRecordBytes: n.cfg.MaxRecordBytes, StatementTimeout: n.cfg.StatementTimeout,
+		Prometheus: n.newPrometheusAPI(),
+		PProf:      n.cfg.PProf, IngestBytes: n.cfg.IngestBytes, MaxRecordBytes: n.cfg.MaxRecordBytes, StatementTimeout: n.cfg.StatementTimeout,
 	})
 
 	s := grpcserver.New(grpcserver.Deps{Applied: &n.applied, Scope: n.scope, Auth: n.gate, Metrics: n.metrics, MaxMessageBytes: n.cfg.MaxMessageBytes, AppendBuffers: n.appender.Buffers})
@@ -86,6 +87,7 @@ func (n *Node) composeServers() {
 	n.commits.Register(s)
 	n.queues.Register(s)
 	n.rowLocks.Register(s)
+	n.series.Register(s)
 
 	n.metrics.Add(func(scrape *monitor.Scrape) { n.servers.report(scrape, &n.ports) })
 }

@@ -1,13 +1,17 @@
 package console
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/prometheus/common/model"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql/syntax"
@@ -45,6 +49,9 @@ type alertLine struct {
 
 // Active tells whether an alert is worth a look.
 func (a *alertLine) Active() bool { return a.State != "ok" }
+
+// SQLName returns the alert's name as a statement needs it.
+func (a *alertLine) SQLName() string { return syntax.NameText(a.Name) }
 
 // Mark is the mark of an alert's state.
 func (a *alertLine) Mark() string {
@@ -167,6 +174,9 @@ func (s *Server) instances(ctx context.Context, a *alertLine, summary string) er
 				text.WriteString(got.at(i, part.Column))
 			}
 		}
+		if text.Len() == 0 {
+			text.WriteString(ruleInstanceText(got.at(i, "labels"), got.at(i, "annotations")))
+		}
 		if text.Len() == 0 { // no summary: the values tell
 			for c, f := range got.Columns {
 				if !strings.HasPrefix(f.Name, "_") {
@@ -177,6 +187,16 @@ func (s *Server) instances(ctx context.Context, a *alertLine, summary string) er
 		a.Instances = append(a.Instances, instance{State: got.at(i, "_state"), Text: strings.TrimSpace(text.String()), Since: timeOf(got.at(i, "_since"))})
 	}
 	return nil
+}
+
+// ruleInstanceText returns the summary and labels of an instance of a Prometheus rule, or "" for the row of another alert.
+func ruleInstanceText(labelsJSON, annotationsJSON string) string {
+	var labels, annotations model.LabelSet
+	if json.Unmarshal([]byte(labelsJSON), &labels) != nil || json.Unmarshal([]byte(annotationsJSON), &annotations) != nil || labels[model.AlertNameLabel] == "" {
+		return ""
+	}
+	delete(labels, model.AlertNameLabel)
+	return string(cmp.Or(annotations["summary"], annotations["description"])) + " " + labels.String()
 }
 
 func (s *Server) silences(ctx context.Context, p *alertsPage) error {

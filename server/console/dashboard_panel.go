@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console/chart"
+	"github.com/millrace/millrace/service/promquery"
 	"github.com/millrace/millrace/session/panels"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -31,9 +32,23 @@ func (s *Server) panelQuery(text string) (string, error) {
 	return "", fault.New(fault.Invalid, "the query of a panel must be one SELECT statement")
 }
 
+// sqlStart matches a text that is meant as SQL, so that its author gets the error of that parser.
+var sqlStart = regexp.MustCompile(`(?i)^[\s(]*(--|/\*|$|(select|with|values|table|insert|update|delete|create|alter|drop|show)\b)`)
+
+// promQLPanel returns the query of a panel for a PromQL expression.
+func promQLPanel(expression, panelType string) (string, error) {
+	if _, err := promquery.Parser().ParseExpr(expression); err != nil {
+		return "", fault.Wrap(fault.Invalid, err, "the query of a panel must be one SELECT statement or a PromQL expression")
+	}
+	return syntax.PromQLPanel(expression, panelType), nil
+}
+
 // savePanel adds a panel, or replaces the one that the form names. If the form has no dashboard, the field target selects it.
 func (s *Server) savePanel(ctx context.Context, form url.Values) (dashboardChange, error) {
 	query, err := s.panelQuery(form.Get("q"))
+	if err != nil && !sqlStart.MatchString(form.Get("q")) {
+		query, err = promQLPanel(form.Get("q"), form.Get("type"))
+	}
 	if err != nil {
 		return dashboardChange{}, err
 	}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
@@ -91,6 +92,15 @@ func (f *fakeNode) Append(_ context.Context, stream string, records []*millracev
 		f.lines = append(f.lines, stream+" <- "+string(r.Value))
 	}
 	return 7, nil
+}
+
+func (f *fakeNode) AppendSamples(ctx context.Context, stream string, samples *sample.Batch, _ []sample.Metadata) (uint64, error) {
+	records := make([]*millracev1.Record, samples.Len())
+	for i := range records {
+		value, _ := samples.Record(i)
+		records[i] = &millracev1.Record{Value: value}
+	}
+	return f.Append(ctx, stream, records)
 }
 
 // take returns what was done since the last call.

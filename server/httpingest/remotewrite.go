@@ -1,23 +1,22 @@
 package httpingest
 
 import (
+	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"mime"
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 
-	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/sample"
 )
 
 // remoteWrite takes samples as Prometheus' remote write sends them, in versions 1 and 2.
@@ -76,6 +75,7 @@ func (s *Server) remoteWrite(w http.ResponseWriter, r *http.Request) {
 type samplesIn struct {
 	w           writer
 	isHistogram []bool // for each sample so far
+	series      point  // the current one
 }
 
 // written returns the numbers of float samples and of histogram samples that were not rejected.
@@ -94,13 +94,134 @@ func (in *samplesIn) written(rejected []autoschema.Rejection) (samples, histogra
 	return samples, histograms
 }
 
-// staleMarker is the NaN by which Prometheus marks the end of a series. Its row has no value.
-const staleMarker = 0x7ff0000000000002
+// metricTypes has the names of the types in the metadata of both versions.
+var metricTypes = [...][]byte{1: []byte("counter"), []byte("gauge"), []byte("histogram"), []byte("gaugehistogram"), []byte("summary"), []byte("info"), []byte("stateset")}
 
-// begin numbers the next sample and sets its time. It rejects the sample and returns false if the time is out of range.
-func (in *samplesIn) begin(s *sample, millis int64, isHistogram bool) bool {
+func metricType(number uint64) []byte {
+	if number >= uint64(len(metricTypes)) {
+		return nil
+	}
+	return metricTypes[number]
+}
+
+// version1 reads a prometheus.WriteRequest. Generated code would allocate for every label.
+func (in *samplesIn) version1(data []byte) error {
+	return fields(data, func(number protowire.Number, message []byte, _ uint64) error {
+		switch number {
+		case 1:
+			return in.series1(message)
+		case 3:
+			var m prompb.MetricMetadata
+			if m.Unmarshal(message) == nil { // a description is no reason to refuse samples
+				in.w.direct.describe(sample.Metadata{Name: m.MetricFamilyName, Type: string(metricType(uint64(m.Type))), Help: m.Help, Unit: m.Unit})
+			}
+		}
+		return nil
+	})
+}
+
+// series1 reads a prometheus.TimeSeries, whose fields may come in any order.
+func (in *samplesIn) series1(message []byte) error {
+	in.series.Key = sample.Key{Labels: in.series.Labels[:0]}
+	err := fields(message, func(number protowire.Number, label []byte, _ uint64) error {
+		if number != 1 {
+			return nil
+		}
+		var parts [3][]byte
+		err := fields(label, func(number protowire.Number, text []byte, _ uint64) error {
+			if number <= 2 {
+				parts[number] = text
+			}
+			return nil
+		})
+		in.series.AddLabel(parts[1], parts[2])
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return in.samples(message, 4)
+}
+
+// version2 reads an io.prometheus.write.v2.Request, whose texts are in a table of symbols.
+func (in *samplesIn) version2(data []byte) error {
+	var symbols [][]byte
+	err := fields(data, func(number protowire.Number, text []byte, _ uint64) error {
+		if number == 4 {
+			symbols = append(symbols, text)
+		}
+		if len(symbols) > maxMetricRows {
+			return fault.New(fault.TooLarge, "the request has more than %d symbols", maxMetricRows)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return fields(data, func(number protowire.Number, message []byte, _ uint64) error {
+		if number != 5 {
+			return nil
+		}
+		return in.series2(message, symbols)
+	})
+}
+
+// series2 reads an io.prometheus.write.v2.TimeSeries.
+func (in *samplesIn) series2(message []byte, symbols [][]byte) error {
+	s := &in.series
+	s.Key = sample.Key{Labels: s.Labels[:0]}
+	symbol := func(ref uint64) []byte {
+		if ref >= uint64(len(symbols)) {
+			return nil
+		}
+		return symbols[ref]
+	}
+	var name []byte
+	var metadata [5]uint64 // the type is field 1, the help 3, and the unit 4
+	refs, valid := 0, true
+	label := func(ref uint64) {
+		// References can repeat a long symbol. The size limit of a record rejects the sample.
+		if refs, valid = refs+1, valid && ref < uint64(len(symbols)); refs%2 == 0 && len(s.Labels) <= in.w.direct.maxRecord {
+			s.AddLabel(name, symbol(ref))
+		}
+		name = symbol(ref)
+	}
+	err := fields(message, func(number protowire.Number, part []byte, bits uint64) error {
+		switch number {
+		case 1:
+			return repeated(part, bits, label)
+		case 5:
+			return numbers(part, metadata[:])
+		}
+		return nil
+	})
+	if err != nil || !valid || refs%2 != 0 {
+		in.w.Reject(0, fault.New(fault.Invalid, "the labels of its series are not pairs of references to the symbol table"))
+		return err
+	}
+	s.Type, s.Unit = metricType(metadata[1]), symbol(metadata[4])
+	in.w.direct.describeSeries(&s.Key, symbol(metadata[3]))
+	return in.samples(message, 3)
+}
+
+// samples reads the samples of a series. The versions differ only in the number of the field for histograms.
+func (in *samplesIn) samples(series []byte, histograms protowire.Number) error {
+	return fields(series, func(number protowire.Number, message []byte, _ uint64) error {
+		switch number {
+		case 2:
+			return in.sample(message)
+		case histograms:
+			return in.histogram(message)
+		}
+		return nil
+	})
+}
+
+// begin numbers the next sample and sets its times. It rejects the sample and returns false if the time is out of range.
+func (in *samplesIn) begin(millis, start int64, isHistogram bool) bool {
+	s := &in.series
 	in.isHistogram = append(in.isHistogram, isHistogram)
-	s.number, s.at = len(in.isHistogram), millis*1000
+	s.number, s.at, s.Start = len(in.isHistogram), millis*1000, start
 	if millis > maxSeconds*1000 || millis < -maxSeconds*1000 {
 		in.w.Reject(s.number, fault.New(fault.Invalid, "the timestamp %d is out of range; it must be in milliseconds since 1970", millis))
 		return false
@@ -108,217 +229,41 @@ func (in *samplesIn) begin(s *sample, millis int64, isHistogram bool) bool {
 	return true
 }
 
-func (in *samplesIn) sample(s *sample, value float64, millis int64) error {
-	switch s.ended = math.Float64bits(value) == staleMarker; {
-	case !in.begin(s, millis, false):
-		return nil
-	case s.ended && s.isNativeHistogram(): // a scraper may end a series of any type with a float
-		return in.w.histogram(s, 0, nil, nil)
+func (in *samplesIn) sample(message []byte) error {
+	var parts [4]uint64 // the value, the time and the start time
+	if err := numbers(message, parts[:]); err != nil || !in.begin(int64(parts[2]), int64(parts[3]), false) {
+		return err
 	}
-	return in.w.sample(s, "", "", value)
+	s, v := &in.series, math.Float64frombits(parts[1])
+	if value.IsStaleNaN(v) && s.isNativeHistogram() { // a scraper may end a series of any type with a float
+		return in.native(prompb.Histogram{Sum: v})
+	}
+	return in.w.add(s.number, sample.Point{Time: s.at, Value: v}, &s.Key)
 }
 
 // isNativeHistogram reports whether a series is a whole histogram, and not one of the series of a classic one.
-func (s *sample) isNativeHistogram() bool {
-	suffix := s.name[max(strings.LastIndexByte(s.name, '_'), 0):]
-	return strings.HasSuffix(s.typ, "histogram") && !slices.Contains([]string{"_bucket", "_count", "_sum", "_gcount", "_gsum", "_created"}, suffix)
+func (s *point) isNativeHistogram() bool {
+	suffix := s.Name[max(bytes.LastIndexByte(s.Name, '_'), 0):]
+	return bytes.HasSuffix(s.Type, []byte("histogram")) && !slices.Contains([]string{"_bucket", "_count", "_sum", "_gcount", "_gsum", "_created"}, string(suffix))
 }
 
-// label adds a label to a series.
-func (s *sample) label(name, value string) {
-	if name == "__name__" {
-		s.name = value
-		return
-	}
-	if len(s.labels) > 0 {
-		s.labels = append(s.labels, ',')
-	}
-	s.labels = append(record.AppendJSONValue(s.labels, autoschema.TextValue(name)), ':')
-	s.labels = record.AppendJSONValue(s.labels, autoschema.TextValue(value))
-}
-
-// version2 reads an io.prometheus.write.v2.Request, whose texts stand in a table.
-func (in *samplesIn) version2(data []byte) error {
-	var req writev2.Request
-	if err := unmarshalRepaired(data, &req); err != nil {
+func (in *samplesIn) histogram(message []byte) error {
+	var h prompb.Histogram
+	var parts [18]uint64 // version 2 has the start time in the last one
+	if err := cmp.Or(h.Unmarshal(message), numbers(message, parts[:])); err != nil || !in.begin(h.Timestamp, int64(parts[17]), true) {
 		return err
 	}
-	symbols := req.GetSymbols()
-	for _, ts := range req.GetTimeseries() {
-		refs := ts.GetLabelsRefs()
-		if len(refs)%2 != 0 || slices.ContainsFunc(refs, func(ref uint32) bool { return int(ref) >= len(symbols) }) {
-			in.w.Reject(0, fault.New(fault.Invalid, "the labels of its series are not pairs of references to the symbol table"))
-			continue
-		}
-		s := sample{}
-		for i := 0; i < len(refs); i += 2 {
-			s.label(symbols[refs[i]], symbols[refs[i+1]])
-		}
-		if m := ts.GetMetadata(); m != nil {
-			if int(m.GetUnitRef()) < len(symbols) {
-				s.unit = symbols[m.GetUnitRef()]
-			}
-			s.typ = metricTypes[m.GetType()]
-		}
-		for _, p := range ts.GetSamples() {
-			if err := in.sample(&s, p.GetValue(), p.GetTimestamp()); err != nil {
-				return err
-			}
-		}
-		for _, h := range ts.GetHistograms() {
-			if err := in.histogram(&s, h); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	declared := in.series.Type
+	defer func() { in.series.Type = declared }()
+	in.series.Type = metricTypes[prompb.MetricMetadata_HISTOGRAM]
+	return in.native(h)
 }
 
-var metricTypes = map[writev2.Metadata_MetricType]string{
-	writev2.Metadata_METRIC_TYPE_COUNTER: "counter", writev2.Metadata_METRIC_TYPE_GAUGE: "gauge", writev2.Metadata_METRIC_TYPE_SUMMARY: "summary",
-	writev2.Metadata_METRIC_TYPE_HISTOGRAM: "histogram", writev2.Metadata_METRIC_TYPE_GAUGEHISTOGRAM: "gaugehistogram",
-	writev2.Metadata_METRIC_TYPE_INFO: "info", writev2.Metadata_METRIC_TYPE_STATESET: "stateset",
-}
-
-// fields calls f for each field of a message with its number: bytes of those that have a length, else bits.
-func fields(message []byte, f func(number protowire.Number, bytes []byte, bits uint64) error) error {
-	for len(message) > 0 {
-		number, kind, n := protowire.ConsumeTag(message)
-		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		message = message[n:]
-		var bytes []byte
-		var bits uint64
-		switch kind {
-		case protowire.BytesType:
-			bytes, n = protowire.ConsumeBytes(message)
-		case protowire.VarintType:
-			bits, n = protowire.ConsumeVarint(message)
-		case protowire.Fixed64Type:
-			bits, n = protowire.ConsumeFixed64(message)
-		default:
-			n = protowire.ConsumeFieldValue(number, kind, message)
-		}
-		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		message = message[n:]
-		if err := f(number, bytes, bits); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// version1 reads a prometheus.WriteRequest, of which no package has the types alone.
-func (in *samplesIn) version1(data []byte) error {
-	return fields(data, func(number protowire.Number, series []byte, _ uint64) error {
-		if number != 1 {
-			return nil // what metrics are called and mean, which comes now and then, apart from samples
-		}
-		return in.series(series)
-	})
-}
-
-// series reads a prometheus.TimeSeries.
-func (in *samplesIn) series(series []byte) error {
-	s := sample{}
-	// Labels come first in all that send; a message may have its fields in any order all the same.
-	err := fields(series, func(number protowire.Number, label []byte, _ uint64) error {
-		if number != 1 {
-			return nil
-		}
-		name, value, err := pair(label)
-		s.label(name, value)
-		return err
-	})
+func (in *samplesIn) native(message prompb.Histogram) error {
+	h, err := sample.FromNative(in.series.at, message)
 	if err != nil {
-		return err
-	}
-	return fields(series, func(number protowire.Number, part []byte, _ uint64) error {
-		switch number {
-		case 2:
-			var value float64
-			var millis int64
-			err := fields(part, func(number protowire.Number, _ []byte, bits uint64) error {
-				switch number {
-				case 1:
-					value = math.Float64frombits(bits)
-				case 2:
-					millis = int64(bits)
-				}
-				return nil
-			})
-			if err != nil {
-				return err
-			}
-			return in.sample(&s, value, millis)
-		case 4: // the same message as in version 2
-			var h writev2.Histogram
-			if err := proto.Unmarshal(part, &h); err != nil {
-				return err
-			}
-			return in.histogram(&s, &h)
-		}
-		return nil
-	})
-}
-
-// customBounds is the schema of native histograms that bring their buckets' bounds.
-const customBounds = -53
-
-// histogram makes the series of a native histogram.
-func (in *samplesIn) histogram(s *sample, h *writev2.Histogram) error {
-	if s.typ = "histogram"; !in.begin(s, h.GetTimestamp(), true) {
+		in.w.Reject(in.series.number, err)
 		return nil
 	}
-	if s.ended = math.Float64bits(h.GetSum()) == staleMarker; s.ended {
-		return in.w.histogram(s, 0, nil, nil)
-	}
-	count, zero := h.GetCountFloat(), h.GetZeroCountFloat()
-	if _, whole := h.GetCount().(*writev2.Histogram_CountInt); whole {
-		count, zero = float64(h.GetCountInt()), float64(h.GetZeroCountInt())
-	}
-	var buckets []bucket
-	positive, err := spanned(h.GetPositiveSpans(), h.GetPositiveDeltas(), h.GetPositiveCounts())
-	negative, negativeErr := spanned(h.GetNegativeSpans(), h.GetNegativeDeltas(), h.GetNegativeCounts())
-	if err := cmp.Or(err, negativeErr); err != nil {
-		in.w.Reject(s.number, err)
-		return nil
-	}
-	if h.GetSchema() == customBounds {
-		for _, b := range positive {
-			if b.index >= 0 && int(b.index) < len(h.GetCustomValues()) {
-				buckets = append(buckets, bucket{h.GetCustomValues()[b.index], b.count})
-			}
-		}
-	} else {
-		buckets = exponential(h.GetSchema(), zero, h.GetZeroThreshold(), positive, negative)
-	}
-	sum := h.GetSum()
-	return in.w.histogram(s, count, &sum, buckets)
-}
-
-// spanned returns the buckets that spans place: their counts come as they are, or each as the difference to the one before.
-func spanned(spans []*writev2.BucketSpan, deltas []int64, counts []float64) ([]indexed, error) {
-	var out []indexed
-	index, n, last := int32(0), 0, int64(0)
-	for _, span := range spans {
-		index += span.GetOffset()
-		for range span.GetLength() {
-			switch {
-			case n < len(deltas):
-				last += deltas[n]
-				out = append(out, indexed{index, float64(last)})
-			case n < len(counts):
-				out = append(out, indexed{index, counts[n]})
-			default:
-				return nil, errors.New("a histogram has more buckets than counts")
-			}
-			n++
-			index++
-		}
-	}
-	return out, nil
+	return in.w.histogram(&in.series, h)
 }

@@ -11,6 +11,8 @@ import (
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/millrace/millrace/record/sample"
 )
 
 // writeRequest1 is a prometheus.WriteRequest with one series.
@@ -29,7 +31,7 @@ func writeRequest2(t *testing.T) []byte {
 		Symbols: []string{"", "__name__", "lat", "path", `/"a"`, "seconds"},
 		Timeseries: []*writev2.TimeSeries{
 			{LabelsRefs: []uint32{1, 2, 3, 4}, Metadata: &writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_GAUGE, UnitRef: 5},
-				Samples: []*writev2.Sample{{Value: 1.5, Timestamp: 1000}, {Value: math.Float64frombits(staleMarker), Timestamp: 2000}}},
+				Samples: []*writev2.Sample{{Value: 1.5, Timestamp: 1000}, {Value: sample.Stale(), Timestamp: 2000}}},
 			// Buckets (1, 2] and (4, 8] with 2 and 3 values, 1 at zero, and (-2, -1] with 1.
 			{LabelsRefs: []uint32{1, 2}, Histograms: []*writev2.Histogram{{
 				Count: &writev2.Histogram_CountInt{CountInt: 7}, ZeroCount: &writev2.Histogram_ZeroCountInt{ZeroCountInt: 1}, Sum: 20, ZeroThreshold: 0.5,
@@ -57,13 +59,13 @@ func TestRemoteWrite(t *testing.T) {
 		{"version 2", "application/x-protobuf;proto=io.prometheus.write.v2.Request", writeRequest2(t), 204, []string{
 			`{"value":1.5,"time":"1970-01-01T00:00:01.000000Z","name":"lat","labels":{"path":"/\"a\""},"type":"gauge","unit":"seconds"}`,
 			`{"time":"1970-01-01T00:00:02.000000Z","name":"lat","labels":{"path":"/\"a\""},"type":"gauge","unit":"seconds"}`,
-			`{"value":7,"time":"1970-01-01T00:00:03.000000Z","name":"lat_count","type":"histogram"}`,
-			`{"value":20,"time":"1970-01-01T00:00:03.000000Z","name":"lat_sum","type":"histogram"}`,
-			`{"value":1,"time":"1970-01-01T00:00:03.000000Z","name":"lat_bucket","labels":{"le":"-1"},"type":"histogram"}`,
-			`{"value":2,"time":"1970-01-01T00:00:03.000000Z","name":"lat_bucket","labels":{"le":"0.5"},"type":"histogram"}`,
-			`{"value":4,"time":"1970-01-01T00:00:03.000000Z","name":"lat_bucket","labels":{"le":"2"},"type":"histogram"}`,
-			`{"value":7,"time":"1970-01-01T00:00:03.000000Z","name":"lat_bucket","labels":{"le":"8"},"type":"histogram"}`,
-			`{"value":7,"time":"1970-01-01T00:00:03.000000Z","name":"lat_bucket","labels":{"le":"+Inf"},"type":"histogram"}`}},
+			`{"value":7,"time":"1970-01-01T00:00:03.000000Z","_histogram":"CAcZAAAAAAAANEApAAAAAAAA4D8wAUIECAIQAUoBAloECAIQAVoECAIQAWICBAI=","name":"lat_count","type":"histogram"}`,
+			`{"value":20,"time":"1970-01-01T00:00:03.000000Z","_derived":true,"name":"lat_sum","type":"histogram"}`,
+			`{"value":1,"time":"1970-01-01T00:00:03.000000Z","_derived":true,"name":"lat_bucket","labels":{"le":"-1"},"type":"histogram"}`,
+			`{"value":2,"time":"1970-01-01T00:00:03.000000Z","_derived":true,"name":"lat_bucket","labels":{"le":"0.5"},"type":"histogram"}`,
+			`{"value":4,"time":"1970-01-01T00:00:03.000000Z","_derived":true,"name":"lat_bucket","labels":{"le":"2"},"type":"histogram"}`,
+			`{"value":7,"time":"1970-01-01T00:00:03.000000Z","_derived":true,"name":"lat_bucket","labels":{"le":"8"},"type":"histogram"}`,
+			`{"value":7,"time":"1970-01-01T00:00:03.000000Z","_derived":true,"name":"lat_bucket","labels":{"le":"+Inf"},"type":"histogram"}`}},
 		{"another message", "application/x-protobuf;proto=a.B", nil, 415, nil},
 		{"no snappy", "application/x-protobuf", []byte("up 1"), 400, nil},
 		{"no protobuf", "application/x-protobuf", snappy.Encode(nil, []byte("up 1")), 400, nil},

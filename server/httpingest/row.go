@@ -5,5 +5,8 @@ import "github.com/millrace/millrace/record/autoschema"
 // writer builds the rows of one request. Each protocol adds the methods that convert its messages.
 type writer struct {
 	autoschema.Writer
-	parts parts // only for metrics
+
+	// Only for metrics:
+	parts  parts
+	direct directSamples
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/sample"
 )
 
 // Backend is the node as inlets see it. Its calls may run at once; errors are those of package fault.
@@ -24,6 +25,8 @@ type Backend interface {
 	Execute(ctx context.Context, statement string) error
 	// Append appends records in their order, and returns the tick at which all of them can be read. They are on disk on every in-sync replica then.
 	Append(ctx context.Context, stream string, records []*millracev1.Record) (tick uint64, err error)
+	// AppendSamples is Append for a metrics stream, and also stores the descriptions of metrics. It does not keep the batch.
+	AppendSamples(ctx context.Context, stream string, samples *sample.Batch, metrics []sample.Metadata) (tick uint64, err error)
 }
 
 // Config is the settings of all inlets.

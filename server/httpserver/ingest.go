@@ -9,8 +9,10 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/ingest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/server/httpingest"
 	"github.com/millrace/millrace/service/auth"
+	"github.com/millrace/millrace/service/promquery"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/parser"
@@ -24,7 +26,7 @@ func (s *Server) newIngest() *httpingest.Server {
 		MaxBytes: min(maxIngestBytes, s.IngestBytes), MaxRecord: s.MaxRecordBytes, Memory: s.IngestBytes, Guard: httpingest.Guarded(s.Console.KnownHost),
 		Elastic: func(next http.Handler) http.Handler { return s.enforce(forElastic, next) },
 	}
-	backend := &ingestBackend{Applied: s.Applied, Auth: s.Auth, SQL: s.SQL, Rates: s.Rates, StatementTimeout: s.StatementTimeout}
+	backend := &ingestBackend{Applied: s.Applied, Auth: s.Auth, SQL: s.SQL, Rates: s.Rates, Metadata: s.Prometheus.Metadata, StatementTimeout: s.StatementTimeout}
 	return httpingest.New(cfg, backend, s.Log.With("part", "inlets"))
 }
 
@@ -34,6 +36,7 @@ type ingestBackend struct {
 	Auth             *auth.Gate
 	SQL              *session.Server
 	Rates            *ingest.Rates
+	Metadata         *promquery.Metadata
 	StatementTimeout time.Duration
 }
 
@@ -78,6 +81,21 @@ func (b *ingestBackend) Execute(ctx context.Context, statement string) error {
 
 // Append implements httpingest.Backend.
 func (b *ingestBackend) Append(ctx context.Context, stream string, records []*millracev1.Record) (uint64, error) {
+	return b.appendWith(ctx, stream, func(ctx context.Context, s *session.Session) error { return s.AppendRecords(ctx, stream, records) })
+}
+
+// AppendSamples implements httpingest.Backend.
+func (b *ingestBackend) AppendSamples(ctx context.Context, stream string, samples *sample.Batch, metrics []sample.Metadata) (uint64, error) {
+	return b.appendWith(ctx, stream, func(ctx context.Context, s *session.Session) error {
+		if err := b.Metadata.Store(ctx, stream, metrics); err != nil || samples.Len() == 0 { // first, so that a retry duplicates no sample
+			return err
+		}
+		return s.AppendSamples(ctx, stream, samples)
+	})
+}
+
+// appendWith calls write if the client may append to a stream, and returns the tick of the append.
+func (b *ingestBackend) appendWith(ctx context.Context, stream string, write func(context.Context, *session.Session) error) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.StatementTimeout)
 	defer cancel()
 	if err := b.Auth.Allow(ctx, access.Insert, b.Auth.Relation(stream)); err != nil {
@@ -90,6 +108,6 @@ func (b *ingestBackend) Append(ctx context.Context, stream string, records []*mi
 	if err != nil {
 		return 0, err
 	}
-	err = s.AppendRecords(ctx, stream, records)
+	err = write(ctx, s)
 	return uint64(s.Seen()), err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/certs"
@@ -20,6 +21,7 @@ const (
 	forMonitors               // members of pg_monitor
 	forAgents                 // any authenticated client
 	forElastic                // the same, with errors in Elasticsearch's format
+	forPrometheus             // the same, with errors in Prometheus's format
 	forRegistry               // the same, with the schema registry's privileges and error format
 	forConsole                // the console authenticates its users itself
 	forApplications           // package httpsql authenticates its clients itself, after it has checked their origin
@@ -56,6 +58,25 @@ var routeRules = map[string]routeRule{
 	"POST /api/prom/push":          forAgents,
 	"POST /otlp/v1/logs":           forAgents,
 	"POST /api/v1/otlp/v1/metrics": forAgents,
+
+	"GET /api/v1/query":               forPrometheus,
+	"POST /api/v1/query":              forPrometheus,
+	"GET /api/v1/query_range":         forPrometheus,
+	"POST /api/v1/query_range":        forPrometheus,
+	"GET /api/v1/series":              forPrometheus,
+	"POST /api/v1/series":             forPrometheus,
+	"GET /api/v1/labels":              forPrometheus,
+	"POST /api/v1/labels":             forPrometheus,
+	"GET /api/v1/query_exemplars":     forPrometheus,
+	"POST /api/v1/query_exemplars":    forPrometheus,
+	"GET /api/v1/format_query":        forPrometheus,
+	"POST /api/v1/format_query":       forPrometheus,
+	"GET /api/v1/label/{name}/values": forPrometheus,
+	"GET /api/v1/metadata":            forPrometheus,
+	"GET /api/v1/status/buildinfo":    forPrometheus,
+	"GET /api/v1/rules":               forPrometheus,
+	"GET /api/v1/alerts":              forPrometheus,
+	"POST /api/v1/read":               forPrometheus,
 
 	"GET /schemas/types":                                        forRegistry,
 	"GET /schemas/ids/{id}":                                     forRegistry,
@@ -190,6 +211,8 @@ func refuseRequest(w http.ResponseWriter, r *http.Request, rule routeRule, err e
 	switch rule {
 	case forElastic:
 		body = map[string]any{"error": map[string]string{"type": "security_exception", "reason": err.Error()}, "status": status}
+	case forPrometheus:
+		body = map[string]any{"status": "error", "errorType": strings.ToLower(http.StatusText(status)), "error": err.Error()}
 	case forRegistry:
 		body = map[string]any{"error_code": status, "message": err.Error()}
 	default:

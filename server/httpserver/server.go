@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/server/httpingest"
 	"github.com/millrace/millrace/server/httpsql"
+	"github.com/millrace/millrace/server/promapi"
 	"github.com/millrace/millrace/server/registry"
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/session"
@@ -44,6 +45,7 @@ type Deps struct {
 	Rates    *ingest.Rates
 
 	Applications *httpsql.Server // POST /sql and GET /subscribe
+	Prometheus   *promapi.Server
 
 	PProf            bool          // serve /debug/pprof and /debug/keys
 	IngestBytes      int64         // memory for the requests of the ingest endpoints
@@ -73,6 +75,7 @@ func New(d Deps) *Server {
 	s.endpoints = s.newIngest()
 	s.endpoints.Register(s.routes)
 	registry.NewServer(d.Registry, d.Log.With("part", "registry")).Register(s.routes, guard)
+	d.Prometheus.Register(s.routes, func(next http.Handler) http.Handler { return guard(compressed(next)) })
 	pages := compressed(d.Console)
 	d.Applications.Register(s.routes, pages)
 	s.routes.Handle("/", s.endpoints.Elastic(pages))
