@@ -67,6 +67,12 @@ func Check(ctx context.Context, cfg Config, out io.Writer) error {
 	for _, m := range cfg.Metrics {
 		say("metrics", nil, "to stream %s", m.Stream)
 	}
+	for _, in := range cfg.Scrape {
+		for _, job := range in.loaded.Jobs {
+			targets, err := job.Targets()
+			say("scrape", err, "job %s: %d targets now, every %v, to stream %s", job.Name, targets, job.Interval, in.Stream)
+		}
+	}
 	for _, c := range cfg.Command {
 		say("command", nil, "%s: to stream %s", c.Run, c.Stream)
 	}
@@ -127,6 +133,9 @@ func (c *Config) streams() []string {
 		out = append(out, in.Stream)
 	}
 	for _, in := range c.Command {
+		out = append(out, in.Stream)
+	}
+	for _, in := range c.Scrape {
 		out = append(out, in.Stream)
 	}
 	slices.Sort(out)

@@ -43,6 +43,7 @@ type Config struct {
 	Command []CommandInput
 	Journal []JournaldInput
 	Socket  []SocketInput
+	Scrape  []ScrapeInput
 }
 
 // FileInput follows files.
@@ -169,8 +170,8 @@ func (c *Config) Validate() error {
 	if c.Data == "" {
 		return errors.New("data: specify a directory")
 	}
-	if len(c.File)+len(c.Syslog)+len(c.Fluentd)+len(c.GELF)+len(c.StatsD)+len(c.MQTT)+len(c.Metrics)+len(c.Command)+len(c.Journal)+len(c.Socket) == 0 {
-		return errors.New("nothing to collect; specify --file, --journal, --syslog, --fluentd, --gelf, --socket, --statsd, --mqtt, --metrics or --command, or a file with --config")
+	if len(c.File)+len(c.Syslog)+len(c.Fluentd)+len(c.GELF)+len(c.StatsD)+len(c.MQTT)+len(c.Metrics)+len(c.Command)+len(c.Journal)+len(c.Socket)+len(c.Scrape) == 0 {
+		return errors.New("nothing to collect; specify --file, --journal, --syslog, --fluentd, --gelf, --socket, --statsd, --mqtt, --metrics, --scrape or --command, or a file with --config")
 	}
 	var problems []error
 	note := func(input string, i int, err error) {
@@ -208,6 +209,9 @@ func (c *Config) Validate() error {
 	}
 	for i := range c.Journal {
 		note("journal", i, c.Journal[i].validate())
+	}
+	for i := range c.Scrape {
+		note("scrape", i, c.Scrape[i].validate())
 	}
 	for i := range c.MQTT {
 		note("mqtt", i, c.MQTT[i].validate(c.Host))

@@ -42,15 +42,7 @@ func (in *meter) run(ctx context.Context) error {
 
 // add adds a figure; labels are names and values.
 func (in *meter) add(name, typ, unit string, value float64, labels ...string) {
-	var o object
-	o.time("time", in.at)
-	o.text("name", name)
-	o.double("value", value)
-	o.object("labels", labels...)
-	o.text("type", typ)
-	o.text("unit", unit)
-	o.text("host", in.agent.Host)
-	in.records = append(in.records, o.end())
+	in.records = append(in.records, hostSample(in.at, name, typ, unit, in.agent.Host, value, labels...))
 }
 
 // measure takes all figures that the system has. What it hasn't is left out, as load on Windows is.

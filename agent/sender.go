@@ -222,6 +222,8 @@ func (s *sender) describe(ctx context.Context, c *client.Client, e *entry) error
 		if s.key, err = formats.NewKeyExtractor(info.Stream); err != nil {
 			return err
 		}
+	} else if !s.mixed && s.create == autoschema.CreateMetrics(s.q.stream) {
+		s.key = seriesPlacement
 	}
 	s.stream = &info
 	s.native = !s.mixed && s.create != "" && s.create == autoschema.CreateLike(info.Stream)
@@ -297,6 +299,7 @@ func (s *sender) fit(ctx context.Context, c *client.Client, e *entry) error {
 	if &fitted[0] == &records[0] {
 		return nil
 	}
+	keepUndeclared(records, fitted)
 	return e.replace(fitted)
 }
 

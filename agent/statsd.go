@@ -215,14 +215,7 @@ func (in *statsD) flush(now time.Time) {
 	in.mu.Lock()
 	var records [][]byte
 	add := func(s *series, suffix string, value float64, labels ...string) {
-		var o object
-		o.time("time", now)
-		o.text("name", s.name+suffix)
-		o.double("value", value)
-		o.object("labels", append(s.labels[:len(s.labels):len(s.labels)], labels...)...)
-		o.text("type", s.typ)
-		o.text("host", in.host)
-		records = append(records, o.end())
+		records = append(records, hostSample(now, s.name+suffix, s.typ, "", in.host, value, slices.Concat(s.labels, labels)...))
 	}
 	for id, s := range in.series {
 		switch {

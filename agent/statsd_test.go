@@ -2,6 +2,7 @@ package agent
 
 import (
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ func TestStatsD(t *testing.T) {
 	out := &output{q: opened(t, t.TempDir()), log: slog.New(slog.DiscardHandler)}
 	in := newStatsD(StatsDInput{}, "web1", out)
 	now := time.Date(2026, 12, 20, 12, 0, 0, 0, time.UTC)
+	common := regexp.MustCompile(`^{("value":\d+),"time":"2026-12-20T12:00:00.000000Z","name":("\w+")(.*),"host":"web1"}$`)
 	flushed := func(messages ...string) []string {
 		for _, m := range messages {
 			in.take(m)
@@ -26,7 +28,7 @@ func TestStatsD(t *testing.T) {
 		}
 		got := entries(t, out.q)
 		for i, r := range got {
-			got[i] = strings.TrimSuffix(strings.TrimPrefix(r, `{"time":"2026-12-20T12:00:00.000000Z","name":`), `,"host":"web1"}`)
+			got[i] = common.ReplaceAllString(r, "$2,$1$3")
 		}
 		slices.Sort(got)
 		return got

@@ -23,6 +23,7 @@ type agentOptions struct {
 	statsd    []string
 	mqtt      []string
 	commands  []string
+	scrape    []string
 	journal   bool
 	metrics   bool
 	logFormat string
@@ -34,8 +35,9 @@ func (a *app) agentCommand() *cobra.Command {
 		Use:   "agent",
 		Short: "Collect logs and metrics on this machine and send them to a cluster",
 		Long: `Collect logs and metrics on this machine and send them to streams. The agent follows log files
-across rotation, reads the systemd journal, subscribes to MQTT topics, collects host metrics and
-runs commands. It also listens for syslog, Fluentd, Graylog (GELF) and StatsD messages.
+across rotation, reads the systemd journal, subscribes to MQTT topics, collects host metrics,
+scrapes Prometheus targets and runs commands. It also listens for syslog, Fluentd, Graylog (GELF)
+and StatsD messages.
 
 By default, log messages go to the stream "logs" and metrics go to the stream "metrics". The agent
 creates missing streams. While the cluster is unreachable, it buffers records in the --data
@@ -84,6 +86,9 @@ with flags. The comments in this example list the other keys of each section:
 
   [[metrics]]                       # also: stream
   every = "10s"
+
+  [[scrape]]                        # also: stream
+  config = "/etc/prometheus/prometheus.yml"
 
   [[command]]                       # also: stream, format
   run = "df -h"
@@ -144,6 +149,7 @@ func (a *app) agentFlags(c *cobra.Command) func() (agent.Config, agentOptions, e
 	f.StringArrayVar(&o.statsd, "statsd", nil, "address to listen on for StatsD metrics, which go to the metrics stream: udp://, tcp:// or tls://HOST:PORT; may be repeated")
 	f.StringArrayVar(&o.mqtt, "mqtt", nil, "MQTT broker and topic to subscribe to, as mqtt://HOST:PORT/TOPIC; may be repeated")
 	f.BoolVar(&o.metrics, "metrics", false, "send this machine's host metrics to the metrics stream")
+	f.StringArrayVar(&o.scrape, "scrape", nil, "prometheus.yml whose scrape_configs are scraped into the metrics stream; may be repeated")
 	f.StringArrayVar(&o.commands, "command", nil, "command to run; its output lines are collected while it runs; may be repeated")
 	f.StringVar(&data, "data", data, "directory for read positions and buffered records")
 	addr := addrFlag(c)
@@ -231,6 +237,9 @@ func (o *agentOptions) inputs(cfg *agent.Config) error {
 			return usagef("--mqtt %q: expected mqtt://HOST:PORT/TOPIC", at)
 		}
 		cfg.MQTT = append(cfg.MQTT, agent.MQTTInput{URL: broker, Topics: []string{topic}, Stream: o.stream, Format: o.format})
+	}
+	for _, path := range o.scrape {
+		cfg.Scrape = append(cfg.Scrape, agent.ScrapeInput{Config: path})
 	}
 	if o.journal {
 		cfg.Journal = append(cfg.Journal, agent.JournaldInput{Stream: o.stream, Format: o.format})

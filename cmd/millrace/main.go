@@ -77,7 +77,7 @@ client (the other commands).`,
   millrace sql -c "SELECT item, max(price) FROM bids GROUP BY item"`,
 	}
 	root.AddCommand(
-		a.serveCommand(), a.sqlCommand(), a.sendCommand(), a.readCommand(), a.agentCommand(), a.clusterCommand(),
+		a.serveCommand(), a.sqlCommand(), a.sendCommand(), a.readCommand(), a.agentCommand(), a.rulesCommand(), a.clusterCommand(),
 		a.certsCommand(), a.backupCommand(), a.restoreCommand(), a.monitoringCommand(), newDemoCommand(), a.versionCommand(),
 	)
 	root.Version = versionLine()
