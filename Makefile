@@ -68,7 +68,7 @@ test-race: # the concurrent packages with the race detector, for which everythin
 
 .PHONY: test-all
 test-all: # everything: the slow tests, more seeds and larger inputs, planted mistakes, the upgrade, and all real servers
-	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test test-browser test-race faults test-upgrade test-systems ALL=1
+	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test test-browser test-race faults test-upgrade test-promql test-systems ALL=1
 
 QUICK := ./access ./catalog ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./cluster/ingest ./service/audit ./service/monitor ./service/sinks ./service/sources ./session/...
 
@@ -92,6 +92,11 @@ test-systems-core: test-systems # the part that CI runs
 .PHONY: test-upgrade
 test-upgrade: test-binaries # builds the previous release from git, upgrades a cluster of it under load, and runs its black-box tests against this binary
 	$(BINARIES) $(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/upgrade
+
+# It is a module of its own, because Prometheus's test package links its whole database and the SDKs of three clouds.
+.PHONY: test-promql
+test-promql: # the tests of Prometheus's engine, over unsealed and sealed samples
+	$(GO) test -C test/prometheus/engine -vet=off $(TEST_TAGS) -count=1 .
 
 .PHONY: faults
 faults: # after a change of coordinator, partition, views/progress or a simulation: whether these find mistakes that are put in on purpose
@@ -210,6 +215,10 @@ bench-kafka: build # Kafka's own performance tools against Millrace; FLAGS=-peer
 .PHONY: bench-queues
 bench-queues: build # jobs per CPU second beside Kafka's share groups and RabbitMQ's quorum queues, and the memory of a backlog; seven minutes; needs a JDK, Maven and micromamba; FLAGS="-peers=false -only cpu"
 	$(GO) run ./test/bench -queues -peers $(FLAGS)
+
+.PHONY: bench-metrics
+bench-metrics: build # ingestion, size, dashboard queries and memory beside Prometheus, with 100,000 and a million series; 45 minutes, 8 GB of memory; FLAGS="-series 1000000 -scrapes 30 -peer=false"
+	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/prometheus -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemBench' $(FLAGS)
 
 .PHONY: bench-peers
 bench-peers: build # appends beside Kafka, and Nexmark beside Flink, three warmed-up runs of each in turn: hours; needs a JDK, Maven and python3

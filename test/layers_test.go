@@ -59,6 +59,7 @@ var siblings = map[string]map[string][]string{
 		"reading":      {"catalogcache", "pgcatalog", "pruning"},
 		"rowlocks":     {"catalogcache", "peers"},
 		"stats":        {"catalogcache", "deadletters", "peers", "reading"},
+		"timeseries": {"catalogcache", "peers", "pruning", "reading"},
 		"truncate":     {"catalogcache", "peers"},
 	},
 	"partition": {
@@ -81,7 +82,8 @@ var siblings = map[string]map[string][]string{
 		"alerts":     {"notify", "trace"},
 		"audit":      {"auth", "sources"},
 		"connectors": {"sources"},
-		"monitor":    {"connectors", "health"},
+		"monitor":    {"connectors", "health", "rules"},
+		"rules": {"promquery"},
 	},
 	"session": {
 		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "queuesql", "resolve", "result", "roles", "show", "txn"},
@@ -101,7 +103,7 @@ var siblings = map[string]map[string][]string{
 		"console":         {"console/chart", "console/graph", "console/lineage", "console/upload", "pgwire"},
 		"console/upload":  {"pgwire"},
 		"console/backend": {"console", "console/upload", "pgsession"},
-		"httpserver":      {"console", "httpingest", "httpsql", "registry"},
+		"httpserver":      {"console", "httpingest", "httpsql", "promapi", "registry"},
 		"kafka":           {"kafka/consumers", "kafka/fetch", "kafka/group", "kafka/share", "kafka/txn"},
 		"pgsession":       {"pgwire"},
 		"registry/store":  {"registry"},

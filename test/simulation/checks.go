@@ -15,6 +15,7 @@ func (w *world) checkAll() {
 	for _, s := range w.subscribers {
 		w.checkSubscriber(s)
 	}
+	w.checkMetrics()
 }
 
 func (w *world) check(o *object) {

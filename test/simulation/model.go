@@ -128,10 +128,11 @@ type object struct {
 type model struct {
 	objects    []*object // in the order of their creation, so an object follows those that it reads
 	partitions int
+	metrics metricsModel
 }
 
 func (m *model) clone() *model {
-	c := &model{partitions: m.partitions}
+	c := &model{partitions: m.partitions, metrics: m.metrics}
 	for _, o := range m.objects {
 		copied := *o
 		c.objects = append(c.objects, &copied)

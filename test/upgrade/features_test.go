@@ -8,6 +8,8 @@ var newFeatures = []string{
 	"CREATE RECURSIVE VIEW counted (n) AS SELECT 1",
 	"CREATE VIEW preceding_rows AS SELECT l.a FROM added l ASOF JOIN (SELECT a FROM added) r ON l.a > r.a",
 	"CREATE QUEUE added_jobs ON added",
+	"CREATE METRIC added_rows AS SELECT count(*) AS value FROM added",
+	"CREATE RULES added AS 'groups: []'",
 }
 
 // featureSetup creates the objects that newFeatures uses. The previous release accepts it.

@@ -1,0 +1,93 @@
+package prometheus
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/millrace/millrace/test/process"
+)
+
+// fingerprint describes the stream metrics as each kind of reader sees it.
+func fingerprint(t *testing.T, n *process.Node) string {
+	at := []string{"time", strconv.Itoa(epoch + 3000)}
+	records := strings.Split(run(n.Program, "read", "metrics", "--addr", n.GRPC), "\n")
+	slices.Sort(records)
+	return strings.Join([]string{
+		api(n.HTTP).query(`sum by (mode) (sum_over_time(cpu_3_seconds_total[1h]))`, at...),
+		api(n.HTTP).query(`sum(count_over_time(http_2_requests_total{status!~"[12].*"}[1h]))`, at...),
+		rows(n.URL(), "SELECT count(*), count(DISTINCT labels), sum(value), sum(extract(epoch FROM time) * length(name)) FROM metrics"),
+		rows(n.URL(), "SELECT count(*), sum(value) FROM metrics WHERE name LIKE 'cpu%' AND labels->>'mode' = 'user' AND time > '2023-11-14 22:15Z'"),
+		fmt.Sprint(len(records), " records ", xxhash.Sum64String(strings.Join(records, "\n"))),
+	}, "\n")
+}
+
+func awaitSealed(t *testing.T, n *process.Node, samples int) {
+	t.Helper()
+	process.Eventually(t, func() error {
+		if size := diskBytes(t, n) / float64(samples); size > 2 {
+			return fmt.Errorf("%.1f bytes per sample", size)
+		}
+		return nil
+	})
+}
+
+// TestSealedSamples compares with what the readers saw before the log became quiet, when its rows came from the JSON decoder.
+func TestSealedSamples(t *testing.T) {
+	t.Parallel()
+	const series, scrapes = 3000, 50
+	n := process.Start(t, "--partitions", "2")
+	newFleet(series).load(t, 0, scrapes, api(n.HTTP))
+	want := fingerprint(t, n)
+	if !strings.Contains(want, "\n1800\n150000|") || !strings.Contains(want, "\n150000 records") {
+		t.Fatal(want)
+	}
+	awaitSealed(t, n, series*scrapes)
+	n.Restart()
+	before := api(n.HTTP).gauge(t, "millrace_series_read_bytes_total")
+	api(n.HTTP).expect(t, 600, `count(http_3_requests_total{instance="host-0-1:9100"})`, "10")
+	if read := api(n.HTTP).gauge(t, "millrace_series_read_bytes_total") - before; read == 0 || read > diskBytes(t, n)/15 {
+		t.Errorf("a query over ten series read %v of %v bytes", read, diskBytes(t, n))
+	}
+	check(t, "sealed", fingerprint(t, n), want)
+	n.SQL("CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n, sum(value) AS v FROM metrics")
+	awaitRows(t, n, "TABLE total", rows(n.URL(), "SELECT count(*), sum(value) FROM metrics"))
+
+	run(n.Program, "cluster", "grow", "--partitions", "3", "--widen", "--addr", n.GRPC)
+	backup, restored := t.TempDir(), process.New(t)
+	t.Log(run(n.Program, "backup", backup, "--addr", n.GRPC), run(n.Program, "restore", backup, "--data", restored.Dir))
+	restored.Restart()
+	check(t, "widened and restored", fingerprint(t, restored), want)
+
+	n.SQL("DROP MATERIALIZED VIEW total; ALTER STREAM metrics ADD COLUMN note TEXT")
+	check(t, "with another column", fingerprint(t, n), want)
+	n.SQL("ALTER STREAM metrics DROP COLUMN unit")
+	check(t, "without a standard column", fingerprint(t, n), want)
+
+	restored.SQL("TRUNCATE metrics")
+	api(restored.HTTP).write(t, "after 0=1")
+	api(restored.HTTP).expect(t, 100, `{__name__=~".+"}`, "after 1")
+	api(restored.HTTP).expectData(t, `["__name__"]`, "labels")
+}
+
+func TestArchivedSamples(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "1")
+	t.Log(run(n.Program, "cluster", "archive", t.TempDir(), "--addr", n.GRPC))
+	newFleet(2000).load(t, 0, 50, api(n.HTTP))
+	want := fingerprint(t, n)
+	n.SQL("ALTER STREAM metrics SET (local_retention = '0')")
+	process.Eventually(t, func() error {
+		s := n.Show("SHOW STREAMS")[0]
+		if len(s["local_bytes"]) >= len(s["bytes"]) {
+			return fmt.Errorf("not evicted: %v", s)
+		}
+		return nil
+	})
+	n.Restart()
+	check(t, "archived", fingerprint(t, n), want)
+}
