@@ -59,7 +59,7 @@ var siblings = map[string]map[string][]string{
 		"reading":      {"catalogcache", "pgcatalog", "pruning"},
 		"rowlocks":     {"catalogcache", "peers"},
 		"stats":        {"catalogcache", "deadletters", "peers", "reading"},
-		"timeseries": {"catalogcache", "peers", "pruning", "reading"},
+		"timeseries":   {"catalogcache", "peers", "pruning", "reading"},
 		"truncate":     {"catalogcache", "peers"},
 	},
 	"partition": {
@@ -83,7 +83,7 @@ var siblings = map[string]map[string][]string{
 		"audit":      {"auth", "sources"},
 		"connectors": {"sources"},
 		"monitor":    {"connectors", "health", "rules"},
-		"rules": {"promquery"},
+		"rules":      {"promquery"},
 	},
 	"session": {
 		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "queuesql", "resolve", "result", "roles", "show", "txn"},

@@ -84,7 +84,7 @@ func (b *Binder) systemCall(name string, pos int, args []*tree.Node) (n *tree.No
 	case f == nil:
 		return nil, false, nil
 	case b.live && name == syntax.PromQLFunction:
- return nil, true, b.src.Unsupported(pos, "use a recording rule, and read its series from the stream", "promql() in a materialized view is not supported")
+		return nil, true, b.src.Unsupported(pos, "use a recording rule, and read its series from the stream", "promql() in a materialized view is not supported")
 	case b.live:
 		return nil, true, b.src.Unsupported(pos, "", "function %s in a materialized view is not supported", name)
 	case len(args) < f.Least || len(args) > len(f.Args):

@@ -128,7 +128,7 @@ type object struct {
 type model struct {
 	objects    []*object // in the order of their creation, so an object follows those that it reads
 	partitions int
-	metrics metricsModel
+	metrics    metricsModel
 }
 
 func (m *model) clone() *model {
