@@ -46,10 +46,6 @@ func (o *object) time(name string, t time.Time) {
 	o.value(name, record.Value{Type: record.TimestampTZ, Int: t.UnixMicro()})
 }
 
-func (o *object) double(name string, f float64) {
-	o.value(name, record.Value{Type: record.Double, Float: f})
-}
-
 // object adds an object of texts, in their order: name, value, name, value. Empty ones are left out.
 func (o *object) object(name string, members ...string) {
 	var in object
