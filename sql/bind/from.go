@@ -113,6 +113,11 @@ func (a *Analyzer) scopeOf(outs []tree.Output, table string) []scopeColumn {
 }
 
 func (a *Analyzer) fromSubquery(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn, error) {
+	if own := f.UserDefined; own != nil {
+		if call, ok := own.Sub.Items[0].Expr.(*syntax.Call); ok && len(a.binder(newScope(nil), "a function in FROM").candidates(call)) > 0 {
+			f = own
+		}
+	}
 	if r, cols, done, err := a.madeRows(f, e); done {
 		return r, cols, err
 	}

@@ -174,6 +174,9 @@ type FromItem struct {
 	Lateral bool
 	Sub     *Select
 
+	// UserDefined is the call of a user-defined function that replaces this item if such a function exists. Its name may be older than the built-in one.
+	UserDefined *FromItem
+
 	Input *FromItem // of a window: what it is over
 	Args  []Expr    // of a window: those after the input; of a function
 	More  []*Call   // other functions beside the first: ROWS FROM (a(...), b(...)) and unnest(a, b)

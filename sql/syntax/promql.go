@@ -26,7 +26,7 @@ const PromQLFunction = "_promql"
 
 // PromQLPanel returns the query of a panel that shows a PromQL expression: over the dashboard's time range as a line chart, and otherwise at its end.
 func PromQLPanel(expression, panelType string) string {
-	call := "promql(" + LiteralText(strings.TrimSpace(expression))
+	call := "pg_catalog.promql(" + LiteralText(strings.TrimSpace(expression))
 	switch LowerASCII(panelType) {
 	case "", "line":
 		return "SELECT time, series, value FROM " + call + ", $1, $2)"

@@ -143,7 +143,10 @@ func TestMetricsAndRows(t *testing.T) {
 		{"CREATE METRIC m AS SELECT id FROM sales", `ERROR: metric "m" needs a column "value"...`},
 		{"CREATE METRIC m AS SELECT at, id AS value FROM sales", `ERROR: metric "m" has no column "time", but "at" is a time...`},
 		{"CREATE METRIC m AS SELECT value FROM promql('m')", "ERROR: a metric cannot use promql()..."},
-		{`CREATE DASHBOARD d (PANEL p AS PROMQL 'load{shop=''a''}'); SHOW CREATE DASHBOARD d`, "d|CREATE DASHBOARD d (\n  PANEL p AS (\n    SELECT time, series, value FROM promql('load{shop=''a''}', $1, $2)..."},
+		{`CREATE DASHBOARD d (PANEL p AS PROMQL 'load{shop=''a''}'); SHOW CREATE DASHBOARD d`, "d|CREATE DASHBOARD d (\n  PANEL p AS (\n    SELECT time, series, value FROM pg_catalog.promql('load{shop=''a''}', $1, $2)..."},
+		{"CREATE VIEW two AS SELECT value FROM promql('2'); CREATE FUNCTION promql(q TEXT) RETURNS TABLE (n INT) LANGUAGE sql AS 'SELECT length(q)'", ""},
+		{"CREATE VIEW three AS SELECT n FROM promql('abc'); SELECT * FROM two, three, promql('four') a, public.promql('') b", "2|3|4|0"},
+		{"SELECT value FROM pg_catalog.promql('5')", "5"},
 	} {
 		check(t, c[0], rows(n.URL(), c[0]), c[1])
 	}

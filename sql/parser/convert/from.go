@@ -171,8 +171,8 @@ func (c *converter) tableFunction(r *pgquery.RangeFunction) (*syntax.FromItem, e
 	switch {
 	case name == "dead_letters":
 		return f, c.deadLetters(f, args)
-	case name == "promql" && len(fn.Funcname) == 1:
-		return f, c.promQL(f, args)
+	case name == "promql" && !r.Ordinality:
+		return c.promQL(f, fn, args)
 	case name == "late_records":
 		return f, c.lateRecords(f, args)
 	case slices.Contains(syntax.TableFunctions, name):

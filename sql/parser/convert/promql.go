@@ -3,6 +3,8 @@ package convert
 import (
 	"cmp"
 
+	pgquery "github.com/pganalyze/pg_query_go/v6"
+
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -14,12 +16,21 @@ var promQLColumns = record.Schema{
 }
 
 // promQL converts promql(query [, time]) and promql(query, start, end [, step]) to a subquery that unpacks the result of a system function.
-func (c *converter) promQL(f *syntax.FromItem, args []syntax.Expr) error {
+func (c *converter) promQL(f *syntax.FromItem, fn *pgquery.FuncCall, args []syntax.Expr) (*syntax.FromItem, error) {
 	at := syntax.At(f.NameAt)
-	if len(args) < 1 || len(args) > 4 || f.Ordinality {
-		return c.src.Fail(f.NameAt, syntax.StateNoFunction, "write promql(query [, time]) or promql(query, start, end [, step])", "invalid call of promql")
+	stored, qualified := c.functionAt(fn, f.NameAt)
+	if qualified || len(args) < 1 || len(args) > 4 {
+		return c.oneRow(f, fn)
 	}
-	c.src.NewSyntax = "PromQL"
+	if stored != "" {
+		var err error
+		if f.UserDefined, err = c.oneRow(new(*f), fn); err != nil {
+			return nil, err
+		}
+	}
+	if len(c.src.Functions().Named(stored)) == 0 {
+		c.src.NewSyntax = "PromQL"
+	}
 	rows := &syntax.FromItem{
 		At: at, Kind: syntax.FromFunction, Name: "jsonb_array_elements", NameAt: f.NameAt, Lateral: true, Alias: "value",
 		Args: []syntax.Expr{&syntax.Call{At: at, Name: syntax.PromQLFunction, Args: args}},
@@ -33,5 +44,5 @@ func (c *converter) promQL(f *syntax.FromItem, args []syntax.Expr) error {
 		}
 		f.Sub.Items = append(f.Sub.Items, syntax.SelectItem{Expr: &syntax.CastTo{At: at, Arg: member, Type: column.Type, Name: column.Type.String()}, Alias: column.Name})
 	}
-	return nil
+	return f, nil
 }
