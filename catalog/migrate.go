@@ -27,6 +27,7 @@ func (a *application) migrate(version uint32, lenientBelow uint64) {
 			_ = a.widenChangeStream(s.ChangelogOf, a.st.Views[of].Columns) // an upgrade cannot be rejected; the stream then keeps its columns
 		}
 	}
+	a.st.MigratedBelow = a.st.NextObjectId
 	a.recordImpliedJobs()
 	a.startRepairs()
 }

@@ -393,6 +393,7 @@ type ClusterState struct {
 	Queues             []*QueueDef         `protobuf:"bytes,210,rep,name=queues,proto3" json:"queues,omitempty"`                                       // by ID
 	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"` // ID of the internal stream _queue_state; 0 before the first queue
 	RuleFiles          []*RuleFileDef      `protobuf:"bytes,220,rep,name=rule_files,json=ruleFiles,proto3" json:"rule_files,omitempty"`                // by name
+	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`   // the objects with lower IDs were created before cluster version 18
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -726,6 +727,13 @@ func (x *ClusterState) GetRuleFiles() []*RuleFileDef {
 		return x.RuleFiles
 	}
 	return nil
+}
+
+func (x *ClusterState) GetMigratedBelow() uint64 {
+	if x != nil {
+		return x.MigratedBelow
+	}
+	return 0
 }
 
 // ResourceGroupDef is a resource group. Roles and views refer to it by its name.
@@ -4199,7 +4207,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xae\x11\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xd6\x11\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4256,7 +4264,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x06queues\x18\xd2\x01 \x03(\v2\x1e.millrace.internal.v1.QueueDefR\x06queues\x12'\n" +
 	"\x0fqueue_state_log\x18\xd3\x01 \x01(\x04R\rqueueStateLog\x12A\n" +
 	"\n" +
-	"rule_files\x18\xdc\x01 \x03(\v2!.millrace.internal.v1.RuleFileDefR\truleFiles\"\xad\x01\n" +
+	"rule_files\x18\xdc\x01 \x03(\v2!.millrace.internal.v1.RuleFileDefR\truleFiles\x12&\n" +
+	"\x0emigrated_below\x18\xdd\x01 \x01(\x04R\rmigratedBelow\"\xad\x01\n" +
 	"\x10ResourceGroupDef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12J\n" +
 	"\x06limits\x18\x02 \x03(\v22.millrace.internal.v1.ResourceGroupDef.LimitsEntryR\x06limits\x1a9\n" +
