@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"context"
 
 	"github.com/millrace/millrace/access"
@@ -14,7 +13,6 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
@@ -61,6 +59,20 @@ func createInternal(name string) (*internalv1.Command, error) {
 
 // OwnSQL runs a statement with parameters as the node, which may change internal tables. row, unless it is nil, receives each result row.
 func (srv *Server) OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error) {
+	return Own(srv).runAsCluster(ctx, text, row, values)
+}
+
+// CurrentSQL is like OwnSQL, but sees every write that was acknowledged before the call. A task needs it to read state that it then overwrites
+// unconditionally: while a new primary replays a table's log, OwnSQL may return rows that are as old as max_staleness.
+func (srv *Server) CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error) {
+	s := Own(srv)
+	if err := s.CatchUp(ctx); err != nil {
+		return "", err
+	}
+	return s.runAsCluster(ctx, text, row, values)
+}
+
+func (s *Session) runAsCluster(ctx context.Context, text string, row func(d *record.Delta, i int), values []record.Value) (tag string, err error) {
 	parsed, err := parser.Parse(text)
 	if err != nil {
 		return "", err
@@ -68,7 +80,7 @@ func (srv *Server) OwnSQL(ctx context.Context, text string, row func(d *record.D
 	if len(parsed) != 1 {
 		return "", fault.New(fault.Internal, "expected one statement, got %d", len(parsed))
 	}
-	return Own(srv).Do(authz.AsCluster(ctx), compile.WithValues(parsed[0], values), result.Rows(func(d *record.Delta) {
+	return s.Do(authz.AsCluster(ctx), compile.WithValues(parsed[0], values), result.Rows(func(d *record.Delta) {
 		for i := 0; row != nil && i < d.N; i++ {
 			row(d, i)
 		}
@@ -131,16 +143,3 @@ func (s *Session) CatchUp(ctx context.Context) error { return s.reader.CatchUp(c
 
 // Role returns the identity that the session's statements run as.
 func (s *Session) Role() access.Identity { return s.auth.Current() }
-
-// AppendSamples is AppendRecords for the canonical records of a metrics stream.
-func (s *Session) AppendSamples(ctx context.Context, stream string, samples *sample.Batch) error {
-	if o := s.catalog.Snapshot().ByName[stream]; o != nil && sample.IsStream(o.Stream) && o.Stream.Key == "" {
-		return s.writer.AppendSamples(ctx, stream, samples)
-	}
-	records := make([]*millracev1.Record, samples.Len())
-	for i := range records {
-		value, _ := samples.Record(i)
-		records[i] = &millracev1.Record{Value: bytes.Clone(value)} // an append may outlive its caller, who reuses the batch
-	}
-	return s.AppendRecords(ctx, stream, records)
-}

@@ -1,14 +1,20 @@
 package session
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/plan"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/service/promquery"
@@ -46,12 +52,12 @@ func (srv *Server) PromQL(ctx context.Context, who access.Identity, text, stream
 		return err
 	}
 	defer running.End()
-	return running.Explain(s.withPromQL(s.reader.LimitMemory(running), stream, run))
+	return running.Explain(promClient{s: s}.read(s.reader.LimitMemory(running), stream, run))
 }
 
-// OwnPromQL is PromQL with the privileges of the node.
+// OwnPromQL is PromQL with the privileges of the node. It reads views as CurrentSQL does, so that an alert does not flap during a failover.
 func (srv *Server) OwnPromQL(ctx context.Context, stream string, run func(context.Context, *promquery.Reader) error) error {
-	return Own(srv).withPromQL(ctx, stream, run)
+	return promClient{s: Own(srv), current: true}.read(ctx, stream, run)
 }
 
 // OwnSamples appends to a metrics stream with the privileges of the node.
@@ -59,8 +65,8 @@ func (srv *Server) OwnSamples(ctx context.Context, stream string, samples *sampl
 	return Own(srv).AppendSamples(ctx, stream, samples)
 }
 
-func (s *Session) withPromQL(ctx context.Context, stream string, run func(context.Context, *promquery.Reader) error) error {
-	reader := s.srv.cfg.PromQL.NewReader(ctx, promClient{s}, stream)
+func (c promClient) read(ctx context.Context, stream string, run func(context.Context, *promquery.Reader) error) error {
+	reader := c.s.srv.cfg.PromQL.NewReader(ctx, c, stream)
 	defer reader.Close()
 	return run(ctx, reader)
 }
@@ -71,7 +77,7 @@ func (src *systemSource) PromQL(ctx context.Context, who access.Identity, text s
 	if err != nil {
 		return nil, err
 	}
-	err = New(src.s.srv, who).withPromQL(ctx, "", func(ctx context.Context, r *promquery.Reader) (err error) {
+	err = promClient{s: New(src.s.srv, who)}.read(ctx, "", func(ctx context.Context, r *promquery.Reader) (err error) {
 		rows, err = r.Rows(ctx, query)
 		return err
 	})
@@ -79,12 +85,18 @@ func (src *systemSource) PromQL(ctx context.Context, who access.Identity, text s
 }
 
 // promClient implements promquery.Client.
-type promClient struct{ s *Session }
+type promClient struct {
+	s       *Session
+	current bool // Select sees every acknowledged write
+}
 
 func (c promClient) MayRead(relation string) error { return c.s.auth.MayRead(relation) }
 
 func (c promClient) Select(ctx context.Context, query string, values []record.Value, emit func(*record.Delta) error) (warning string, err error) {
 	parsed, err := parser.Parse(query)
+	if err == nil && c.current {
+		err = c.s.CatchUp(ctx)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -100,4 +112,29 @@ func (c promClient) Select(ctx context.Context, query string, values []record.Va
 		warning = cmp.Or(warning, c.s.catalog.Snapshot().IncompleteWarning(in.Object))
 	}
 	return warning, c.s.reader.Run(ctx, p, layout, emit)
+}
+
+// AppendSamples is AppendRecords for the canonical records of a metrics stream.
+func (s *Session) AppendSamples(ctx context.Context, stream string, samples *sample.Batch) error {
+	if placesBySeries(s.catalog.Snapshot(), stream) {
+		return s.writer.AppendSamples(ctx, stream, samples)
+	}
+	records := make([]*millracev1.Record, samples.Len())
+	for i := range records {
+		value, _ := samples.Record(i)
+		records[i] = &millracev1.Record{Value: bytes.Clone(value)} // an append may outlive its caller, who reuses the batch
+	}
+	return s.AppendRecords(ctx, stream, records)
+}
+
+// placesBySeries reports whether the series of a sample chooses its partition. With few targets, that leaves partitions empty, which keeps operators
+// from discarding state by the watermark. A view of an earlier release may rely on that, so its stream continues to use all partitions in turn.
+func placesBySeries(c *catalogcache.Snapshot, stream string) bool {
+	o := c.ByName[stream]
+	if o == nil || !sample.IsStream(o.Stream) || o.Stream.Key != "" || !catalog.Upgraded(c.State) {
+		return false
+	}
+	return o.ID >= c.State.MigratedBelow || !slices.ContainsFunc(c.Graph.Affected(depgraph.Input, o.ID), func(n depgraph.Node) bool {
+		return n.IsMaterialized() && n.ID < c.State.MigratedBelow
+	})
 }

@@ -155,7 +155,7 @@ func (h *alertHistory) read(ctx context.Context, there bool) error {
 	written := map[episodeID]bool{}
 	open := map[episodeID]episode{}
 	if there {
-		_, err := h.svc.SQL.OwnSQL(ctx, "SELECT instance, fired_at, resolved_at, severity, summary FROM _alert_history WHERE alert = $1 AND (resolved_at IS NULL OR resolved_at > $2)",
+		_, err := h.svc.SQL.CurrentSQL(ctx, "SELECT instance, fired_at, resolved_at, severity, summary FROM _alert_history WHERE alert = $1 AND (resolved_at IS NULL OR resolved_at > $2)",
 			func(d *record.Delta, i int) {
 				text := func(c int) string { return string(record.AppendText(nil, &d.Cols[c], i)) }
 				id := episodeID{text(0), d.Cols[1].Ints[i]}

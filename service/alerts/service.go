@@ -32,6 +32,7 @@ import (
 // Statements runs SQL as the node itself, which may change internal tables.
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
+	CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
 	HasInternal(ctx context.Context, name string) (bool, error)
 	MakeInternal(ctx context.Context, name string) error
 }

@@ -38,6 +38,7 @@ type Versions interface {
 // Statements runs SQL as the node itself, which may change internal tables.
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
+	CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
 	MakeInternal(ctx context.Context, name string) error
 	OwnAppend(ctx context.Context, table string, records []*millracev1.Record) error
 }

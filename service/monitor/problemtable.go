@@ -131,7 +131,7 @@ func (p *problemWriter) makeAlert(ctx context.Context) error {
 // read loads the rows that an earlier leader has written.
 func (p *problemWriter) read(ctx context.Context) error {
 	stored := map[[2]string]health.Problem{}
-	_, err := p.mon.SQL.OwnSQL(ctx, "SELECT problem, object, severity, text, advice FROM "+internaltable.Problems, func(d *record.Delta, i int) {
+	_, err := p.mon.SQL.CurrentSQL(ctx, "SELECT problem, object, severity, text, advice FROM "+internaltable.Problems, func(d *record.Delta, i int) {
 		text := func(c int) string { return string(record.AppendText(nil, &d.Cols[c], i)) }
 		stored[[2]string{text(0), text(1)}] = health.Problem{Name: text(0), Object: text(1), Severity: text(2), Text: text(3), Advice: text(4)}
 	})

@@ -79,6 +79,8 @@ func (s *Service) engine(bytes int64) *promql.Engine {
 type Reader struct {
 	// KeepReplicas turns off the merging of redundant senders.
 	KeepReplicas bool
+	// Incomplete is set once a selector has read a view whose rows may be incomplete. It is also among the warnings of the result.
+	Incomplete error
 
 	service *Service
 	client  Client

@@ -151,7 +151,8 @@ func (r *Reader) readRows(ctx context.Context, o *sql.Object, rows *rowQuery, q 
 		return err
 	}
 	if warning != "" {
-		set.warnings.Add(errors.New(warning))
+		r.Incomplete = errors.New(warning)
+		set.warnings.Add(r.Incomplete)
 	}
 	return q.From(head, q.Query, 0, set)
 }

@@ -22,6 +22,8 @@ import (
 // outageTolerance is the longest time without evaluations across which a pending instance keeps its timer, unless the interval is longer.
 const outageTolerance = time.Hour
 
+var errNoStream = errors.New("its stream was dropped or renamed")
+
 // evaluator evaluates one group. It is used by one goroutine.
 type evaluator struct {
 	*Service
@@ -29,6 +31,8 @@ type evaluator struct {
 	at    time.Time // of the current or last evaluation
 	// written has the series that each rule wrote last, which get staleness markers when they disappear.
 	written map[string][]labels.Labels
+	// incomplete is set if the current rule has read a view that has set keys aside. The rule reports it, but continues for the other keys.
+	incomplete error
 }
 
 // evaluate evaluates all rules at a time. The error of a rule is stored, and leaves its instances as they are.
@@ -43,11 +47,12 @@ func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
 	done := Evaluation{Group: e.group.key(), At: at, Rules: map[string]Outcome{}}
 	for i := range e.group.Rules {
 		r, start, outcome := &e.group.Rules[i], time.Now(), Outcome{}
-		if r.Alert != "" {
+		if e.incomplete = nil; r.Alert != "" {
 			err = e.alert(ctx, r, before[r.id])
 		} else {
 			err = e.record(ctx, r, previous)
 		}
+		err = cmp.Or(err, e.incomplete)
 		if outcome.Seconds = time.Since(start).Seconds(); err != nil {
 			outcome.Error = storable(fmt.Sprintf("%.1000s", err))
 		}
@@ -62,7 +67,7 @@ func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
 
 // instances returns the stored instances by their rules.
 func (e *evaluator) instances(ctx context.Context, at time.Time) (map[string][]Instance, error) {
-	rows, err := load[Instance](ctx, e.SQL, internaltable.RuleAlerts, e.group.key())
+	rows, err := load[Instance](ctx, e.SQL.CurrentSQL, internaltable.RuleAlerts, e.group.key())
 	byRule := map[string][]Instance{}
 	for _, i := range rows {
 		if i.State == plan.AlertPending && !e.at.IsZero() && at.Sub(e.at)-e.group.Interval > outageTolerance {
@@ -93,7 +98,10 @@ func (e *evaluator) endOthers(ctx context.Context, instances map[string][]Instan
 func (e *evaluator) query(ctx context.Context, text string, at time.Time) (vector promql.Vector, err error) {
 	err = e.SQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, r *promquery.Reader) error {
 		result, err := r.Evaluate(ctx, promquery.Query{Text: text, End: at})
-		if err == nil {
+		if err == nil && e.Applied.Snapshot().ByName[e.group.Stream] == nil { // the empty result would resolve every instance
+			err = errNoStream
+		}
+		if e.incomplete = cmp.Or(e.incomplete, r.Incomplete); err == nil {
 			vector, err = promquery.AsVector(result.Value)
 		}
 		for i, s := range vector {

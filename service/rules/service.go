@@ -28,6 +28,7 @@ import (
 // Statements acts as the node itself.
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
+	CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
 	OwnAppend(ctx context.Context, table string, records []*millracev1.Record) error
 	OwnSamples(ctx context.Context, stream string, samples *sample.Batch) error
 	OwnPromQL(ctx context.Context, stream string, run func(context.Context, *promquery.Reader) error) error
@@ -194,7 +195,7 @@ func (e *evaluator) run(ctx context.Context, changed bool) {
 }
 
 func (e *evaluator) resume(ctx context.Context) error {
-	last, err := load[Evaluation](ctx, e.SQL, internaltable.RuleGroups, e.group.key())
+	last, err := load[Evaluation](ctx, e.SQL.CurrentSQL, internaltable.RuleGroups, e.group.key())
 	if len(last) > 0 {
 		e.at = last[0].At
 	}

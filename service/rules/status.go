@@ -34,16 +34,16 @@ type RuleStatus struct {
 	Instances []Instance // the active ones
 }
 
-// Status returns all groups of the cluster.
+// Status returns all groups of the cluster. It may be slightly out of date, so that it does not wait for a tick.
 func (s *Service) Status(ctx context.Context, withInstances bool) ([]GroupStatus, error) {
 	groups := s.Groups()
 	if len(groups) == 0 {
 		return nil, nil
 	}
-	evaluations, err := load[Evaluation](ctx, s.SQL, internaltable.RuleGroups, "")
+	evaluations, err := load[Evaluation](ctx, s.SQL.OwnSQL, internaltable.RuleGroups, "")
 	var instances []Instance
 	if err == nil && withInstances {
-		instances, err = load[Instance](ctx, s.SQL, internaltable.RuleAlerts, "")
+		instances, err = load[Instance](ctx, s.SQL.OwnSQL, internaltable.RuleAlerts, "")
 	}
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (g *GroupStatus) judge(c *catalogcache.Snapshot, r *Rule) RuleStatus {
 	status := RuleStatus{Rule: r, Outcome: outcome, Health: HealthFailed}
 	switch alert := c.ByName[AlertName(r.Alert)]; {
 	case c.ByName[g.Stream] == nil:
-		status.Error = "its stream was dropped or renamed"
+		status.Error = errNoStream.Error()
 	case r.Alert != "" && (alert == nil || !c.Views[ids.StreamID(alert.ID)].GetAlert().GetPrometheus()):
 		status.Error = "its alert was dropped, renamed or replaced; load the file again"
 	case !g.Last.At.IsZero() && (c.Time().Sub(g.Last.At)-lateAfter)/3 > g.Interval:

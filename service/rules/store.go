@@ -26,13 +26,16 @@ type Outcome struct {
 	Seconds float64 `json:"seconds"`
 }
 
+// runSQL is OwnSQL or CurrentSQL of Statements.
+type runSQL func(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
+
 // load returns the rows of an internal table for one group, or for all if the key is empty.
-func load[T any](ctx context.Context, from Statements, table, key string) (rows []T, err error) {
+func load[T any](ctx context.Context, run runSQL, table, key string) (rows []T, err error) {
 	query, values := "SELECT to_jsonb(t) FROM "+table+" t", []record.Value(nil)
 	if key != "" {
 		query, values = query+" WHERE rule_group = $1", append(values, systable.Text(key))
 	}
-	_, failure := from.OwnSQL(ctx, query, func(d *record.Delta, i int) {
+	_, failure := run(ctx, query, func(d *record.Delta, i int) {
 		var row T
 		err = cmp.Or(err, json.Unmarshal(d.Cols[0].At(i), &row))
 		rows = append(rows, row)

@@ -88,6 +88,11 @@ func awaitShown(t *testing.T, n *process.Node, statement, pattern string) {
 	})
 }
 
+// evaluatedFromNow returns a condition that holds at the ticks after the next evaluation of the only group.
+func evaluatedFromNow() string {
+	return fmt.Sprintf("(SELECT evaluated_at > '%s' FROM _rule_groups)", time.Now().Format(time.RFC3339Nano))
+}
+
 func TestRulesSurviveFailovers(t *testing.T) {
 	t.Parallel()
 	nodes, received := startThree(t), &webhook{}
@@ -102,12 +107,11 @@ func TestRulesSurviveFailovers(t *testing.T) {
 	api(n.HTTP).await(t, "count by (alertstate) (ALERTS)", `{alertstate="firing"} 1; {alertstate="pending"} 1`)
 	awaitRows(t, n, `SELECT _fired_at - _since >= '1 s' FROM "DiskFull" WHERE _state = 'firing'`, "t")
 
-	const timers = `SELECT _state, _since, _fired_at FROM "DiskFull" ORDER BY 1`
-	before := rows(n.URL(), timers)
+	const timers = `SELECT _state, _since, _fired_at FROM "DiskFull"`
+	before := rows(n.URL(), timers+" ORDER BY 1")
 	evaluatedAgain := func(at *process.Node) {
 		t.Helper()
-		awaitRows(t, at, fmt.Sprintf("SELECT evaluated_at > '%s' FROM _rule_groups", time.Now().Format(time.RFC3339Nano)), "t")
-		awaitRows(t, at, timers, before)
+		awaitRows(t, at, timers+" WHERE "+evaluatedFromNow()+" ORDER BY 1", before)
 	}
 	for i, victim := range nodes {
 		victim.Kill()
@@ -122,6 +126,27 @@ func TestRulesSurviveFailovers(t *testing.T) {
 	received.await(t, "firing"+instance, "resolved"+instance)
 	api(n.HTTP).await(t, `{team="ops"}`, "")
 	api(n.HTTP).expectData(t, `{"alerts":[]}`, "alerts")
+}
+
+func TestRulesWithoutTheirInput(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, "--partitions", "1")
+	n.SQL(`CREATE STREAM p (card TEXT, amount INT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '5 seconds') WITH (key = 'card');
+		CREATE MATERIALIZED VIEW v AS SELECT * FROM p MATCH_RECOGNIZE (PARTITION BY card ORDER BY at MEASURES big.amount AS value
+		PATTERN (small+ big) WITHIN INTERVAL '10' MINUTE DEFINE small AS amount < 3, big AS amount > 500);
+		CREATE METRIC fraud AS SELECT card, value FROM v`)
+	check(t, "load", loadRules(t, n, diskRules+"  - {alert: Fraud, expr: fraud}\n"), "disks.yml: loaded 4 rules")
+	n.SQL(`INSERT INTO p SELECT 'busy', 1, TIMESTAMPTZ '2026-01-01 00:00Z' + g * INTERVAL '20 ms' FROM generate_series(1, 10100) g;
+		INSERT INTO p VALUES ('calm', 1, '2026-01-01 00:05Z'), ('calm', 900, '2026-01-01 00:06Z'), ('later', 5, '2026-01-01 01:00Z')`)
+	awaitShown(t, n, "SHOW RULES", `Fraud\|alerting\|metrics\|err\|.*incomplete`)
+	awaitRows(t, n, `SELECT labels->>'card', _state FROM "Fraud"`, "calm|firing")
+
+	setDisk(t, n, 90)
+	const states = `SELECT string_agg(_state, ' ' ORDER BY _state) FROM "DiskFull"`
+	awaitRows(t, n, states, "firing pending")
+	n.SQL("ALTER STREAM metrics RENAME TO old_metrics")
+	awaitRows(t, n, states+" WHERE "+evaluatedFromNow(), "firing pending")
+	awaitShown(t, n, "SHOW RULES", `DiskFull\|alerting\|metrics\|err\|[^;]*dropped or renamed`)
 }
 
 func TestRuleMistakes(t *testing.T) {

@@ -47,6 +47,28 @@ func TestPreviousSamplesAreInPromQL(t *testing.T) {
 		fmt.Sprintf("[[%d %d]]", hosts, scrapes*(scrapes+1)/2))
 }
 
+func TestPreviousViewOverSamplesKeepsAllPartitionsBusy(t *testing.T) {
+	n := newCluster(t, previousBinary(t), 1)[0]
+	send := func(name string) {
+		for i := range 100 {
+			remoteWrite(t, n, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+				Labels: []prompb.Label{{Name: "__name__", Value: name}}, Samples: []prompb.Sample{{Timestamp: 1e12 + int64(i)}},
+			}}})
+		}
+	}
+	n.Restart()
+	send("before")
+	n.SQL("CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM metrics")
+	n.Stop()
+	n.Program = process.Binary(t)
+	n.Restart()
+	awaitRows(t, n, "SELECT value FROM promql('absent(nothing)')", "[[1]]")
+	send("upgraded")
+	n.SQL("DROP MATERIALIZED VIEW total; CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM metrics")
+	send("without")
+	awaitRows(t, n, "SELECT name, count(*), count(DISTINCT _partition) > 1 FROM metrics GROUP BY 1 ORDER BY 1", "[[before 100 t] [upgraded 100 t] [without 100 f]]")
+}
+
 func remoteWrite(t *testing.T, n *process.Node, samples *prompb.WriteRequest) {
 	encoded, err := samples.Marshal()
 	must(t, err)
