@@ -34,8 +34,8 @@ var panels = []struct{ name, path, query string }{
 	{"values of a variable", "label/instance/values", `memory_1_bytes{job="job-3"}`},
 }
 
-// TestSystemBench loads the same samples into each server in turn, and then alternates between them for queries. CPU time includes all work until the
-// samples are sealed, or in a block.
+// TestSystemBench alternates between the servers for each scrape and each query, so that a change in the machine's speed affects both. CPU time
+// includes all work until the samples are sealed, or in a block.
 func TestSystemBench(t *testing.T) {
 	for text := range strings.SplitSeq(*benchSeries, ",") {
 		t.Run(text, func(t *testing.T) {
@@ -48,17 +48,23 @@ func TestSystemBench(t *testing.T) {
 			report := func(name string, a api, size float64) {
 				fmt.Printf("| %s | %.0f | %.2f | %.0f |\n", name, total/a.gauge(t, cpuSeconds), size/total, a.gauge(t, "process_resident_memory_bytes")/1e6)
 			}
-			newFleet(count).load(t, 0, *benchScrapes, servers[0])
-			awaitRest(t, servers[0], 8)
-			report("Millrace", servers[0], diskBytes(t, n))
+			fleets, peerData := []*fleet{newFleet(count)}, ""
 			if *benchPeer {
 				peer, _, data := startPrometheus(t, "", "--web.enable-admin-api")
-				newFleet(count).load(t, 0, *benchScrapes, peer)
-				_, _, err := peer.post("/api/v1/admin/tsdb/snapshot", nil, []byte{}) // writes the head as a block
-				must(t, err)
-				report("Prometheus", peer, directoryBytes(filepath.Join(data, "snapshots")))
-				servers = append(servers, peer)
+				servers, fleets, peerData = append(servers, peer), append(fleets, newFleet(count)), data
 			}
+			for scrape := range *benchScrapes {
+				for i, f := range fleets {
+					f.load(t, scrape, scrape+1, servers[i])
+				}
+			}
+			if *benchPeer {
+				_, _, err := servers[1].post("/api/v1/admin/tsdb/snapshot", nil, []byte{}) // writes the head as a block
+				must(t, err)
+				report("Prometheus", servers[1], directoryBytes(filepath.Join(peerData, "snapshots")))
+			}
+			awaitRest(t, servers[0], 8)
+			report("Millrace", servers[0], diskBytes(t, n))
 			timePanels(t, servers)
 			n.Stop() // frees the files of the write-ahead log that are kept for reuse
 			n.Restart()

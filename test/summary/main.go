@@ -112,12 +112,20 @@ func reasonIn(output []string) string {
 	return "no reason was given"
 }
 
-// lastMessage returns the first line of the last message from a test file. It is usually the cause of a failure, which server logs then push out of sight.
+// lastMessage returns the first lines of the last message from a test file. It is usually the cause of a failure, which server logs then push out of sight.
 func lastMessage(output []string) string {
-	for _, line := range slices.Backward(output) {
-		if strings.Contains(location.FindString(line), "_test.go:") {
-			return fmt.Sprintf("\n    %.300s", strings.TrimSpace(line))
+	for i, line := range slices.Backward(output) {
+		if !strings.Contains(location.FindString(line), "_test.go:") {
+			continue
 		}
+		message := fmt.Sprintf("\n    %.300s", strings.TrimSpace(line))
+		for _, next := range output[i+1 : min(i+3, len(output))] { // often the actual and the expected value
+			if !strings.HasPrefix(next, "        ") {
+				break
+			}
+			message += fmt.Sprintf("\n      %.300s", strings.TrimSpace(next))
+		}
+		return message
 	}
 	return ""
 }
