@@ -10,6 +10,9 @@ import (
 type Derived struct {
 	Sources []Source
 	Writes  bool // writes reach the source too, as with a stream over a topic
+	Inlined bool // it is a plain view, so the planner can enforce the restrictions of its owner
+	// Exposes is set if it passes on the rows of its only source as they are. The source's row-level security and read audit then extend to it.
+	Exposes bool
 }
 
 // Source is a relation that a derived relation reads.
@@ -25,24 +28,36 @@ type gap struct {
 	owner uint64
 	lacks Privilege
 	on    Object
+	rows  bool // the owner has the privilege, but not for all rows
 }
 
 // Deriving tells the policy which relations are derived, by name. It must be called before the policy is shared, and returns p.
 func (p *Policy) Deriving(all map[string]Derived) *Policy {
-	p.gaps = make(map[string][]gap, len(all))
+	p.gaps, p.filteredGaps, p.exposes = make(map[string][]gap, len(all)), make(map[string][]gap, len(all)), map[string]string{}
+	for name, d := range all {
+		if d.Exposes && len(d.Sources) == 1 {
+			p.exposes[name] = d.Sources[0].Name
+		}
+	}
 	for name := range all {
-		p.findGaps(all, name)
+		p.findGaps(all, name, false)
+		p.filteredGaps[name] = p.findGaps(all, name, true)
 	}
 	return p
 }
 
-// findGaps returns the privileges that cannot be used through a relation, each with one reason.
-func (p *Policy) findGaps(all map[string]Derived, name string) []gap {
+// findGaps returns the privileges that cannot be used through a relation, each with one reason. With filtered, a restriction is no gap
+// for a plain view.
+func (p *Policy) findGaps(all map[string]Derived, name string, filtered bool) []gap {
 	d, derived := all[name]
-	if found, done := p.gaps[name]; done || !derived {
+	known := p.gaps
+	if filtered = filtered && d.Inlined; filtered {
+		known = p.filteredGaps
+	}
+	if found, done := known[name]; done || !derived {
 		return found
 	}
-	p.gaps[name] = nil // ends the recursion even if the catalog had a cycle
+	known[name] = nil // ends the recursion even if the catalog had a cycle
 	owner := p.Owner(Object{Class: Relation, Name: name})
 	if owner == 0 || p.byID[owner].GetSuperuser() {
 		return nil
@@ -62,29 +77,41 @@ func (p *Policy) findGaps(all map[string]Derived, name string) []gap {
 		if source.Internal && p.holds[owner][monitor] {
 			has |= Select
 		}
-		candidates := []gap{{via, owner, open &^ has, source.Object}}
+		checkRows := p.CheckAllRows
+		if filtered {
+			has, checkRows = has|p.OnAnyColumn(owner, source.Object), p.CheckFilterable
+		}
+		candidates := []gap{{via, owner, open &^ has, source.Object, false}}
+		if checkRows(p.Acting(owner), open, source.Object) != nil {
+			candidates = append(candidates, gap{via, owner, open, source.Object, true})
+		}
 		if schema, ok := p.schemaOf(source.Object); ok && d.Writes { // a view, as in PostgreSQL, needs no USAGE once it is defined
 			if usage, _ := p.Privileges(owner, schema); usage&Usage == 0 {
-				candidates = append(candidates, gap{via, owner, open, schema})
+				candidates = append(candidates, gap{via, owner, open, schema, false})
 			}
 		}
-		for _, g := range append(candidates, p.findGaps(all, source.Name)...) {
+		for _, g := range append(candidates, p.findGaps(all, source.Name, filtered)...) {
 			if g.lacks &= open; g.lacks != 0 {
 				found, open = append(found, g), open&^g.lacks
 			}
 		}
 	}
-	p.gaps[name] = found
+	known[name] = found
 	return found
 }
 
 // Sources refuses the use of a derived relation whose owner has lost the privileges on its sources. Without this check, a role could keep its access
 // past a REVOKE by defining such a relation beforehand.
-func (p *Policy) Sources(want Privilege, on Object) error {
+func (p *Policy) Sources(want Privilege, on Object) error { return p.refuseGaps(p.gaps, want, on) }
+
+// Usable is Sources for queries, whose plans enforce restrictions.
+func (p *Policy) Usable(on Object) error { return p.refuseGaps(p.filteredGaps, Select, on) }
+
+func (p *Policy) refuseGaps(gaps map[string][]gap, want Privilege, on Object) error {
 	if on.Class != Relation {
 		return nil
 	}
-	for _, g := range p.gaps[on.Name] {
+	for _, g := range gaps[on.Name] {
 		lacks := want & g.lacks
 		if lacks == 0 {
 			continue
@@ -94,6 +121,10 @@ func (p *Policy) Sources(want Privilege, on Object) error {
 		}
 		e := fault.New(fault.Denied, "permission denied for %s: %s uses it with the privileges of its owner, which lacks them; GRANT %s ON %s TO %s",
 			g.on, Quoted(g.via), lacks, g.on.target(), Quoted(p.byID[g.owner].GetName()))
+		if g.rows {
+			e = fault.New(fault.Denied, "permission denied for %s: %s uses it with the privileges of its owner %s, whose row-level security cannot be applied here; "+
+				"transfer %[2]s to a role with BYPASSRLS", g.on, Quoted(g.via), Quoted(p.byID[g.owner].GetName())).WithReason(ReasonRowSecurity)
+		}
 		e.On = on.Name
 		return e
 	}

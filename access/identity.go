@@ -2,8 +2,6 @@ package access
 
 import (
 	"context"
-
-	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // Method is how somebody has shown who he is.
@@ -17,11 +15,12 @@ const (
 	ByCertificate               // of a client, signed by the cluster's authority
 	ByFolder                    // he can read the node's data folder: a superuser
 	ByNode                      // another node, or this one itself: what it asks for was checked where a client asked for it
+	ByJWT                       // with a token of an identity provider
 )
 
 // Identity is who asks for something. The zero value may do nothing.
 type Identity struct {
-	Role  uint64 // id; 0 for the last two methods, and in an open cluster
+	Role  uint64 // id; 0 for ByFolder and ByNode, and in an open cluster
 	Name  string // of the role; in an open cluster as the client calls itself
 	How   Method
 	From  string // where the client is: its address
@@ -29,14 +28,25 @@ type Identity struct {
 	login uint64 // after SET ROLE: the role that has logged in, if it was one
 	acts  bool   // after SET ROLE: it has the rights of Role alone
 
-	// A console login stands for the password on each request, so it ends when that password changes or expires.
-	cookie   bool
-	verifier string
+	User *User // set for ByJWT
+
+	session   *Session // of the console, or nil
+	maintains bool     // see ForMaintenance
 }
 
-// ByCookie returns the identity of a browser whose cookie for a role has been verified.
-func ByCookie(r *internalv1.RoleDef, from string) Identity {
-	return Identity{Role: r.Id, Name: r.Name, How: ByPassword, From: from, cookie: true, verifier: r.Password}
+// ForMaintenance returns the identity for checking or rewriting a table, which would be wrong on a subset of its rows. It is exempt from FORCE ROW
+// LEVEL SECURITY, and is refused wherever else policies apply.
+func (id Identity) ForMaintenance() Identity {
+	id.maintains = true
+	return id
+}
+
+// Label names the client in the audit log and in lists: its role, followed by the user of a JWT.
+func (id Identity) Label() string {
+	if id.User == nil {
+		return id.Name
+	}
+	return id.Name + " (" + printableName(id.User.Name) + ")"
 }
 
 // Admin is the name of the superuser that each cluster has from the moment when clients have to log in.

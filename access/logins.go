@@ -20,6 +20,8 @@ type Logins struct {
 	Policy func() *Policy
 	// Note hears of each login that was refused or succeeded, but once an hour of those that clients without a session repeat with each call. It mustn't block.
 	Note func(Event)
+	// JWTs is needed if the policy can have identity providers.
+	JWTs JWTVerifier
 
 	folder   [sha256.Size]byte // of the token in the node's data folder
 	throttle throttle
@@ -89,6 +91,10 @@ func (l *Logins) Token(ctx context.Context, from, token string) (Identity, error
 	if p.Open() {
 		return unasked(from, ""), nil
 	}
+	if len(p.Providers()) > 0 && IsJWT(token) {
+		user, role, err := l.JWTs.Verify(ctx, token)
+		return l.JWT(from, user, role, err)
+	}
 	// A token cannot be guessed, so a valid one is never throttled.
 	t, ok := p.tokens[sum]
 	if !ok || !t.role.Login || !p.tokenValid(t.role.Id, t.def.Id) {
@@ -126,7 +132,7 @@ func (l *Logins) welcome(id Identity) Identity {
 
 // back is welcome for clients that may log in again and again.
 func (l *Logins) back(id Identity, by string) Identity {
-	if !l.Policy().Open() && l.told.due(host(id.From), toldLogin{id.Role, by}, time.Now()) {
+	if !l.Policy().Open() && l.told.due(host(id.From), toldLogin{id.Label(), by}, time.Now()) {
 		l.Note(Event{Who: id, Action: "LOGIN", Object: by, Outcome: "ok"})
 	}
 	return id

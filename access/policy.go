@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -45,16 +46,19 @@ const PublicRole = "public"
 
 // Policy is who may do what, by one state of the catalog. It never changes.
 type Policy struct {
-	def     *internalv1.Access
-	byID    map[uint64]*internalv1.RoleDef
-	byName  map[string]*internalv1.RoleDef
-	holds   map[uint64]map[uint64]bool // of each role: itself, and all that it is a member of, directly or not
-	objects map[objectKey]*internalv1.ObjectAccess
-	schemas map[string]bool // those that somebody has made
-	tokens  map[[sha256.Size]byte]tokenOf
-	gaps    map[string][]gap // by derived relation
-	secret  []byte
-	clock   func() time.Time
+	def          *internalv1.Access
+	byID         map[uint64]*internalv1.RoleDef
+	byName       map[string]*internalv1.RoleDef
+	holds        map[uint64]map[uint64]bool // of each role: itself, and all that it is a member of, directly or not
+	objects      map[objectKey]*internalv1.ObjectAccess
+	schemas      map[string]bool // those that somebody has made
+	tokens       map[[sha256.Size]byte]tokenOf
+	gaps         map[string][]gap  // by derived relation
+	filteredGaps map[string][]gap  // the same, for a reader whose plan enforces restrictions
+	exposes      map[string]string // see Derived.Exposes
+	auditsReads  bool
+	secret       []byte
+	clock        func() time.Time
 }
 
 type objectKey struct {
@@ -109,6 +113,7 @@ func NewPolicy(def *internalv1.Access, schemas ...*internalv1.SchemaDef) *Policy
 	}
 	for _, o := range def.GetObjects() {
 		p.objects[objectKey{o.Class, o.Name}] = o
+		p.auditsReads = p.auditsReads || o.AuditReads
 	}
 	return p
 }
@@ -208,7 +213,7 @@ func (p *Policy) Standing(who Identity) error {
 		}
 		// The code is that of a node that stops: drivers and pools connect again then, with the login that they were given.
 		return fault.SQL(fault.Unauthenticated, "57P01", "authentication was turned on after this connection was opened; reconnect with a user name and password, a token or a certificate")
-	case ByPassword, ByToken, ByCertificate:
+	case ByPassword, ByToken, ByCertificate, ByJWT:
 		r := p.byID[who.Role]
 		if r == nil || !r.Login {
 			return fault.New(fault.Unauthenticated, "role %q is no longer permitted to log in", who.Name)
@@ -216,10 +221,7 @@ func (p *Policy) Standing(who Identity) error {
 		if who.How == ByToken && !p.tokenValid(who.Role, who.token) {
 			return fault.New(fault.Unauthenticated, "the token that role %q authenticated with was dropped or has expired", who.Name)
 		}
-		if who.cookie && (who.verifier != r.Password || p.past(r.ValidUntilUs)) {
-			return fault.New(fault.Unauthenticated, "the password of role %q has changed or expired; log in again", who.Name).WithReason("NO_LOGIN")
-		}
-		return nil
+		return cmp.Or(p.checkSession(who, r), p.checkUser(who))
 	}
 	return fault.New(fault.Unauthenticated, "the client is not authenticated; provide a user name and password, a token or a certificate")
 }
@@ -240,12 +242,12 @@ func (p *Policy) Superuser(who Identity, what string) error {
 	return fault.New(fault.Denied, "permission denied: %s needs a superuser", what)
 }
 
-// Check refuses a client that may not use an object with all the privileges in want: see Granted and Sources.
+// Check refuses a client that may not use an object with all the privileges in want: see Granted, CheckAllRows and Sources.
 func (p *Policy) Check(who Identity, want Privilege, on Object) error {
-	if err := p.Granted(who, want, on); err != nil || len(p.gaps[on.Name]) == 0 || p.IsSuperuser(who) {
+	if err := p.Granted(who, want, on); err != nil || p.IsSuperuser(who) {
 		return err
 	}
-	return p.Sources(want, on)
+	return cmp.Or(p.CheckAllRows(who, want, on), p.Sources(want, on))
 }
 
 // Sees reports whether lists and statistics show an object to a client: the client has some privilege on it, or is a member of pg_monitor.
@@ -254,7 +256,7 @@ func (p *Policy) Sees(who Identity, on Object) bool {
 		return false
 	}
 	has, _ := p.Privileges(who.Role, on)
-	return has != 0 || p.IsSuperuser(who) || p.holds[who.Role][monitor]
+	return has|p.OnAnyColumn(who.Role, on) != 0 || p.IsSuperuser(who) || p.holds[who.Role][monitor]
 }
 
 // schemaOf returns the schema of a relation that is not in public.
@@ -283,14 +285,18 @@ func (p *Policy) Granted(who Identity, want Privilege, on Object) error {
 	}
 	has, _ := p.Privileges(who.Role, on)
 	if lacks := want &^ has; lacks != 0 {
-		hint := "GRANT " + lacks.String() + " ON " + on.target() + " TO " + Quoted(who.Name)
-		message := "permission denied for " + on.kind() + " " + printableName(on.Name)
-		e := fault.New(fault.Denied, "%s; its owner or a superuser can allow it: %s", message, hint)
-		e.On = on.Name
-		e.Place = &fault.Place{Message: message, Hint: "Its owner or a superuser can allow it: " + hint + ";"}
-		return e
+		return errNotGranted(who, lacks.String(), on)
 	}
 	return nil
+}
+
+func errNotGranted(who Identity, privileges string, on Object) error {
+	hint := "GRANT " + privileges + " ON " + on.target() + " TO " + Quoted(who.Name)
+	message := "permission denied for " + on.kind() + " " + printableName(on.Name)
+	e := fault.New(fault.Denied, "%s; its owner or a superuser can allow it: %s", message, hint)
+	e.On = on.Name
+	e.Place = &fault.Place{Message: message, Hint: "Its owner or a superuser can allow it: " + hint + ";"}
+	return e
 }
 
 // Owns refuses who isn't a superuser or, himself or as a member, the owner.
@@ -343,13 +349,8 @@ func (p *Policy) Privileges(role uint64, on Object) (has, grantable Privilege) {
 	if on.Class == Relation && held[writeAll] {
 		has |= Insert | Update | Delete
 	}
-	for _, g := range p.objects[objectKey{on.Class, on.Name}].GetGrants() {
-		if g.Role == 0 || held[g.Role] {
-			has |= Privilege(g.Privileges)
-			grantable |= Privilege(g.Grantable)
-		}
-	}
-	return has & all, grantable & all
+	granted, grantable := p.among(role, p.Grants(on))
+	return (has | granted) & all, grantable & all
 }
 
 // Member tells whether a role is, directly or not, a member of another one, or that itself.

@@ -35,6 +35,19 @@ func (p Privilege) String() string {
 	return strings.Join(out, ", ")
 }
 
+// OnColumns is like String, with the columns after each privilege. An empty name stands for the whole object.
+func (p Privilege) OnColumns(names ...string) string {
+	if len(names) == 0 || names[0] == "" {
+		return p.String()
+	}
+	quoted := make([]string, len(names))
+	for i, name := range names {
+		quoted[i] = Quoted(name)
+	}
+	list := " (" + strings.Join(quoted, ", ") + ")"
+	return strings.ReplaceAll(p.String(), ",", list+",") + list
+}
+
 // ParsePrivilege is the inverse for one privilege, in any case; 0: there is none of that name.
 func ParsePrivilege(name string) Privilege {
 	for i, known := range privilegeNames {

@@ -8,19 +8,20 @@ import (
 const (
 	// tellEvery is how often the audit hears of a client that logs in with each call.
 	tellEvery = time.Hour
-	// maxTold bounds of how many addresses it is remembered. Beyond it the audit hears of some clients more often.
+	// maxTold bounds the remembered logins. Beyond it the audit hears of some clients more often.
 	maxTold = 10_000
 )
 
 // told remembers which logins the audit has heard of lately.
 type told struct {
-	mu sync.Mutex
-	by map[string]map[toldLogin]time.Time // by address
+	mu    sync.Mutex
+	by    map[string]map[toldLogin]time.Time // by address
+	added int                                // since by was made
 }
 
 type toldLogin struct {
-	role uint64
-	by   string
+	who string
+	by  string
 }
 
 // due tells whether the audit should hear of a login, and takes it that it does.
@@ -30,13 +31,14 @@ func (t *told) due(from string, login toldLogin, now time.Time) bool {
 	if last, ok := t.by[from][login]; ok && now.Sub(last) < tellEvery {
 		return false
 	}
-	if t.by == nil || len(t.by) >= maxTold {
-		t.by = map[string]map[toldLogin]time.Time{}
+	if t.by == nil || t.added >= maxTold {
+		t.by, t.added = map[string]map[toldLogin]time.Time{}, 0
 	}
 	if t.by[from] == nil {
 		t.by[from] = map[toldLogin]time.Time{}
 	}
 	t.by[from][login] = now
+	t.added++
 	return true
 }
 

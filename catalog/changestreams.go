@@ -80,7 +80,7 @@ func (a *application) followOwner(relation string) {
 // privileges.
 func (a *application) withChangeStreams(c *internalv1.ChangeGrants) []*internalv1.ObjectName {
 	all := slices.Clip(c.Objects)
-	if !c.Revoke || a.cmd.Version <= release03 {
+	if !c.Revoke || len(c.Columns) > 0 || a.cmd.Version <= release03 {
 		return all
 	}
 	for _, on := range c.Objects {

@@ -91,6 +91,9 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 		def.MaxAheadSince = a.st.NextObjectId
 	}
 	for _, ch := range c.Changes {
+		if ch.GetRename() != "" || ch.GetDrop() {
+			a.moveColumnGrants(c.Name, ch.Column, ch.GetRename())
+		}
 		if ch.GetRename() != "" {
 			if err := a.renameInKeys(def, ch.Column, ch.GetRename()); err != nil {
 				return err

@@ -104,7 +104,7 @@ func (a *application) dropSecret(c *internalv1.DropSecret) error {
 	if at < 0 {
 		return a.reportMissing("secret", c.Name, c.IfExists)
 	}
-	if users := a.usersOf(a.st.Secrets[at].Id); len(users) > 0 {
+	if users := append(a.usersOf(a.st.Secrets[at].Id), a.providersUsing(0, c.Name)...); len(users) > 0 {
 		return used("secret", c.Name, users)
 	}
 	a.st.Secrets = slices.Delete(slices.Clone(a.st.Secrets), at, at+1)

@@ -68,8 +68,9 @@ func (a *application) renameOwned(class internalv1.ObjectClass, name, to string)
 	}
 	was := a.entry(class, name)
 	a.disown(class, name)
-	o := a.entry(class, to)
-	o.Owner, o.Grants = was.Owner, was.Grants
+	a.entry(class, to)
+	at, _ := a.findObject(class, to)
+	was.Name, a.st.Access.Objects[at] = to, was
 }
 
 func (a *application) hasObject(class internalv1.ObjectClass, name string) error {
@@ -121,6 +122,12 @@ func (a *application) changeGrants(c *internalv1.ChangeGrants) error {
 		o := a.entry(on.Class, on.Name)
 		for _, role := range to {
 			if role != 0 && role == o.Owner { // the owner has all privileges
+				continue
+			}
+			if err := a.changeColumnGrants(o, role, grantor, c); err != nil {
+				return err
+			}
+			if len(c.Columns) > 0 {
 				continue
 			}
 			if c.Revoke {
@@ -313,10 +320,10 @@ func (a *application) dropOwned(c *internalv1.DropOwned) error {
 	}
 	acc := a.access()
 	for _, o := range acc.Objects {
-		for _, g := range slices.Clone(o.Grants) {
+		for _, g := range allGrants(o) {
 			if mine(g.Role) {
-				all := &internalv1.ChangeGrants{Privileges: g.Privileges, Cascade: true}
-				if err := revoke(o, g.Role, 0, all); err != nil {
+				all := &internalv1.ChangeGrants{Privileges: g.Privileges, Revoke: true, Cascade: true}
+				if err := cmp.Or(revoke(o, g.Role, 0, all), a.changeColumnGrants(o, g.Role, 0, all)); err != nil {
 					return err
 				}
 			}
@@ -326,6 +333,7 @@ func (a *application) dropOwned(c *internalv1.DropOwned) error {
 		}
 	}
 	acc.Defaults = slices.DeleteFunc(acc.Defaults, func(d *internalv1.DefaultPrivileges) bool { return mine(d.Owner) || mine(d.Grant.Role) })
+	a.leavePolicies(mine)
 	return nil
 }
 
@@ -336,8 +344,13 @@ func (a *application) dependenciesOf(role uint64) (out []string) {
 		switch {
 		case o.Owner == role:
 			out = append(out, "owner of "+on)
-		case slices.ContainsFunc(o.Grants, func(g *internalv1.Grant) bool { return g.Role == role || g.Grantor == role }):
+		case slices.ContainsFunc(allGrants(o), func(g *internalv1.Grant) bool { return g.Role == role || g.Grantor == role }):
 			out = append(out, "privileges for "+on)
+		}
+	}
+	for _, v := range a.st.PlainViews {
+		if slices.Contains(v.Policy.GetRoles(), role) {
+			out = append(out, "target of policy "+quote(v.Policy.Name))
 		}
 	}
 	if slices.ContainsFunc(a.access().Defaults, func(d *internalv1.DefaultPrivileges) bool { return d.Owner == role || d.Grant.Role == role }) {

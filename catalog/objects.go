@@ -117,7 +117,9 @@ func eachObject(st *internalv1.ClusterState, visit func(object)) {
 		visit(objectOf(v))
 	}
 	for _, v := range st.PlainViews {
-		visit(object{kind: kindPlainView, id: v.Id, name: v.Name})
+		if v.Policy == nil {
+			visit(object{kind: kindPlainView, id: v.Id, name: v.Name})
+		}
 	}
 	for _, s := range st.Sinks {
 		visit(object{kind: kindSink, id: s.Id, name: s.Name})

@@ -104,7 +104,7 @@ func Downstream(g *depgraph.Graph, relation uint64) (out []depgraph.Node) {
 	}
 	affected := map[uint64]depgraph.Node{}
 	for _, n := range g.Affected(depgraph.Input, readers...) {
-		if n.ReplacedBy == 0 && n.Class != depgraph.Sink && n.Class != depgraph.Queue && n.Class != depgraph.Function {
+		if n.ReplacedBy == 0 && n.Class != depgraph.Sink && n.Class != depgraph.Queue && n.Class != depgraph.Function && n.Class != depgraph.Policy {
 			affected[n.ID], order = n, append(order, n.ID)
 		}
 	}

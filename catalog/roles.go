@@ -90,6 +90,14 @@ func (a *application) applyAccessChange(change *internalv1.AccessChange) error {
 		return a.createToken(c.CreateToken)
 	case *internalv1.AccessChange_DropToken:
 		return a.dropToken(c.DropToken)
+	case *internalv1.AccessChange_SetProtection:
+		return a.setProtection(c.SetProtection)
+	case *internalv1.AccessChange_ChangePolicy:
+		return a.changePolicy(c.ChangePolicy)
+	case *internalv1.AccessChange_ChangeProvider:
+		return a.changeProvider(c.ChangeProvider)
+	case *internalv1.AccessChange_EndSession:
+		return a.endSession(c.EndSession)
 	}
 	return fault.New(fault.Internal, "the role change has no operation")
 }
@@ -223,6 +231,7 @@ func (a *application) alterRole(c *internalv1.AlterRole) error {
 	}
 	set(&r.Superuser, c.Superuser)
 	set(&r.Login, c.Login)
+	set(&r.BypassRls, c.BypassRls)
 	set(&r.CreateRole, c.CreateRole)
 	set(&r.ValidUntilUs, c.ValidUntilUs)
 	set(&r.MaxConnections, c.MaxConnections)
@@ -268,6 +277,9 @@ func (a *application) dropRole(c *internalv1.DropRole) error {
 	default:
 		a.res.Notice = "role " + quote(OneLine(c.Name)) + " does not exist, skipping"
 		return nil
+	}
+	if users := a.providersUsing(r.Id, ""); len(users) > 0 {
+		return used("role", r.Name, users)
 	}
 	if has := a.dependenciesOf(r.Id); len(has) > 0 {
 		const told = 10

@@ -69,6 +69,16 @@ func WithToken(token string) Option {
 	return func(o *options) { o.login.header = func() (string, error) { return "Bearer " + token, nil } }
 }
 
+// WithTokenFunc is WithToken for a token that expires, such as a JSON Web Token. The client calls token concurrently, before each request.
+func WithTokenFunc(token func() (string, error)) Option {
+	return func(o *options) {
+		o.login.header = func() (string, error) {
+			text, err := token()
+			return "Bearer " + text, err
+		}
+	}
+}
+
 // WithTokenFile is WithToken with the token in a file, up to the end of its first line. A file that changes counts within seconds.
 func WithTokenFile(path string) Option {
 	f := &secretFile{path: path}

@@ -28,6 +28,7 @@ import (
 	"github.com/millrace/millrace/service/audit"
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/sso"
 	"github.com/millrace/millrace/service/widener"
 )
 
@@ -60,8 +61,9 @@ func (n *Node) composeAuth() error {
 	token, _ := access.NewToken()
 	n.gate = &auth.Gate{
 		Applied: &n.applied, Scope: n.scope, Logins: access.NewLogins(n.applied.Policy, n.audit.Record, token), Audit: n.audit,
-		Certs: n.ports.certs, TLS: n.ports.mode,
+		Certs: n.ports.certs, TLS: n.ports.mode, Providers: &sso.Verifier{Applied: &n.applied}, Coord: n.coord,
 	}
+	n.gate.Logins.JWTs = n.gate.Providers
 	maintenance := &auth.Maintenance{Applied: &n.applied, Coord: n.coord, Chores: &n.chores, Log: n.log, StatementTimeout: n.cfg.StatementTimeout}
 	n.loops = append(n.loops, n.audit.Run, maintenance.Run)
 	n.adminToken = true

@@ -33,7 +33,7 @@ func (n *Node) composeKafka() (err error) {
 		Queues: n.queues, Intake: n.appender.Admission, Pace: n.appender.Throttle, RowKey: n.appender.KeyExtractor, AdmitAvro: n.avro.Admit,
 		Rows:      rowguard.Guard{FindKey: n.sessions.FindKey, Timeout: n.cfg.StatementTimeout},
 		ViewTopic: n.topics.View, AwaitChanges: n.topics.AwaitRows,
-		Certs: n.ports.certs, TLS: n.ports.mode, Logins: n.gate.Logins, Policy: n.applied.Policy, Denied: n.audit.Refused,
+		Certs: n.ports.certs, TLS: n.ports.mode, Logins: n.gate.Logins, Policy: n.applied.Policy, Denied: n.audit.Refused, AuditRead: n.audit.Read,
 		Observe: n.metrics.KafkaServed, Refused: &n.metrics.Refusals,
 		SQL: func(ctx context.Context, text string) error { return runAsClient(ctx, n.sessions, text) },
 		Propose: func(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {

@@ -58,6 +58,7 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		if context.Cause(ctx) == errStatementTimeout || s.timeout > 0 && fault.KindOf(err) == fault.Deadline && time.Until(began.Add(s.timeout)) < s.timeout/10+deadlineSkew {
 			err = statementTimeout(err)
 		}
+		err = s.auth.RedactViolation(err)
 		s.srv.cfg.Auditor.Refused(s.auth.Current(), authz.StatementTag(st), "", err)
 		s.tx.Fail()
 	}
@@ -335,6 +336,12 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 		return s.roles.ReassignOwned(ctx, st, out)
 	case *syntax.DropOwned:
 		return s.roles.DropOwned(ctx, st, out)
+	case *syntax.SetProtection:
+		return s.roles.SetProtection(ctx, st, out)
+	case *syntax.ChangeProvider:
+		return s.roles.ChangeProvider(ctx, st, out)
+	case *syntax.ChangePolicy:
+		return s.roles.ChangePolicy(ctx, st, s.names, out)
 	case *syntax.CreateToken:
 		return s.roles.CreateToken(ctx, st, out)
 	case *syntax.ChangeResourceGroup:

@@ -12,7 +12,7 @@ import (
 func (srv *Server) forJob(job *internalv1.Job) *Session {
 	c, who := srv.catalog.Snapshot(), access.Node
 	if job.Owner != 0 {
-		who = c.Policy.Acting(job.Owner)
+		who = c.Policy.Acting(job.Owner).ForMaintenance()
 	}
 	s := New(srv, who)
 	if def := c.Streams[ids.StreamID(job.Object)]; def.GetTemporary() != nil {

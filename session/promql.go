@@ -90,7 +90,15 @@ type promClient struct {
 	current bool // Select sees every acknowledged write
 }
 
-func (c promClient) MayRead(relation string) error { return c.s.auth.MayRead(relation) }
+func (c promClient) MayRead(relation string) error {
+	err := c.s.auth.MayRead(relation)
+	if err == nil {
+		c.s.auth.NoteRead(relation)
+	}
+	return err
+}
+
+func (c promClient) MayQuery(relation string) error { return c.s.auth.MayQuery(relation) }
 
 func (c promClient) Select(ctx context.Context, query string, values []record.Value, emit func(*record.Delta) error) (warning string, err error) {
 	parsed, err := parser.Parse(query)

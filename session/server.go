@@ -57,6 +57,8 @@ type Member interface {
 type Auditor interface {
 	// Refused ignores errors other than denials.
 	Refused(who access.Identity, action, object string, err error)
+	// Read ignores the relations whose reads are not audited.
+	Read(who access.Identity, relation string)
 }
 
 // Metrics records the duration and outcome of statements.

@@ -66,6 +66,7 @@ func New(srv *Server, who access.Identity) *Session {
 		srv: srv, catalog: c.Catalog, startup: Startup{Database: defaultDatabase}, auth: authz.New(c.Catalog, who),
 		values: map[string]string{}, defaults: map[string]string{}, changed: map[string]string{},
 	}
+	s.auth.Auditor = c.Auditor
 	s.names = resolve.New(c.Catalog, s.auth, &systemSource{s})
 	s.names.Rows = c.Engine.EstimateRows
 	s.tx, s.reader, s.writer = txn.New(c.Engine, s.auth, s.names, s, s)

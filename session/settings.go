@@ -52,7 +52,7 @@ var settings = map[string]setting{
 	"bytea_output":                  {initial: "hex", apply: acceptOnly("hex")},
 	"xmloption":                     {initial: "content", apply: acceptAny, ignored: true},
 	"lock_timeout":                  {initial: "0", apply: setLockTimeout},
-	"row_security":                  {initial: "on", apply: acceptAny, ignored: true},
+	"row_security":                  {initial: "on", apply: boolSetter(func(s *Session, v bool) { s.names.AllRows = !v })},
 	"search_path":                   {initial: `"$user", public`, apply: setSearchPath},
 	"session_authorization":         {initial: authz.Anonymous, apply: setAuthorization},
 	"role":                          {initial: "none", apply: setRole},

@@ -40,8 +40,9 @@ type Subscription struct {
 	statement *syntax.Subscribe // for SHOW STATEMENTS
 	client    activity.Client
 
-	mu   sync.Mutex
-	uses []resolve.Use // follows renames and replacements
+	mu      sync.Mutex
+	uses    []resolve.Use          // follows renames and replacements
+	checked *catalogcache.Snapshot // the last one that allowed the uses
 }
 
 // Subscribe authorizes and plans a subscription for a protocol that has a format of its own for changes.
@@ -147,6 +148,9 @@ func (sub *Subscription) allowed() error {
 	}
 	sub.mu.Lock()
 	defer sub.mu.Unlock()
+	if sub.checked == c {
+		return nil
+	}
 	for i, use := range sub.uses {
 		was, now := use.Object, currentObject(c, use.Object)
 		switch {
@@ -157,13 +161,29 @@ func (sub *Subscription) allowed() error {
 		case was.Kind == syntax.ObjectPlainView && now.Text != was.Text:
 			return fault.SQL(fault.Conflict, "0A000", "view %q was replaced; subscribe again", was.Name).WithReason(reading.ReasonColumnsChanged)
 		}
-		// The privilege on a plain view includes those of its owner on the relations that it reads.
-		if sub.uses[i].Object = now; use.Direct {
-			if err := sub.auth.Check(access.Select, access.Object{Class: access.Relation, Name: now.Name, Kind: string(now.Kind)}); err != nil {
-				return err
-			}
+		if sub.uses[i].Object = now; use.Through != nil {
+			sub.uses[i].Through = cmp.Or(currentObject(c, use.Through), use.Through)
+		}
+		if err := sub.reauthorize(c, &sub.uses[i]); err != nil {
+			return err
 		}
 	}
+	sub.checked = c
+	return nil
+}
+
+// reauthorize returns an error unless the role may still read the rows and columns of a relation that the subscription was planned with.
+func (sub *Subscription) reauthorize(c *catalogcache.Snapshot, use *resolve.Use) (err error) {
+	var now *sql.Restriction
+	if sub.auth.Allow(use.Object, access.Select, use.Through) != nil {
+		if now, err = sub.auth.Restrict(c, use.Object, access.Select, use.Through); err != nil {
+			return err
+		}
+	}
+	if !now.Continues(use.Limits, use.Object) {
+		return fault.New(fault.Denied, "the policies or column privileges of %q have changed; subscribe again", use.Object.Name).WithReason(access.ReasonRowSecurity)
+	}
+	use.Limits = now // the old one refers to an old catalog
 	return nil
 }
 

@@ -79,6 +79,9 @@ func (g *Graph) edgesOf(def any, kinds Kind, emit func(Edge)) {
 	case *internalv1.PlainViewDef:
 		d.query(def)
 		d.columnTypes(def.Columns, false)
+		if def.Policy != nil && len(def.DependsOn) > 0 {
+			d.add(Edge{Kind: Part, Target: def.DependsOn[0]})
+		}
 	case *internalv1.SinkDef:
 		d.query(def)
 		d.connector(def.Connector)

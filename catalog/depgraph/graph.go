@@ -22,7 +22,7 @@ const (
 	Changes                  // a change stream records a view or table
 	Log                      // a table's rows are computed from its log
 
-	Part    // rows, a lane, a change stream, a sequence or a silence belongs to a relation
+	Part    // rows, a lane, a change stream, a sequence, a policy or a silence belongs to a relation
 	Version // a hidden view is the pending replacement of a view, or has been replaced by it
 
 	ForeignKey // a table's log refers to columns of another one

@@ -32,12 +32,13 @@ const (
 	Dashboard
 	Queue
 	Subscription // of a share group to a topic
+	Policy       // of row-level security
 )
 
 var classNames = [...]string{
 	Missing: "object", View: "materialized view", Alert: "alert", PlainView: "view", Sink: "sink", Stream: "stream", ChangeStream: "stream", Lane: "lane",
 	TableLog: "table", TableRows: "table", Sequence: "sequence", Type: "type", Function: "function", Secret: "secret", Connection: "connection",
-	Receiver: "receiver", Silence: "silence", Dashboard: "dashboard", Queue: "queue", Subscription: "share group",
+	Receiver: "receiver", Silence: "silence", Dashboard: "dashboard", Queue: "queue", Subscription: "share group", Policy: "policy",
 }
 
 // String returns the word that messages use for the class.
@@ -180,6 +181,9 @@ func nodeOf(def any) Node {
 		}
 		return n
 	case *internalv1.PlainViewDef:
+		if d.Policy != nil {
+			return Node{ID: d.Id, Class: Policy, Name: d.Policy.Name}
+		}
 		return Node{ID: d.Id, Class: PlainView, Name: d.Name}
 	case *internalv1.SinkDef:
 		return Node{ID: d.Id, Class: Sink, Name: d.Name}

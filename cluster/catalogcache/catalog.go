@@ -48,6 +48,9 @@ type Snapshot struct {
 
 	checkedReads map[*internalv1.ViewDef][]*internalv1.CheckedRead // see setCheckedReads
 
+	policies    map[string][]*sql.RowPolicy // by relation
+	policyViews map[uint64]*sql.Object
+
 	Policy *access.Policy
 	Time   func() time.Time // the cluster's, by which silences, passwords and logins end
 
@@ -107,6 +110,10 @@ func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time)
 		}
 	}
 	for _, v := range st.PlainViews {
+		if v.Policy != nil {
+			c.addPolicy(v)
+			continue
+		}
 		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql, DependsOn: v.DependsOn}
 	}
 	c.remember()
@@ -195,7 +202,7 @@ func membersOf(st *internalv1.ClusterState) map[ids.NodeID]*internalv1.Member {
 
 // setPolicy makes the policy of c's state, unless prev has it.
 func (c *Snapshot) setPolicy(prev *Snapshot) {
-	if prev != nil && prev.State.Access == c.State.Access && slices.Equal(prev.State.Schemas, c.State.Schemas) {
+	if prev != nil && prev.State.Access == c.State.Access && slices.Equal(prev.State.Schemas, c.State.Schemas) && slices.Equal(prev.State.Queues, c.State.Queues) {
 		c.Policy = prev.Policy
 		return
 	}
@@ -223,7 +230,7 @@ func (c *Snapshot) remember() {
 		reads(c.Objects[ids.StreamID(v.Id)], v.Reads)
 	}
 	for _, v := range c.State.PlainViews {
-		reads(c.ByName[v.Name], v.Reads)
+		reads(c.PlainView(v), v.Reads)
 	}
 }
 

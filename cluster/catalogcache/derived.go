@@ -15,18 +15,20 @@ func (c *Snapshot) derived() map[string]access.Derived {
 	out, sources := map[string]access.Derived{}, c.sourceFinder()
 	for _, s := range c.State.Streams {
 		if inputs := depgraph.InputsOf(s); inputs != nil {
-			out[s.Stream.Name] = access.Derived{Sources: sources(inputs), Writes: s.ChangelogOf == 0}
+			out[s.Stream.Name] = access.Derived{Sources: sources(inputs), Writes: s.ChangelogOf == 0, Exposes: true}
 		}
 	}
 	for _, q := range c.State.Queues {
 		if q.Name != "" {
-			jobs := access.Derived{Sources: sources([]uint64{q.Stream})}
+			jobs := access.Derived{Sources: sources([]uint64{q.Stream}), Exposes: true}
 			out[q.Name], out[c.Streams[ids.StreamID(q.DeadLetters)].Stream.Name] = jobs, jobs
 		}
 	}
 	plain := make(map[uint64]string, len(c.State.PlainViews))
 	for _, v := range c.State.PlainViews {
-		out[v.Name], plain[v.Id] = access.Derived{Sources: sources(depgraph.InputsOf(v))}, v.Name
+		if v.Policy == nil {
+			out[v.Name], plain[v.Id] = access.Derived{Sources: sources(depgraph.InputsOf(v)), Inlined: true}, v.Name
+		}
 	}
 	for _, v := range c.State.Views {
 		if v.Table != 0 || Hidden(v) {
@@ -108,7 +110,7 @@ func (c *Snapshot) Unauthorized() (out []Unauthorized) {
 	}
 	for name, o := range c.ByName {
 		on := relation(name, string(o.Kind))
-		if err := p.Sources(access.Select, on); err != nil && !c.IsTemporary(o) {
+		if err := p.Usable(on); err != nil && !c.IsTemporary(o) {
 			out = append(out, Unauthorized{Object: on, Refusal: err})
 		}
 	}

@@ -136,7 +136,7 @@ func (c *Snapshot) rememberCalls() {
 			then.Name = syntax.FunctionOf(r.Name)
 			list = append(list, &then)
 		}
-		if o := c.ByName[v.Name]; o != nil && len(list) > 0 {
+		if o := c.PlainView(v); o != nil && len(list) > 0 {
 			o.Calls = byName(list)
 			for name, named := range o.Calls { // overloads that keep their name
 				for _, f := range c.MadeFunctions(name) {

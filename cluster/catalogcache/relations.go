@@ -57,7 +57,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 	}
 	add := func(r pgcatalog.Relation) {
 		schema, name := c.Split(r.Name)
-		r.Schema, r.Name = schemas[schema], name
+		r.Schema, r.Name, r.Policies = schemas[schema], name, c.policies[r.Name]
 		for i, ix := range r.Indexes {
 			_, r.Indexes[i].Name = c.Split(ix.Name)
 		}
@@ -107,6 +107,9 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		add(r)
 	}
 	for _, v := range c.State.PlainViews {
+		if v.Policy != nil {
+			continue
+		}
 		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: parser.IsBarrier(v.Sql), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(depgraph.InputsOf(v)), Comments: v.Comments})
 	}
 	return out

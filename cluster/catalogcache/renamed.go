@@ -54,6 +54,10 @@ func (c *Snapshot) WithColumns(of *sql.Object, columns record.Schema) *Snapshot 
 			out.Objects[id] = follow(o)
 		}
 	}
+	out.policyViews = maps.Clone(c.policyViews)
+	for id, o := range out.policyViews {
+		out.policyViews[id] = follow(o)
+	}
 	return &out
 }
 
@@ -69,6 +73,9 @@ func (r Reader) What() string {
 	if r.View == nil {
 		return string(syntax.ObjectSink)
 	}
+	if r.View.Columns == nil {
+		return depgraph.Policy.String()
+	}
 	return string(r.View.Kind)
 }
 
@@ -81,6 +88,8 @@ func (c *Snapshot) ReadersOf(of *sql.Object) []Reader {
 			materialized = append(materialized, Reader{n.ID, n.Name, c.Objects[ids.StreamID(n.ID)]})
 		case depgraph.PlainView:
 			plain = append(plain, Reader{n.ID, n.Name, c.ByName[n.Name]})
+		case depgraph.Policy:
+			plain = append(plain, Reader{n.ID, n.Name, c.policyViews[n.ID]})
 		case depgraph.Sink:
 			sinks = append(sinks, Reader{ID: n.ID, Name: n.Name})
 		}

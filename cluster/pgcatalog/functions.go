@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // constantFunction gives the same whatever it is asked.
@@ -70,7 +71,8 @@ func addSession(f map[string]function) {
 	f["pg_postmaster_start_time"] = constantFunction(pgtype.TimestamptzOID, nil)
 	f["pg_conf_load_time"] = constantFunction(pgtype.TimestamptzOID, nil)
 	f["pg_sleep"] = function{result: oidVoid, args: []uint32{pgtype.Float8OID}, least: 1, most: 1, volatile: true, call: sleep}
-	f["row_security_active"] = constantFunction(boolOID, false)
+	f["row_security_active"] = function{result: boolOID, least: 1, most: 1, call: rowSecurityActive}
+	f[syntax.ClaimFunction] = function{result: textOID, args: []uint32{textOID}, least: 1, most: 1, call: jwtClaim}
 }
 
 func currentSetting(x *execution, a []Value) (Value, error) {

@@ -72,14 +72,15 @@ func fillColumnPrivileges(x *execution, add func(row)) {
 
 // privilegeTest is a function of the family has_table_privilege(user, table, privilege): the user may be left out.
 type privilegeTest struct {
-	reg     uint32 // what the object's name is looked up as; 0: any name is right
-	column  bool   // a column follows the object
-	allowed string // privileges that there are
+	anyColumn bool   // a privilege on one column is enough
+	reg       uint32 // what the object's name is looked up as; 0: any name is right
+	column    bool   // a column follows the object
+	allowed   string // privileges that there are
 }
 
 var privilegeTests = map[string]privilegeTest{
 	"has_table_privilege":                {reg: oidRegclass, allowed: "SELECT INSERT UPDATE DELETE TRUNCATE REFERENCES TRIGGER"},
-	"has_any_column_privilege":           {reg: oidRegclass, allowed: "SELECT INSERT UPDATE REFERENCES"},
+	"has_any_column_privilege":           {reg: oidRegclass, anyColumn: true, allowed: "SELECT INSERT UPDATE REFERENCES"},
 	"has_column_privilege":               {reg: oidRegclass, column: true, allowed: "SELECT INSERT UPDATE REFERENCES"},
 	"has_sequence_privilege":             {reg: oidRegclass, allowed: "USAGE SELECT UPDATE"},
 	"has_schema_privilege":               {reg: oidRegnamespace, allowed: "CREATE USAGE"},
@@ -161,6 +162,7 @@ func (t privilegeTest) has(x *execution, role uint64, self bool, a []Value) bool
 		return true
 	}
 	var on access.Object
+	var onColumns access.Privilege
 	switch t.reg {
 	case oidRegrole:
 		of, _ := x.rights.roleNamed(a[0])
@@ -182,13 +184,19 @@ func (t privilegeTest) has(x *execution, role uint64, self bool, a []Value) bool
 			return true
 		}
 		on = r.object()
+		for i, c := range r.Columns {
+			if t.anyColumn || t.column && (a[1] == c.Name || a[1] == int64(i+1)) {
+				has, _ := p.OnColumn(role, on, c.Name)
+				onColumns |= has
+			}
+		}
 	default:
 		return true
 	}
 	has, grantable := p.Privileges(role, on)
 	for want := range strings.SplitSeq(text(a[len(a)-1]), ",") {
 		want, option := strings.CutSuffix(strings.ToUpper(strings.TrimSpace(want)), " WITH GRANT OPTION")
-		if is := access.ParsePrivilege(want); has&is != 0 && (!option || grantable&is != 0) {
+		if is := access.ParsePrivilege(want); (has|onColumns)&is != 0 && (!option || grantable&is != 0) {
 			return true
 		}
 	}

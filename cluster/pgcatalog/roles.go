@@ -164,7 +164,7 @@ func fillRoles(x *execution, add func(row)) {
 		}
 		r := row{
 			"oid": oid, "rolname": name, "rolsuper": super, "rolinherit": true, "rolcreaterole": super || create, "rolcreatedb": super,
-			"rolcanlogin": login, "rolreplication": super, "rolbypassrls": super, "rolconnlimit": int64(limit),
+			"rolcanlogin": login, "rolreplication": super, "rolbypassrls": super || x.rights.policy.Role(name).GetBypassRls(), "rolconnlimit": int64(limit),
 		}
 		if len(settings) > 0 && x.fillsRoles {
 			var config []Value
@@ -220,7 +220,7 @@ func fillUsers(x *execution, add func(row)) {
 	for _, role := range r.policy.Roles() {
 		if role.Login {
 			add(row{
-				"usename": role.Name, "usesysid": r.roleOID(role.Id), "usecreatedb": role.Superuser, "usesuper": role.Superuser, "userepl": role.Superuser, "usebypassrls": role.Superuser,
+				"usename": role.Name, "usesysid": r.roleOID(role.Id), "usecreatedb": role.Superuser, "usesuper": role.Superuser, "userepl": role.Superuser, "usebypassrls": role.Superuser || role.BypassRls,
 			})
 		}
 	}

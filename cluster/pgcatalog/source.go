@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
 )
 
 // Source is what the tables are made of. It doesn't change during a statement, but for SetSetting.
@@ -36,14 +37,15 @@ type Relation struct {
 	Barrier    bool // a plain view with security_barrier
 	System     bool // it is the server's own: lists of what users have made leave it out
 	Columns    record.Schema
-	Key        []int             // columns that identify a row; nil: none do, or a primary key does that is among Uniques
-	KeyName    string            // of a table's Key
-	NotNull    []bool            // of a table: by column
-	Defaults   []string          // by column, as they were written; empty: none. nil: none at all
-	Generated  []string          // by column, the expression that it is computed by; empty: it isn't. nil: none is
-	Domains    []uint64          // by column, the id of the domain that it is of; 0: none. nil: none is
-	Numbered   []Numbered        // by column; nil: INSERT numbers none
-	Indexes    []Index           // besides the primary key
+	Key        []int      // columns that identify a row; nil: none do, or a primary key does that is among Uniques
+	KeyName    string     // of a table's Key
+	NotNull    []bool     // of a table: by column
+	Defaults   []string   // by column, as they were written; empty: none. nil: none at all
+	Generated  []string   // by column, the expression that it is computed by; empty: it isn't. nil: none is
+	Domains    []uint64   // by column, the id of the domain that it is of; 0: none. nil: none is
+	Numbered   []Numbered // by column; nil: INSERT numbers none
+	Indexes    []Index    // besides the primary key
+	Policies   []*sql.RowPolicy
 	Checks     []Check           // of a table
 	Uniques    []Unique          // of a table
 	References []Reference       // of a table

@@ -36,6 +36,7 @@ func systemContents() map[string]content {
 		"pg_am": {system: fillMethods}, "pg_attrdef": {own: fillDefaults}, "pg_attribute": {own: fillAttributes, system: fillSystemAttributes},
 		"pg_auth_members": {own: fillMembers}, "pg_authid": {own: fillAuthorities}, "pg_class": {own: fillClasses, system: fillSystemClasses}, "pg_collation": {system: fillCollations},
 		"pg_constraint": {own: fillConstraints}, "pg_database": {own: fillDatabases}, "pg_default_acl": {own: fillDefaultRights}, "pg_depend": {own: fillDependencies},
+		"pg_policy": {own: fillPolicies}, "pg_policies": {own: fillPolicyList},
 		"pg_index": {own: fillIndexes}, "pg_indexes": {own: fillIndexList}, "pg_language": {system: fillLanguages}, "pg_matviews": {own: fillMatviews},
 		"pg_namespace": {session: fillNamespaces}, "pg_opclass": {system: fillOperatorClasses}, "pg_opfamily": {system: fillOperatorFamilies},
 		"pg_proc": {own: fillMadeFunctions, system: fillProcedures}, "pg_rewrite": {own: fillRewrites}, "pg_roles": {own: fillRolesView}, "pg_sequence": {own: fillSequences}, "pg_sequences": {own: fillSequenceList},
@@ -91,8 +92,9 @@ func fillClasses(x *execution, add func(row)) {
 			"relispopulated": true, "relreplident": "d", "relhasindex": len(r.indexes()) > 0, "relchecks": int64(len(r.Checks)),
 			"relhastriggers": len(r.References) > 0 || x.isReferred(&r), // by which psql knows that there are foreign keys to ask for
 			"relacl":         x.rights.acl(r.object()),
-			"reltype":        r.rowType(),
-			"reloptions":     r.options(),
+			"relrowsecurity": x.rights.policy.Protection(r.Stored()).GetRowSecurity(), "relforcerowsecurity": x.rights.policy.Protection(r.Stored()).GetForceRowSecurity(),
+			"reltype":    r.rowType(),
+			"reloptions": r.options(),
 		})
 		for _, ix := range r.indexes() {
 			add(row{
@@ -146,6 +148,7 @@ func fillAttributes(x *execution, add func(row)) {
 			if r.Domains != nil && r.Domains[i] != 0 {
 				a["atttypid"] = OID(r.Domains[i])
 			}
+			a["attacl"] = x.rights.columnACL(&r, f.Name)
 			a["attnotnull"], a["atthasdef"] = r.NotNull != nil && r.NotNull[i], r.defaultOf(i) != ""
 			if r.isGenerated(i) {
 				a["attgenerated"] = "s"
@@ -259,7 +262,7 @@ func fillTables(x *execution, add func(row)) {
 		if !r.View {
 			add(row{
 				"schemaname": r.schema(), "tablename": r.Name, "tableowner": x.rights.ownerName(&r), "hasindexes": len(r.indexes()) > 0,
-				"hasrules": false, "hastriggers": false, "rowsecurity": false,
+				"hasrules": false, "hastriggers": false, "rowsecurity": x.rights.policy.Protection(r.Stored()).GetRowSecurity(),
 			})
 		}
 	}

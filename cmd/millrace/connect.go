@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -139,6 +140,9 @@ func connect(ctx context.Context, t target) (*client.Client, error) {
 	opts, asks, err := t.logIn()
 	if err != nil {
 		return nil, err
+	}
+	if saved := findLogin(t.nodes); saved != nil && !asks { // first, so that any other password or token replaces it
+		opts = slices.Insert(opts, 0, client.WithTokenFunc(saved.token))
 	}
 	c, err := client.Dial(ctx, addrs, opts...)
 	if asks && fault.KindOf(err) == fault.Unauthenticated {

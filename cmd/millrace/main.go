@@ -78,6 +78,7 @@ client (the other commands).`,
 	}
 	root.AddCommand(
 		a.serveCommand(), a.sqlCommand(), a.sendCommand(), a.readCommand(), a.agentCommand(), a.rulesCommand(), a.clusterCommand(),
+		a.loginCommand(), a.logoutCommand(), a.tokenCommand(),
 		a.certsCommand(), a.backupCommand(), a.restoreCommand(), a.monitoringCommand(), newDemoCommand(), a.versionCommand(),
 	)
 	root.Version = versionLine()

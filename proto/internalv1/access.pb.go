@@ -86,7 +86,8 @@ type Access struct {
 	// Clients have to log in. Set with the first role that can, and never unset: who drops all roles must not open the cluster.
 	Closed bool `protobuf:"varint,5,opt,name=closed,proto3" json:"closed,omitempty"`
 	// Drawn when the cluster closed: what nodes sign, and the salts of names that aren't there, follow from it. Not in backups.
-	Secret        []byte `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"`
+	Secret        []byte              `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"`
+	Providers     []*IdentityProvider `protobuf:"bytes,230,rep,name=providers,proto3" json:"providers,omitempty"` // by ID
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -163,6 +164,195 @@ func (x *Access) GetSecret() []byte {
 	return nil
 }
 
+func (x *Access) GetProviders() []*IdentityProvider {
+	if x != nil {
+		return x.Providers
+	}
+	return nil
+}
+
+// IdentityProvider is an issuer of JSON Web Tokens that the cluster trusts.
+type IdentityProvider struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Options       map[string]string      `protobuf:"bytes,3,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // those of CREATE IDENTITY PROVIDER, except for the roles and secrets
+	Secrets       map[string]string      `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the names of secrets, by option
+	Mappings      []*RoleMapping         `protobuf:"bytes,5,rep,name=mappings,proto3" json:"mappings,omitempty"`                                                                         // the first one that matches a token applies
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IdentityProvider) Reset() {
+	*x = IdentityProvider{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IdentityProvider) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IdentityProvider) ProtoMessage() {}
+
+func (x *IdentityProvider) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IdentityProvider.ProtoReflect.Descriptor instead.
+func (*IdentityProvider) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *IdentityProvider) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *IdentityProvider) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *IdentityProvider) GetOptions() map[string]string {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *IdentityProvider) GetSecrets() map[string]string {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *IdentityProvider) GetMappings() []*RoleMapping {
+	if x != nil {
+		return x.Mappings
+	}
+	return nil
+}
+
+type RoleMapping struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Value         string                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"` // of the claim that the option role_claim names; empty matches every token
+	Role          uint64                 `protobuf:"varint,2,opt,name=role,proto3" json:"role,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoleMapping) Reset() {
+	*x = RoleMapping{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoleMapping) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoleMapping) ProtoMessage() {}
+
+func (x *RoleMapping) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoleMapping.ProtoReflect.Descriptor instead.
+func (*RoleMapping) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RoleMapping) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *RoleMapping) GetRole() uint64 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+// EndedSession is a console session that has logged out before its cookie expires.
+type EndedSession struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	ExpiresUs     int64                  `protobuf:"varint,2,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndedSession) Reset() {
+	*x = EndedSession{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndedSession) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndedSession) ProtoMessage() {}
+
+func (x *EndedSession) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndedSession.ProtoReflect.Descriptor instead.
+func (*EndedSession) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *EndedSession) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *EndedSession) GetExpiresUs() int64 {
+	if x != nil {
+		return x.ExpiresUs
+	}
+	return 0
+}
+
 // Origin is where a change of the catalog comes from, in words that people read.
 type Origin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -177,7 +367,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -189,7 +379,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -202,7 +392,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Origin) GetRole() string {
@@ -252,7 +442,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -264,7 +454,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -277,7 +467,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Change) GetIndex() uint64 {
@@ -310,23 +500,26 @@ type RoleDef struct {
 	Login      bool                   `protobuf:"varint,4,opt,name=login,proto3" json:"login,omitempty"`
 	CreateRole bool                   `protobuf:"varint,5,opt,name=create_role,json=createRole,proto3" json:"create_role,omitempty"`
 	// What PostgreSQL keeps of a password: SCRAM-SHA-256$iterations:salt$stored key:server key. The password itself is never here.
-	Password       string            `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"`
-	Password_512   string            `protobuf:"bytes,7,opt,name=password_512,json=password512,proto3" json:"password_512,omitempty"`                                                   // the same with SHA-512, for clients of Kafka's protocol that were set up for it
-	ValidUntilUs   int64             `protobuf:"varint,8,opt,name=valid_until_us,json=validUntilUs,proto3" json:"valid_until_us,omitempty"`                                             // of the password, microseconds since 1970; 0: for ever
-	MemberOf       []*Membership     `protobuf:"bytes,9,rep,name=member_of,json=memberOf,proto3" json:"member_of,omitempty"`                                                            // by role
-	Tokens         []*TokenDef       `protobuf:"bytes,10,rep,name=tokens,proto3" json:"tokens,omitempty"`                                                                               // by id
-	MaxConnections int32             `protobuf:"varint,11,opt,name=max_connections,json=maxConnections,proto3" json:"max_connections,omitempty"`                                        // to each node; 0: no limit of its own
-	AppendRate     int64             `protobuf:"varint,12,opt,name=append_rate,json=appendRate,proto3" json:"append_rate,omitempty"`                                                    // bytes a second to the whole cluster; 0: no limit
-	QueryMemory    int64             `protobuf:"varint,13,opt,name=query_memory,json=queryMemory,proto3" json:"query_memory,omitempty"`                                                 // bytes that one statement may hold; 0: as the node is set
-	Settings       map[string]string `protobuf:"bytes,14,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of its sessions, as they begin
-	ResourceGroup  string            `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"`                                           // empty: the default group
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Password             string            `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"`
+	Password_512         string            `protobuf:"bytes,7,opt,name=password_512,json=password512,proto3" json:"password_512,omitempty"`                                                   // the same with SHA-512, for clients of Kafka's protocol that were set up for it
+	ValidUntilUs         int64             `protobuf:"varint,8,opt,name=valid_until_us,json=validUntilUs,proto3" json:"valid_until_us,omitempty"`                                             // of the password, microseconds since 1970; 0: for ever
+	MemberOf             []*Membership     `protobuf:"bytes,9,rep,name=member_of,json=memberOf,proto3" json:"member_of,omitempty"`                                                            // by role
+	Tokens               []*TokenDef       `protobuf:"bytes,10,rep,name=tokens,proto3" json:"tokens,omitempty"`                                                                               // by id
+	MaxConnections       int32             `protobuf:"varint,11,opt,name=max_connections,json=maxConnections,proto3" json:"max_connections,omitempty"`                                        // to each node; 0: no limit of its own
+	AppendRate           int64             `protobuf:"varint,12,opt,name=append_rate,json=appendRate,proto3" json:"append_rate,omitempty"`                                                    // bytes a second to the whole cluster; 0: no limit
+	QueryMemory          int64             `protobuf:"varint,13,opt,name=query_memory,json=queryMemory,proto3" json:"query_memory,omitempty"`                                                 // bytes that one statement may hold; 0: as the node is set
+	Settings             map[string]string `protobuf:"bytes,14,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of its sessions, as they begin
+	ResourceGroup        string            `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"`                                           // empty: the default group
+	BypassRls            bool              `protobuf:"varint,230,opt,name=bypass_rls,json=bypassRls,proto3" json:"bypass_rls,omitempty"`
+	EndedSessions        []*EndedSession   `protobuf:"bytes,231,rep,name=ended_sessions,json=endedSessions,proto3" json:"ended_sessions,omitempty"`                           // by expiry
+	SessionsEndedUntilUs int64             `protobuf:"varint,232,opt,name=sessions_ended_until_us,json=sessionsEndedUntilUs,proto3" json:"sessions_ended_until_us,omitempty"` // set when that list overflows: all sessions that expire up to this time have ended
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *RoleDef) Reset() {
 	*x = RoleDef{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +531,7 @@ func (x *RoleDef) String() string {
 func (*RoleDef) ProtoMessage() {}
 
 func (x *RoleDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +544,7 @@ func (x *RoleDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoleDef.ProtoReflect.Descriptor instead.
 func (*RoleDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RoleDef) GetId() uint64 {
@@ -459,6 +652,27 @@ func (x *RoleDef) GetResourceGroup() string {
 	return ""
 }
 
+func (x *RoleDef) GetBypassRls() bool {
+	if x != nil {
+		return x.BypassRls
+	}
+	return false
+}
+
+func (x *RoleDef) GetEndedSessions() []*EndedSession {
+	if x != nil {
+		return x.EndedSessions
+	}
+	return nil
+}
+
+func (x *RoleDef) GetSessionsEndedUntilUs() int64 {
+	if x != nil {
+		return x.SessionsEndedUntilUs
+	}
+	return 0
+}
+
 // Membership has a role hold what another one was granted.
 type Membership struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -470,7 +684,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +696,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +709,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Membership) GetRole() uint64 {
@@ -529,7 +743,7 @@ type TokenDef struct {
 
 func (x *TokenDef) Reset() {
 	*x = TokenDef{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +755,7 @@ func (x *TokenDef) String() string {
 func (*TokenDef) ProtoMessage() {}
 
 func (x *TokenDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +768,7 @@ func (x *TokenDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenDef.ProtoReflect.Descriptor instead.
 func (*TokenDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TokenDef) GetId() uint64 {
@@ -608,18 +822,22 @@ func (x *TokenDef) GetParent() uint64 {
 
 // ObjectAccess is whose an object is, and what others were granted on it.
 type ObjectAccess struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Class         ObjectClass            `protobuf:"varint,1,opt,name=class,proto3,enum=millrace.internal.v1.ObjectClass" json:"class,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`     // changes with the object's
-	Owner         uint64                 `protobuf:"varint,3,opt,name=owner,proto3" json:"owner,omitempty"`  // role; 0: the superusers'
-	Grants        []*Grant               `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"` // by role
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Class            ObjectClass            `protobuf:"varint,1,opt,name=class,proto3,enum=millrace.internal.v1.ObjectClass" json:"class,omitempty"`
+	Name             string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`     // changes with the object's
+	Owner            uint64                 `protobuf:"varint,3,opt,name=owner,proto3" json:"owner,omitempty"`  // role; 0: the superusers'
+	Grants           []*Grant               `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"` // by role
+	Columns          []*ColumnGrants        `protobuf:"bytes,230,rep,name=columns,proto3" json:"columns,omitempty"`
+	RowSecurity      bool                   `protobuf:"varint,231,opt,name=row_security,json=rowSecurity,proto3" json:"row_security,omitempty"`
+	ForceRowSecurity bool                   `protobuf:"varint,232,opt,name=force_row_security,json=forceRowSecurity,proto3" json:"force_row_security,omitempty"` // row_security also applies to the owner
+	AuditReads       bool                   `protobuf:"varint,233,opt,name=audit_reads,json=auditReads,proto3" json:"audit_reads,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ObjectAccess) Reset() {
 	*x = ObjectAccess{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +849,7 @@ func (x *ObjectAccess) String() string {
 func (*ObjectAccess) ProtoMessage() {}
 
 func (x *ObjectAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +862,7 @@ func (x *ObjectAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectAccess.ProtoReflect.Descriptor instead.
 func (*ObjectAccess) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ObjectAccess) GetClass() ObjectClass {
@@ -675,6 +893,87 @@ func (x *ObjectAccess) GetGrants() []*Grant {
 	return nil
 }
 
+func (x *ObjectAccess) GetColumns() []*ColumnGrants {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+func (x *ObjectAccess) GetRowSecurity() bool {
+	if x != nil {
+		return x.RowSecurity
+	}
+	return false
+}
+
+func (x *ObjectAccess) GetForceRowSecurity() bool {
+	if x != nil {
+		return x.ForceRowSecurity
+	}
+	return false
+}
+
+func (x *ObjectAccess) GetAuditReads() bool {
+	if x != nil {
+		return x.AuditReads
+	}
+	return false
+}
+
+// ColumnGrants are the privileges on one column of a relation.
+type ColumnGrants struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Grants        []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"` // by role
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColumnGrants) Reset() {
+	*x = ColumnGrants{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColumnGrants) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColumnGrants) ProtoMessage() {}
+
+func (x *ColumnGrants) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColumnGrants.ProtoReflect.Descriptor instead.
+func (*ColumnGrants) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ColumnGrants) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ColumnGrants) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
 // Grant is what a role may do with an object.
 type Grant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -688,7 +987,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +999,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +1012,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Grant) GetRole() uint64 {
@@ -756,7 +1055,7 @@ type DefaultPrivileges struct {
 
 func (x *DefaultPrivileges) Reset() {
 	*x = DefaultPrivileges{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +1067,7 @@ func (x *DefaultPrivileges) String() string {
 func (*DefaultPrivileges) ProtoMessage() {}
 
 func (x *DefaultPrivileges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +1080,7 @@ func (x *DefaultPrivileges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefaultPrivileges.ProtoReflect.Descriptor instead.
 func (*DefaultPrivileges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DefaultPrivileges) GetOwner() uint64 {
@@ -817,7 +1116,7 @@ type ChangeAccess struct {
 
 func (x *ChangeAccess) Reset() {
 	*x = ChangeAccess{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +1128,7 @@ func (x *ChangeAccess) String() string {
 func (*ChangeAccess) ProtoMessage() {}
 
 func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +1141,7 @@ func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccess.ProtoReflect.Descriptor instead.
 func (*ChangeAccess) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChangeAccess) GetChanges() []*AccessChange {
@@ -881,6 +1180,10 @@ type AccessChange struct {
 	//	*AccessChange_DropOwned
 	//	*AccessChange_CreateToken
 	//	*AccessChange_DropToken
+	//	*AccessChange_SetProtection
+	//	*AccessChange_ChangePolicy
+	//	*AccessChange_ChangeProvider
+	//	*AccessChange_EndSession
 	What          isAccessChange_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -888,7 +1191,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +1203,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +1216,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AccessChange) GetWhat() isAccessChange_What {
@@ -1013,6 +1316,42 @@ func (x *AccessChange) GetDropToken() *DropToken {
 	return nil
 }
 
+func (x *AccessChange) GetSetProtection() *SetProtection {
+	if x != nil {
+		if x, ok := x.What.(*AccessChange_SetProtection); ok {
+			return x.SetProtection
+		}
+	}
+	return nil
+}
+
+func (x *AccessChange) GetChangePolicy() *ChangePolicy {
+	if x != nil {
+		if x, ok := x.What.(*AccessChange_ChangePolicy); ok {
+			return x.ChangePolicy
+		}
+	}
+	return nil
+}
+
+func (x *AccessChange) GetChangeProvider() *ChangeProvider {
+	if x != nil {
+		if x, ok := x.What.(*AccessChange_ChangeProvider); ok {
+			return x.ChangeProvider
+		}
+	}
+	return nil
+}
+
+func (x *AccessChange) GetEndSession() *EndSession {
+	if x != nil {
+		if x, ok := x.What.(*AccessChange_EndSession); ok {
+			return x.EndSession
+		}
+	}
+	return nil
+}
+
 type isAccessChange_What interface {
 	isAccessChange_What()
 }
@@ -1057,6 +1396,22 @@ type AccessChange_DropToken struct {
 	DropToken *DropToken `protobuf:"bytes,10,opt,name=drop_token,json=dropToken,proto3,oneof"`
 }
 
+type AccessChange_SetProtection struct {
+	SetProtection *SetProtection `protobuf:"bytes,230,opt,name=set_protection,json=setProtection,proto3,oneof"`
+}
+
+type AccessChange_ChangePolicy struct {
+	ChangePolicy *ChangePolicy `protobuf:"bytes,231,opt,name=change_policy,json=changePolicy,proto3,oneof"`
+}
+
+type AccessChange_ChangeProvider struct {
+	ChangeProvider *ChangeProvider `protobuf:"bytes,232,opt,name=change_provider,json=changeProvider,proto3,oneof"`
+}
+
+type AccessChange_EndSession struct {
+	EndSession *EndSession `protobuf:"bytes,233,opt,name=end_session,json=endSession,proto3,oneof"`
+}
+
 func (*AccessChange_CreateRole) isAccessChange_What() {}
 
 func (*AccessChange_AlterRole) isAccessChange_What() {}
@@ -1077,6 +1432,373 @@ func (*AccessChange_CreateToken) isAccessChange_What() {}
 
 func (*AccessChange_DropToken) isAccessChange_What() {}
 
+func (*AccessChange_SetProtection) isAccessChange_What() {}
+
+func (*AccessChange_ChangePolicy) isAccessChange_What() {}
+
+func (*AccessChange_ChangeProvider) isAccessChange_What() {}
+
+func (*AccessChange_EndSession) isAccessChange_What() {}
+
+type SetProtection struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Relation         string                 `protobuf:"bytes,1,opt,name=relation,proto3" json:"relation,omitempty"`
+	RowSecurity      *bool                  `protobuf:"varint,2,opt,name=row_security,json=rowSecurity,proto3,oneof" json:"row_security,omitempty"`
+	ForceRowSecurity *bool                  `protobuf:"varint,3,opt,name=force_row_security,json=forceRowSecurity,proto3,oneof" json:"force_row_security,omitempty"`
+	AuditReads       *bool                  `protobuf:"varint,4,opt,name=audit_reads,json=auditReads,proto3,oneof" json:"audit_reads,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *SetProtection) Reset() {
+	*x = SetProtection{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetProtection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetProtection) ProtoMessage() {}
+
+func (x *SetProtection) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
+func (*SetProtection) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SetProtection) GetRelation() string {
+	if x != nil {
+		return x.Relation
+	}
+	return ""
+}
+
+func (x *SetProtection) GetRowSecurity() bool {
+	if x != nil && x.RowSecurity != nil {
+		return *x.RowSecurity
+	}
+	return false
+}
+
+func (x *SetProtection) GetForceRowSecurity() bool {
+	if x != nil && x.ForceRowSecurity != nil {
+		return *x.ForceRowSecurity
+	}
+	return false
+}
+
+func (x *SetProtection) GetAuditReads() bool {
+	if x != nil && x.AuditReads != nil {
+		return *x.AuditReads
+	}
+	return false
+}
+
+// RowPolicy makes a PlainViewDef a row-level security policy of the first relation that it depends on.
+type RowPolicy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Commands      uint32                 `protobuf:"varint,2,opt,name=commands,proto3" json:"commands,omitempty"` // as the bits of their privileges
+	Restrictive   bool                   `protobuf:"varint,3,opt,name=restrictive,proto3" json:"restrictive,omitempty"`
+	Roles         []uint64               `protobuf:"varint,4,rep,packed,name=roles,proto3" json:"roles,omitempty"` // 0 is PUBLIC
+	Using         string                 `protobuf:"bytes,5,opt,name=using,proto3" json:"using,omitempty"`         // the conditions as they are in the view's text; empty if absent
+	Check         string                 `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RowPolicy) Reset() {
+	*x = RowPolicy{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RowPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RowPolicy) ProtoMessage() {}
+
+func (x *RowPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RowPolicy.ProtoReflect.Descriptor instead.
+func (*RowPolicy) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RowPolicy) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RowPolicy) GetCommands() uint32 {
+	if x != nil {
+		return x.Commands
+	}
+	return 0
+}
+
+func (x *RowPolicy) GetRestrictive() bool {
+	if x != nil {
+		return x.Restrictive
+	}
+	return false
+}
+
+func (x *RowPolicy) GetRoles() []uint64 {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *RowPolicy) GetUsing() string {
+	if x != nil {
+		return x.Using
+	}
+	return ""
+}
+
+func (x *RowPolicy) GetCheck() string {
+	if x != nil {
+		return x.Check
+	}
+	return ""
+}
+
+// ChangePolicy creates, replaces or drops a row-level security policy.
+type ChangePolicy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Relation      string                 `protobuf:"bytes,1,opt,name=relation,proto3" json:"relation,omitempty"`
+	OldName       string                 `protobuf:"bytes,2,opt,name=old_name,json=oldName,proto3" json:"old_name,omitempty"` // empty for a new policy
+	Policy        *RowPolicy             `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`                  // absent to drop it; without its roles
+	Roles         []string               `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty"`                    // empty to keep them
+	Sql           string                 `protobuf:"bytes,5,opt,name=sql,proto3" json:"sql,omitempty"`                        // as in PlainViewDef; empty to keep the conditions
+	DependsOn     []uint64               `protobuf:"varint,6,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangePolicy) Reset() {
+	*x = ChangePolicy{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangePolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangePolicy) ProtoMessage() {}
+
+func (x *ChangePolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangePolicy.ProtoReflect.Descriptor instead.
+func (*ChangePolicy) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ChangePolicy) GetRelation() string {
+	if x != nil {
+		return x.Relation
+	}
+	return ""
+}
+
+func (x *ChangePolicy) GetOldName() string {
+	if x != nil {
+		return x.OldName
+	}
+	return ""
+}
+
+func (x *ChangePolicy) GetPolicy() *RowPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+func (x *ChangePolicy) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *ChangePolicy) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
+}
+
+func (x *ChangePolicy) GetDependsOn() []uint64 {
+	if x != nil {
+		return x.DependsOn
+	}
+	return nil
+}
+
+// ChangeProvider creates, replaces or drops an identity provider.
+type ChangeProvider struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Def           *IdentityProvider      `protobuf:"bytes,2,opt,name=def,proto3" json:"def,omitempty"`          // absent to drop it
+	Roles         []string               `protobuf:"bytes,3,rep,name=roles,proto3" json:"roles,omitempty"`      // of its mappings
+	Lenient       bool                   `protobuf:"varint,4,opt,name=lenient,proto3" json:"lenient,omitempty"` // OR REPLACE, or IF EXISTS
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeProvider) Reset() {
+	*x = ChangeProvider{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeProvider) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeProvider) ProtoMessage() {}
+
+func (x *ChangeProvider) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeProvider.ProtoReflect.Descriptor instead.
+func (*ChangeProvider) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ChangeProvider) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeProvider) GetDef() *IdentityProvider {
+	if x != nil {
+		return x.Def
+	}
+	return nil
+}
+
+func (x *ChangeProvider) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *ChangeProvider) GetLenient() bool {
+	if x != nil {
+		return x.Lenient
+	}
+	return false
+}
+
+type EndSession struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Role          uint64                 `protobuf:"varint,1,opt,name=role,proto3" json:"role,omitempty"`
+	Session       *EndedSession          `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndSession) Reset() {
+	*x = EndSession{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndSession) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndSession) ProtoMessage() {}
+
+func (x *EndSession) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndSession.ProtoReflect.Descriptor instead.
+func (*EndSession) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *EndSession) GetRole() uint64 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *EndSession) GetSession() *EndedSession {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
 type CreateRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Def           *RoleDef               `protobuf:"bytes,1,opt,name=def,proto3" json:"def,omitempty"` // id and memberships are given by the applier
@@ -1089,7 +1811,7 @@ type CreateRole struct {
 
 func (x *CreateRole) Reset() {
 	*x = CreateRole{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1101,7 +1823,7 @@ func (x *CreateRole) String() string {
 func (*CreateRole) ProtoMessage() {}
 
 func (x *CreateRole) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1114,7 +1836,7 @@ func (x *CreateRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRole.ProtoReflect.Descriptor instead.
 func (*CreateRole) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateRole) GetDef() *RoleDef {
@@ -1163,13 +1885,14 @@ type AlterRole struct {
 	Set            map[string]string      `protobuf:"bytes,14,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Reset_         []string               `protobuf:"bytes,15,rep,name=reset,proto3" json:"reset,omitempty"`
 	ResourceGroup  *string                `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3,oneof" json:"resource_group,omitempty"`
+	BypassRls      *bool                  `protobuf:"varint,230,opt,name=bypass_rls,json=bypassRls,proto3,oneof" json:"bypass_rls,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AlterRole) Reset() {
 	*x = AlterRole{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1904,7 @@ func (x *AlterRole) String() string {
 func (*AlterRole) ProtoMessage() {}
 
 func (x *AlterRole) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1917,7 @@ func (x *AlterRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterRole.ProtoReflect.Descriptor instead.
 func (*AlterRole) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AlterRole) GetName() string {
@@ -1309,6 +2032,13 @@ func (x *AlterRole) GetResourceGroup() string {
 	return ""
 }
 
+func (x *AlterRole) GetBypassRls() bool {
+	if x != nil && x.BypassRls != nil {
+		return *x.BypassRls
+	}
+	return false
+}
+
 type DropRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // refused while it owns something or was granted something
@@ -1319,7 +2049,7 @@ type DropRole struct {
 
 func (x *DropRole) Reset() {
 	*x = DropRole{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +2061,7 @@ func (x *DropRole) String() string {
 func (*DropRole) ProtoMessage() {}
 
 func (x *DropRole) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +2074,7 @@ func (x *DropRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRole.ProtoReflect.Descriptor instead.
 func (*DropRole) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DropRole) GetName() string {
@@ -1374,7 +2104,7 @@ type ChangeMembers struct {
 
 func (x *ChangeMembers) Reset() {
 	*x = ChangeMembers{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +2116,7 @@ func (x *ChangeMembers) String() string {
 func (*ChangeMembers) ProtoMessage() {}
 
 func (x *ChangeMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +2129,7 @@ func (x *ChangeMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembers.ProtoReflect.Descriptor instead.
 func (*ChangeMembers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangeMembers) GetRoles() []string {
@@ -1442,13 +2172,14 @@ type ChangeGrants struct {
 	Grantable     bool                   `protobuf:"varint,7,opt,name=grantable,proto3" json:"grantable,omitempty"` // grant: with the right to grant it to others; revoke: only that right
 	Cascade       bool                   `protobuf:"varint,8,opt,name=cascade,proto3" json:"cascade,omitempty"`     // also what others granted by the right that is revoked
 	Grantor       string                 `protobuf:"bytes,9,opt,name=grantor,proto3" json:"grantor,omitempty"`      // empty: the owner
+	Columns       []string               `protobuf:"bytes,230,rep,name=columns,proto3" json:"columns,omitempty"`    // empty: the whole object
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeGrants) Reset() {
 	*x = ChangeGrants{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +2191,7 @@ func (x *ChangeGrants) String() string {
 func (*ChangeGrants) ProtoMessage() {}
 
 func (x *ChangeGrants) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +2204,7 @@ func (x *ChangeGrants) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrants.ProtoReflect.Descriptor instead.
 func (*ChangeGrants) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangeGrants) GetObjects() []*ObjectName {
@@ -1539,6 +2270,13 @@ func (x *ChangeGrants) GetGrantor() string {
 	return ""
 }
 
+func (x *ChangeGrants) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
 type ObjectName struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Class         ObjectClass            `protobuf:"varint,1,opt,name=class,proto3,enum=millrace.internal.v1.ObjectClass" json:"class,omitempty"`
@@ -1549,7 +2287,7 @@ type ObjectName struct {
 
 func (x *ObjectName) Reset() {
 	*x = ObjectName{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +2299,7 @@ func (x *ObjectName) String() string {
 func (*ObjectName) ProtoMessage() {}
 
 func (x *ObjectName) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +2312,7 @@ func (x *ObjectName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectName.ProtoReflect.Descriptor instead.
 func (*ObjectName) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ObjectName) GetClass() ObjectClass {
@@ -1601,7 +2339,7 @@ type SetOwner struct {
 
 func (x *SetOwner) Reset() {
 	*x = SetOwner{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +2351,7 @@ func (x *SetOwner) String() string {
 func (*SetOwner) ProtoMessage() {}
 
 func (x *SetOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +2364,7 @@ func (x *SetOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOwner.ProtoReflect.Descriptor instead.
 func (*SetOwner) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SetOwner) GetObject() *ObjectName {
@@ -1653,7 +2391,7 @@ type ReassignOwned struct {
 
 func (x *ReassignOwned) Reset() {
 	*x = ReassignOwned{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +2403,7 @@ func (x *ReassignOwned) String() string {
 func (*ReassignOwned) ProtoMessage() {}
 
 func (x *ReassignOwned) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +2416,7 @@ func (x *ReassignOwned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignOwned.ProtoReflect.Descriptor instead.
 func (*ReassignOwned) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReassignOwned) GetFrom() []string {
@@ -1706,7 +2444,7 @@ type DropOwned struct {
 
 func (x *DropOwned) Reset() {
 	*x = DropOwned{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +2456,7 @@ func (x *DropOwned) String() string {
 func (*DropOwned) ProtoMessage() {}
 
 func (x *DropOwned) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +2469,7 @@ func (x *DropOwned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropOwned.ProtoReflect.Descriptor instead.
 func (*DropOwned) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DropOwned) GetRoles() []string {
@@ -1758,7 +2496,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +2508,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +2521,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CreateToken) GetRole() string {
@@ -1810,7 +2548,7 @@ type DropToken struct {
 
 func (x *DropToken) Reset() {
 	*x = DropToken{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +2560,7 @@ func (x *DropToken) String() string {
 func (*DropToken) ProtoMessage() {}
 
 func (x *DropToken) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +2573,7 @@ func (x *DropToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropToken.ProtoReflect.Descriptor instead.
 func (*DropToken) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DropToken) GetName() string {
@@ -1856,14 +2594,34 @@ var File_millrace_internal_v1_access_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"!millrace/internal/v1/access.proto\x12\x14millrace.internal.v1\"\x8d\x02\n" +
+	"!millrace/internal/v1/access.proto\x12\x14millrace.internal.v1\"\xd4\x02\n" +
 	"\x06Access\x123\n" +
 	"\x05roles\x18\x01 \x03(\v2\x1d.millrace.internal.v1.RoleDefR\x05roles\x12<\n" +
 	"\aobjects\x18\x02 \x03(\v2\".millrace.internal.v1.ObjectAccessR\aobjects\x12C\n" +
 	"\bdefaults\x18\x03 \x03(\v2'.millrace.internal.v1.DefaultPrivilegesR\bdefaults\x12\x1b\n" +
 	"\tnext_role\x18\x04 \x01(\x04R\bnextRole\x12\x16\n" +
 	"\x06closed\x18\x05 \x01(\bR\x06closed\x12\x16\n" +
-	"\x06secret\x18\x06 \x01(\fR\x06secret\"\x92\x01\n" +
+	"\x06secret\x18\x06 \x01(\fR\x06secret\x12E\n" +
+	"\tproviders\x18\xe6\x01 \x03(\v2&.millrace.internal.v1.IdentityProviderR\tproviders\"\x8b\x03\n" +
+	"\x10IdentityProvider\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12M\n" +
+	"\aoptions\x18\x03 \x03(\v23.millrace.internal.v1.IdentityProvider.OptionsEntryR\aoptions\x12M\n" +
+	"\asecrets\x18\x04 \x03(\v23.millrace.internal.v1.IdentityProvider.SecretsEntryR\asecrets\x12=\n" +
+	"\bmappings\x18\x05 \x03(\v2!.millrace.internal.v1.RoleMappingR\bmappings\x1a:\n" +
+	"\fOptionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fSecretsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"7\n" +
+	"\vRoleMapping\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\tR\x05value\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\x04R\x04role\"=\n" +
+	"\fEndedSession\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
+	"\n" +
+	"expires_us\x18\x02 \x01(\x03R\texpiresUs\"\x92\x01\n" +
 	"\x06Origin\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x16\n" +
@@ -1873,7 +2631,7 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\x06Change\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x124\n" +
-	"\x06origin\x18\x03 \x01(\v2\x1c.millrace.internal.v1.OriginR\x06origin\"\xf9\x04\n" +
+	"\x06origin\x18\x03 \x01(\v2\x1c.millrace.internal.v1.OriginR\x06origin\"\x9d\x06\n" +
 	"\aRoleDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -1892,7 +2650,11 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"appendRate\x12!\n" +
 	"\fquery_memory\x18\r \x01(\x03R\vqueryMemory\x12G\n" +
 	"\bsettings\x18\x0e \x03(\v2+.millrace.internal.v1.RoleDef.SettingsEntryR\bsettings\x12&\n" +
-	"\x0eresource_group\x18\xc8\x01 \x01(\tR\rresourceGroup\x1a;\n" +
+	"\x0eresource_group\x18\xc8\x01 \x01(\tR\rresourceGroup\x12\x1e\n" +
+	"\n" +
+	"bypass_rls\x18\xe6\x01 \x01(\bR\tbypassRls\x12J\n" +
+	"\x0eended_sessions\x18\xe7\x01 \x03(\v2\".millrace.internal.v1.EndedSessionR\rendedSessions\x126\n" +
+	"\x17sessions_ended_until_us\x18\xe8\x01 \x01(\x03R\x14sessionsEndedUntilUs\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
@@ -1908,12 +2670,20 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"created_us\x18\x04 \x01(\x03R\tcreatedUs\x12$\n" +
 	"\x0evalid_until_us\x18\x05 \x01(\x03R\fvalidUntilUs\x12\x18\n" +
 	"\acreator\x18\x06 \x01(\x04R\acreator\x12\x16\n" +
-	"\x06parent\x18\a \x01(\x04R\x06parent\"\xa6\x01\n" +
+	"\x06parent\x18\a \x01(\x04R\x06parent\"\xda\x02\n" +
 	"\fObjectAccess\x127\n" +
 	"\x05class\x18\x01 \x01(\x0e2!.millrace.internal.v1.ObjectClassR\x05class\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05owner\x18\x03 \x01(\x04R\x05owner\x123\n" +
-	"\x06grants\x18\x04 \x03(\v2\x1b.millrace.internal.v1.GrantR\x06grants\"s\n" +
+	"\x06grants\x18\x04 \x03(\v2\x1b.millrace.internal.v1.GrantR\x06grants\x12=\n" +
+	"\acolumns\x18\xe6\x01 \x03(\v2\".millrace.internal.v1.ColumnGrantsR\acolumns\x12\"\n" +
+	"\frow_security\x18\xe7\x01 \x01(\bR\vrowSecurity\x12-\n" +
+	"\x12force_row_security\x18\xe8\x01 \x01(\bR\x10forceRowSecurity\x12 \n" +
+	"\vaudit_reads\x18\xe9\x01 \x01(\bR\n" +
+	"auditReads\"W\n" +
+	"\fColumnGrants\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
+	"\x06grants\x18\x02 \x03(\v2\x1b.millrace.internal.v1.GrantR\x06grants\"s\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\x04R\x04role\x12\x1e\n" +
 	"\n" +
@@ -1928,7 +2698,7 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\fChangeAccess\x12<\n" +
 	"\achanges\x18\x01 \x03(\v2\".millrace.internal.v1.AccessChangeR\achanges\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x12\n" +
-	"\x04open\x18\x03 \x01(\bR\x04open\"\xce\x05\n" +
+	"\x04open\x18\x03 \x01(\bR\x04open\"\x81\b\n" +
 	"\fAccessChange\x12C\n" +
 	"\vcreate_role\x18\x01 \x01(\v2 .millrace.internal.v1.CreateRoleH\x00R\n" +
 	"createRole\x12@\n" +
@@ -1944,14 +2714,52 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\fcreate_token\x18\t \x01(\v2!.millrace.internal.v1.CreateTokenH\x00R\vcreateToken\x12@\n" +
 	"\n" +
 	"drop_token\x18\n" +
-	" \x01(\v2\x1f.millrace.internal.v1.DropTokenH\x00R\tdropTokenB\x06\n" +
-	"\x04what\"\x8c\x01\n" +
+	" \x01(\v2\x1f.millrace.internal.v1.DropTokenH\x00R\tdropToken\x12M\n" +
+	"\x0eset_protection\x18\xe6\x01 \x01(\v2#.millrace.internal.v1.SetProtectionH\x00R\rsetProtection\x12J\n" +
+	"\rchange_policy\x18\xe7\x01 \x01(\v2\".millrace.internal.v1.ChangePolicyH\x00R\fchangePolicy\x12P\n" +
+	"\x0fchange_provider\x18\xe8\x01 \x01(\v2$.millrace.internal.v1.ChangeProviderH\x00R\x0echangeProvider\x12D\n" +
+	"\vend_session\x18\xe9\x01 \x01(\v2 .millrace.internal.v1.EndSessionH\x00R\n" +
+	"endSessionB\x06\n" +
+	"\x04what\"\xe4\x01\n" +
+	"\rSetProtection\x12\x1a\n" +
+	"\brelation\x18\x01 \x01(\tR\brelation\x12&\n" +
+	"\frow_security\x18\x02 \x01(\bH\x00R\vrowSecurity\x88\x01\x01\x121\n" +
+	"\x12force_row_security\x18\x03 \x01(\bH\x01R\x10forceRowSecurity\x88\x01\x01\x12$\n" +
+	"\vaudit_reads\x18\x04 \x01(\bH\x02R\n" +
+	"auditReads\x88\x01\x01B\x0f\n" +
+	"\r_row_securityB\x15\n" +
+	"\x13_force_row_securityB\x0e\n" +
+	"\f_audit_reads\"\x9f\x01\n" +
+	"\tRowPolicy\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bcommands\x18\x02 \x01(\rR\bcommands\x12 \n" +
+	"\vrestrictive\x18\x03 \x01(\bR\vrestrictive\x12\x14\n" +
+	"\x05roles\x18\x04 \x03(\x04R\x05roles\x12\x14\n" +
+	"\x05using\x18\x05 \x01(\tR\x05using\x12\x14\n" +
+	"\x05check\x18\x06 \x01(\tR\x05check\"\xc5\x01\n" +
+	"\fChangePolicy\x12\x1a\n" +
+	"\brelation\x18\x01 \x01(\tR\brelation\x12\x19\n" +
+	"\bold_name\x18\x02 \x01(\tR\aoldName\x127\n" +
+	"\x06policy\x18\x03 \x01(\v2\x1f.millrace.internal.v1.RowPolicyR\x06policy\x12\x14\n" +
+	"\x05roles\x18\x04 \x03(\tR\x05roles\x12\x10\n" +
+	"\x03sql\x18\x05 \x01(\tR\x03sql\x12\x1d\n" +
+	"\n" +
+	"depends_on\x18\x06 \x03(\x04R\tdependsOn\"\x8e\x01\n" +
+	"\x0eChangeProvider\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
+	"\x03def\x18\x02 \x01(\v2&.millrace.internal.v1.IdentityProviderR\x03def\x12\x14\n" +
+	"\x05roles\x18\x03 \x03(\tR\x05roles\x12\x18\n" +
+	"\alenient\x18\x04 \x01(\bR\alenient\"^\n" +
+	"\n" +
+	"EndSession\x12\x12\n" +
+	"\x04role\x18\x01 \x01(\x04R\x04role\x12<\n" +
+	"\asession\x18\x02 \x01(\v2\".millrace.internal.v1.EndedSessionR\asession\"\x8c\x01\n" +
 	"\n" +
 	"CreateRole\x12/\n" +
 	"\x03def\x18\x01 \x01(\v2\x1d.millrace.internal.v1.RoleDefR\x03def\x12\x1b\n" +
 	"\tmember_of\x18\x02 \x03(\tR\bmemberOf\x12\x18\n" +
 	"\amembers\x18\x03 \x03(\tR\amembers\x12\x16\n" +
-	"\x06admins\x18\x04 \x03(\tR\x06admins\"\x8b\x06\n" +
+	"\x06admins\x18\x04 \x03(\tR\x06admins\"\xbf\x06\n" +
 	"\tAlterRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\x06rename\x18\x02 \x01(\tH\x00R\x06rename\x88\x01\x01\x12!\n" +
@@ -1971,7 +2779,9 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\treset_all\x18\r \x01(\bR\bresetAll\x12:\n" +
 	"\x03set\x18\x0e \x03(\v2(.millrace.internal.v1.AlterRole.SetEntryR\x03set\x12\x14\n" +
 	"\x05reset\x18\x0f \x03(\tR\x05reset\x12+\n" +
-	"\x0eresource_group\x18\xc8\x01 \x01(\tH\bR\rresourceGroup\x88\x01\x01\x1a6\n" +
+	"\x0eresource_group\x18\xc8\x01 \x01(\tH\bR\rresourceGroup\x88\x01\x01\x12#\n" +
+	"\n" +
+	"bypass_rls\x18\xe6\x01 \x01(\bH\tR\tbypassRls\x88\x01\x01\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
@@ -1984,7 +2794,8 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\x10_max_connectionsB\x0e\n" +
 	"\f_append_rateB\x0f\n" +
 	"\r_query_memoryB\x11\n" +
-	"\x0f_resource_group\";\n" +
+	"\x0f_resource_groupB\r\n" +
+	"\v_bypass_rls\";\n" +
 	"\bDropRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_exists\x18\x02 \x01(\bR\bifExists\"m\n" +
@@ -1992,7 +2803,7 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\x05roles\x18\x01 \x03(\tR\x05roles\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x16\n" +
 	"\x06revoke\x18\x03 \x01(\bR\x06revoke\x12\x14\n" +
-	"\x05admin\x18\x04 \x01(\bR\x05admin\"\xbe\x02\n" +
+	"\x05admin\x18\x04 \x01(\bR\x05admin\"\xd9\x02\n" +
 	"\fChangeGrants\x12:\n" +
 	"\aobjects\x18\x01 \x03(\v2 .millrace.internal.v1.ObjectNameR\aobjects\x12\x1f\n" +
 	"\vdefaults_of\x18\x02 \x03(\tR\n" +
@@ -2005,7 +2816,8 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\x06revoke\x18\x06 \x01(\bR\x06revoke\x12\x1c\n" +
 	"\tgrantable\x18\a \x01(\bR\tgrantable\x12\x18\n" +
 	"\acascade\x18\b \x01(\bR\acascade\x12\x18\n" +
-	"\agrantor\x18\t \x01(\tR\agrantor\"Y\n" +
+	"\agrantor\x18\t \x01(\tR\agrantor\x12\x19\n" +
+	"\acolumns\x18\xe6\x01 \x03(\tR\acolumns\"Y\n" +
 	"\n" +
 	"ObjectName\x127\n" +
 	"\x05class\x18\x01 \x01(\x0e2!.millrace.internal.v1.ObjectClassR\x05class\x12\x12\n" +
@@ -2045,70 +2857,95 @@ func file_millrace_internal_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_millrace_internal_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_millrace_internal_v1_access_proto_goTypes = []any{
 	(ObjectClass)(0),          // 0: millrace.internal.v1.ObjectClass
 	(*Access)(nil),            // 1: millrace.internal.v1.Access
-	(*Origin)(nil),            // 2: millrace.internal.v1.Origin
-	(*Change)(nil),            // 3: millrace.internal.v1.Change
-	(*RoleDef)(nil),           // 4: millrace.internal.v1.RoleDef
-	(*Membership)(nil),        // 5: millrace.internal.v1.Membership
-	(*TokenDef)(nil),          // 6: millrace.internal.v1.TokenDef
-	(*ObjectAccess)(nil),      // 7: millrace.internal.v1.ObjectAccess
-	(*Grant)(nil),             // 8: millrace.internal.v1.Grant
-	(*DefaultPrivileges)(nil), // 9: millrace.internal.v1.DefaultPrivileges
-	(*ChangeAccess)(nil),      // 10: millrace.internal.v1.ChangeAccess
-	(*AccessChange)(nil),      // 11: millrace.internal.v1.AccessChange
-	(*CreateRole)(nil),        // 12: millrace.internal.v1.CreateRole
-	(*AlterRole)(nil),         // 13: millrace.internal.v1.AlterRole
-	(*DropRole)(nil),          // 14: millrace.internal.v1.DropRole
-	(*ChangeMembers)(nil),     // 15: millrace.internal.v1.ChangeMembers
-	(*ChangeGrants)(nil),      // 16: millrace.internal.v1.ChangeGrants
-	(*ObjectName)(nil),        // 17: millrace.internal.v1.ObjectName
-	(*SetOwner)(nil),          // 18: millrace.internal.v1.SetOwner
-	(*ReassignOwned)(nil),     // 19: millrace.internal.v1.ReassignOwned
-	(*DropOwned)(nil),         // 20: millrace.internal.v1.DropOwned
-	(*CreateToken)(nil),       // 21: millrace.internal.v1.CreateToken
-	(*DropToken)(nil),         // 22: millrace.internal.v1.DropToken
-	nil,                       // 23: millrace.internal.v1.RoleDef.SettingsEntry
-	nil,                       // 24: millrace.internal.v1.AlterRole.SetEntry
+	(*IdentityProvider)(nil),  // 2: millrace.internal.v1.IdentityProvider
+	(*RoleMapping)(nil),       // 3: millrace.internal.v1.RoleMapping
+	(*EndedSession)(nil),      // 4: millrace.internal.v1.EndedSession
+	(*Origin)(nil),            // 5: millrace.internal.v1.Origin
+	(*Change)(nil),            // 6: millrace.internal.v1.Change
+	(*RoleDef)(nil),           // 7: millrace.internal.v1.RoleDef
+	(*Membership)(nil),        // 8: millrace.internal.v1.Membership
+	(*TokenDef)(nil),          // 9: millrace.internal.v1.TokenDef
+	(*ObjectAccess)(nil),      // 10: millrace.internal.v1.ObjectAccess
+	(*ColumnGrants)(nil),      // 11: millrace.internal.v1.ColumnGrants
+	(*Grant)(nil),             // 12: millrace.internal.v1.Grant
+	(*DefaultPrivileges)(nil), // 13: millrace.internal.v1.DefaultPrivileges
+	(*ChangeAccess)(nil),      // 14: millrace.internal.v1.ChangeAccess
+	(*AccessChange)(nil),      // 15: millrace.internal.v1.AccessChange
+	(*SetProtection)(nil),     // 16: millrace.internal.v1.SetProtection
+	(*RowPolicy)(nil),         // 17: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),      // 18: millrace.internal.v1.ChangePolicy
+	(*ChangeProvider)(nil),    // 19: millrace.internal.v1.ChangeProvider
+	(*EndSession)(nil),        // 20: millrace.internal.v1.EndSession
+	(*CreateRole)(nil),        // 21: millrace.internal.v1.CreateRole
+	(*AlterRole)(nil),         // 22: millrace.internal.v1.AlterRole
+	(*DropRole)(nil),          // 23: millrace.internal.v1.DropRole
+	(*ChangeMembers)(nil),     // 24: millrace.internal.v1.ChangeMembers
+	(*ChangeGrants)(nil),      // 25: millrace.internal.v1.ChangeGrants
+	(*ObjectName)(nil),        // 26: millrace.internal.v1.ObjectName
+	(*SetOwner)(nil),          // 27: millrace.internal.v1.SetOwner
+	(*ReassignOwned)(nil),     // 28: millrace.internal.v1.ReassignOwned
+	(*DropOwned)(nil),         // 29: millrace.internal.v1.DropOwned
+	(*CreateToken)(nil),       // 30: millrace.internal.v1.CreateToken
+	(*DropToken)(nil),         // 31: millrace.internal.v1.DropToken
+	nil,                       // 32: millrace.internal.v1.IdentityProvider.OptionsEntry
+	nil,                       // 33: millrace.internal.v1.IdentityProvider.SecretsEntry
+	nil,                       // 34: millrace.internal.v1.RoleDef.SettingsEntry
+	nil,                       // 35: millrace.internal.v1.AlterRole.SetEntry
 }
 var file_millrace_internal_v1_access_proto_depIdxs = []int32{
-	4,  // 0: millrace.internal.v1.Access.roles:type_name -> millrace.internal.v1.RoleDef
-	7,  // 1: millrace.internal.v1.Access.objects:type_name -> millrace.internal.v1.ObjectAccess
-	9,  // 2: millrace.internal.v1.Access.defaults:type_name -> millrace.internal.v1.DefaultPrivileges
-	2,  // 3: millrace.internal.v1.Origin.also:type_name -> millrace.internal.v1.Origin
-	2,  // 4: millrace.internal.v1.Change.origin:type_name -> millrace.internal.v1.Origin
-	5,  // 5: millrace.internal.v1.RoleDef.member_of:type_name -> millrace.internal.v1.Membership
-	6,  // 6: millrace.internal.v1.RoleDef.tokens:type_name -> millrace.internal.v1.TokenDef
-	23, // 7: millrace.internal.v1.RoleDef.settings:type_name -> millrace.internal.v1.RoleDef.SettingsEntry
-	0,  // 8: millrace.internal.v1.ObjectAccess.class:type_name -> millrace.internal.v1.ObjectClass
-	8,  // 9: millrace.internal.v1.ObjectAccess.grants:type_name -> millrace.internal.v1.Grant
-	0,  // 10: millrace.internal.v1.DefaultPrivileges.class:type_name -> millrace.internal.v1.ObjectClass
-	8,  // 11: millrace.internal.v1.DefaultPrivileges.grant:type_name -> millrace.internal.v1.Grant
-	11, // 12: millrace.internal.v1.ChangeAccess.changes:type_name -> millrace.internal.v1.AccessChange
-	12, // 13: millrace.internal.v1.AccessChange.create_role:type_name -> millrace.internal.v1.CreateRole
-	13, // 14: millrace.internal.v1.AccessChange.alter_role:type_name -> millrace.internal.v1.AlterRole
-	14, // 15: millrace.internal.v1.AccessChange.drop_role:type_name -> millrace.internal.v1.DropRole
-	15, // 16: millrace.internal.v1.AccessChange.change_members:type_name -> millrace.internal.v1.ChangeMembers
-	16, // 17: millrace.internal.v1.AccessChange.change_grants:type_name -> millrace.internal.v1.ChangeGrants
-	18, // 18: millrace.internal.v1.AccessChange.set_owner:type_name -> millrace.internal.v1.SetOwner
-	19, // 19: millrace.internal.v1.AccessChange.reassign_owned:type_name -> millrace.internal.v1.ReassignOwned
-	20, // 20: millrace.internal.v1.AccessChange.drop_owned:type_name -> millrace.internal.v1.DropOwned
-	21, // 21: millrace.internal.v1.AccessChange.create_token:type_name -> millrace.internal.v1.CreateToken
-	22, // 22: millrace.internal.v1.AccessChange.drop_token:type_name -> millrace.internal.v1.DropToken
-	4,  // 23: millrace.internal.v1.CreateRole.def:type_name -> millrace.internal.v1.RoleDef
-	24, // 24: millrace.internal.v1.AlterRole.set:type_name -> millrace.internal.v1.AlterRole.SetEntry
-	17, // 25: millrace.internal.v1.ChangeGrants.objects:type_name -> millrace.internal.v1.ObjectName
-	0,  // 26: millrace.internal.v1.ChangeGrants.class:type_name -> millrace.internal.v1.ObjectClass
-	0,  // 27: millrace.internal.v1.ObjectName.class:type_name -> millrace.internal.v1.ObjectClass
-	17, // 28: millrace.internal.v1.SetOwner.object:type_name -> millrace.internal.v1.ObjectName
-	6,  // 29: millrace.internal.v1.CreateToken.def:type_name -> millrace.internal.v1.TokenDef
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	7,  // 0: millrace.internal.v1.Access.roles:type_name -> millrace.internal.v1.RoleDef
+	10, // 1: millrace.internal.v1.Access.objects:type_name -> millrace.internal.v1.ObjectAccess
+	13, // 2: millrace.internal.v1.Access.defaults:type_name -> millrace.internal.v1.DefaultPrivileges
+	2,  // 3: millrace.internal.v1.Access.providers:type_name -> millrace.internal.v1.IdentityProvider
+	32, // 4: millrace.internal.v1.IdentityProvider.options:type_name -> millrace.internal.v1.IdentityProvider.OptionsEntry
+	33, // 5: millrace.internal.v1.IdentityProvider.secrets:type_name -> millrace.internal.v1.IdentityProvider.SecretsEntry
+	3,  // 6: millrace.internal.v1.IdentityProvider.mappings:type_name -> millrace.internal.v1.RoleMapping
+	5,  // 7: millrace.internal.v1.Origin.also:type_name -> millrace.internal.v1.Origin
+	5,  // 8: millrace.internal.v1.Change.origin:type_name -> millrace.internal.v1.Origin
+	8,  // 9: millrace.internal.v1.RoleDef.member_of:type_name -> millrace.internal.v1.Membership
+	9,  // 10: millrace.internal.v1.RoleDef.tokens:type_name -> millrace.internal.v1.TokenDef
+	34, // 11: millrace.internal.v1.RoleDef.settings:type_name -> millrace.internal.v1.RoleDef.SettingsEntry
+	4,  // 12: millrace.internal.v1.RoleDef.ended_sessions:type_name -> millrace.internal.v1.EndedSession
+	0,  // 13: millrace.internal.v1.ObjectAccess.class:type_name -> millrace.internal.v1.ObjectClass
+	12, // 14: millrace.internal.v1.ObjectAccess.grants:type_name -> millrace.internal.v1.Grant
+	11, // 15: millrace.internal.v1.ObjectAccess.columns:type_name -> millrace.internal.v1.ColumnGrants
+	12, // 16: millrace.internal.v1.ColumnGrants.grants:type_name -> millrace.internal.v1.Grant
+	0,  // 17: millrace.internal.v1.DefaultPrivileges.class:type_name -> millrace.internal.v1.ObjectClass
+	12, // 18: millrace.internal.v1.DefaultPrivileges.grant:type_name -> millrace.internal.v1.Grant
+	15, // 19: millrace.internal.v1.ChangeAccess.changes:type_name -> millrace.internal.v1.AccessChange
+	21, // 20: millrace.internal.v1.AccessChange.create_role:type_name -> millrace.internal.v1.CreateRole
+	22, // 21: millrace.internal.v1.AccessChange.alter_role:type_name -> millrace.internal.v1.AlterRole
+	23, // 22: millrace.internal.v1.AccessChange.drop_role:type_name -> millrace.internal.v1.DropRole
+	24, // 23: millrace.internal.v1.AccessChange.change_members:type_name -> millrace.internal.v1.ChangeMembers
+	25, // 24: millrace.internal.v1.AccessChange.change_grants:type_name -> millrace.internal.v1.ChangeGrants
+	27, // 25: millrace.internal.v1.AccessChange.set_owner:type_name -> millrace.internal.v1.SetOwner
+	28, // 26: millrace.internal.v1.AccessChange.reassign_owned:type_name -> millrace.internal.v1.ReassignOwned
+	29, // 27: millrace.internal.v1.AccessChange.drop_owned:type_name -> millrace.internal.v1.DropOwned
+	30, // 28: millrace.internal.v1.AccessChange.create_token:type_name -> millrace.internal.v1.CreateToken
+	31, // 29: millrace.internal.v1.AccessChange.drop_token:type_name -> millrace.internal.v1.DropToken
+	16, // 30: millrace.internal.v1.AccessChange.set_protection:type_name -> millrace.internal.v1.SetProtection
+	18, // 31: millrace.internal.v1.AccessChange.change_policy:type_name -> millrace.internal.v1.ChangePolicy
+	19, // 32: millrace.internal.v1.AccessChange.change_provider:type_name -> millrace.internal.v1.ChangeProvider
+	20, // 33: millrace.internal.v1.AccessChange.end_session:type_name -> millrace.internal.v1.EndSession
+	17, // 34: millrace.internal.v1.ChangePolicy.policy:type_name -> millrace.internal.v1.RowPolicy
+	2,  // 35: millrace.internal.v1.ChangeProvider.def:type_name -> millrace.internal.v1.IdentityProvider
+	4,  // 36: millrace.internal.v1.EndSession.session:type_name -> millrace.internal.v1.EndedSession
+	7,  // 37: millrace.internal.v1.CreateRole.def:type_name -> millrace.internal.v1.RoleDef
+	35, // 38: millrace.internal.v1.AlterRole.set:type_name -> millrace.internal.v1.AlterRole.SetEntry
+	26, // 39: millrace.internal.v1.ChangeGrants.objects:type_name -> millrace.internal.v1.ObjectName
+	0,  // 40: millrace.internal.v1.ChangeGrants.class:type_name -> millrace.internal.v1.ObjectClass
+	0,  // 41: millrace.internal.v1.ObjectName.class:type_name -> millrace.internal.v1.ObjectClass
+	26, // 42: millrace.internal.v1.SetOwner.object:type_name -> millrace.internal.v1.ObjectName
+	9,  // 43: millrace.internal.v1.CreateToken.def:type_name -> millrace.internal.v1.TokenDef
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_access_proto_init() }
@@ -2116,7 +2953,7 @@ func file_millrace_internal_v1_access_proto_init() {
 	if File_millrace_internal_v1_access_proto != nil {
 		return
 	}
-	file_millrace_internal_v1_access_proto_msgTypes[10].OneofWrappers = []any{
+	file_millrace_internal_v1_access_proto_msgTypes[14].OneofWrappers = []any{
 		(*AccessChange_CreateRole)(nil),
 		(*AccessChange_AlterRole)(nil),
 		(*AccessChange_DropRole)(nil),
@@ -2127,15 +2964,20 @@ func file_millrace_internal_v1_access_proto_init() {
 		(*AccessChange_DropOwned)(nil),
 		(*AccessChange_CreateToken)(nil),
 		(*AccessChange_DropToken)(nil),
+		(*AccessChange_SetProtection)(nil),
+		(*AccessChange_ChangePolicy)(nil),
+		(*AccessChange_ChangeProvider)(nil),
+		(*AccessChange_EndSession)(nil),
 	}
-	file_millrace_internal_v1_access_proto_msgTypes[12].OneofWrappers = []any{}
+	file_millrace_internal_v1_access_proto_msgTypes[15].OneofWrappers = []any{}
+	file_millrace_internal_v1_access_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_access_proto_rawDesc), len(file_millrace_internal_v1_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3969,6 +3969,7 @@ type PlainViewDef struct {
 	Temporary     *Session               `protobuf:"bytes,8,opt,name=temporary,proto3" json:"temporary,omitempty"`                                                                         // of a temporary view: the session that it ends with
 	Reported      []string               `protobuf:"bytes,12,rep,name=reported,proto3" json:"reported,omitempty"`                                                                          // for each column, the declaration that queries report instead of its own, or empty
 	Metric        bool                   `protobuf:"varint,220,opt,name=metric,proto3" json:"metric,omitempty"`                                                                            // PromQL sees its rows as the samples of a metric with its name
+	Policy        *RowPolicy             `protobuf:"bytes,230,opt,name=policy,proto3" json:"policy,omitempty"`                                                                             // if set, the view has no name or columns, and its query selects the policy's two conditions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4071,6 +4072,13 @@ func (x *PlainViewDef) GetMetric() bool {
 		return x.Metric
 	}
 	return false
+}
+
+func (x *PlainViewDef) GetPolicy() *RowPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
 }
 
 // Former is an object as the text of a view means it that was made before the object was renamed or got more columns.
@@ -4669,7 +4677,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\tcondition\x18\x03 \x01(\tR\tcondition\x12\x17\n" +
 	"\afrom_us\x18\x04 \x01(\x03R\x06fromUs\x12\x19\n" +
 	"\buntil_us\x18\x05 \x01(\x03R\auntilUs\x12\x18\n" +
-	"\acomment\x18\x06 \x01(\tR\acomment\"\xc3\x03\n" +
+	"\acomment\x18\x06 \x01(\tR\acomment\"\xfd\x03\n" +
 	"\fPlainViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4681,7 +4689,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\bcomments\x18\a \x03(\v20.millrace.internal.v1.PlainViewDef.CommentsEntryR\bcomments\x12;\n" +
 	"\ttemporary\x18\b \x01(\v2\x1d.millrace.internal.v1.SessionR\ttemporary\x12\x1a\n" +
 	"\breported\x18\f \x03(\tR\breported\x12\x17\n" +
-	"\x06metric\x18\xdc\x01 \x01(\bR\x06metric\x1a;\n" +
+	"\x06metric\x18\xdc\x01 \x01(\bR\x06metric\x128\n" +
+	"\x06policy\x18\xe6\x01 \x01(\v2\x1f.millrace.internal.v1.RowPolicyR\x06policy\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
@@ -4780,6 +4789,7 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*v1.Check)(nil),         // 58: millrace.v1.Check
 	(*v1.Stream)(nil),        // 59: millrace.v1.Stream
 	(*v1.Column)(nil),        // 60: millrace.v1.Column
+	(*RowPolicy)(nil),        // 61: millrace.internal.v1.RowPolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	21, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
@@ -4852,11 +4862,12 @@ var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	39, // 67: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
 	52, // 68: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
 	26, // 69: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	70, // [70:70] is the sub-list for method output_type
-	70, // [70:70] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	61, // 70: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }

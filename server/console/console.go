@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/server/console/upload"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/service/health"
+	"github.com/millrace/millrace/service/sso"
 	"github.com/millrace/millrace/session/panels"
 )
 
@@ -153,6 +154,9 @@ func New(cfg Config, backend Backend, log *slog.Logger) *Server {
 	mux.HandleFunc("POST /do/{operation}", s.serveOperation)
 	mux.HandleFunc("GET /login", s.showLogin)
 	mux.HandleFunc("POST /login", s.login)
+	mux.HandleFunc("GET /login/providers", s.listProviders)
+	mux.HandleFunc("GET /login/start", s.beginSignOn)
+	mux.HandleFunc("GET "+sso.CallbackPath, s.finishSignOn)
 	mux.HandleFunc("POST /logout", s.logout)
 	mux.Handle("GET /static/", staticFiles())
 	mux.HandleFunc("GET /sql/csv", s.download)

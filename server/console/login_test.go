@@ -21,14 +21,25 @@ func (f *fakeNode) Enter(r *http.Request) (*http.Request, error) {
 	return r, nil
 }
 
-func (f *fakeNode) Login(_ *http.Request, _, password string) (*http.Cookie, error) {
+type fakeLogins struct{ Logins }
+
+func (f *fakeNode) Logins() Logins { return fakeLogins{} }
+
+func (fakeLogins) Login(w http.ResponseWriter, _ *http.Request, _, password string) error {
 	if password != "right" {
-		return nil, fault.New(fault.Unauthenticated, "no such <login>")
+		return fault.New(fault.Unauthenticated, "no such <login>")
 	}
-	return &http.Cookie{Name: "in", Value: "1"}, nil
+	http.SetCookie(w, &http.Cookie{Name: "in", Value: "1"})
+	return nil
 }
 
-func (f *fakeNode) Logout(*http.Request) *http.Cookie { return &http.Cookie{Name: "in", MaxAge: -1} }
+func (fakeLogins) Logout(w http.ResponseWriter, _ *http.Request) error {
+	http.SetCookie(w, &http.Cookie{Name: "in", MaxAge: -1})
+	return nil
+}
+
+func (fakeLogins) Offers() []sso.Offer { return nil }
+
 func (f *fakeNode) Who(context.Context) (access.Identity, error) {
 	return access.Identity{Name: "ann", How: access.Unasked}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -42,7 +43,7 @@ type subscribeRequest struct {
 	quoted     bool
 }
 
-func parseSubscribe(name, rawQuery, lastEventID string) (*subscribeRequest, error) {
+func parseSubscribe(name, rawQuery, lastEventID string, byJWT bool) (*subscribeRequest, error) {
 	query, err := url.ParseQuery(rawQuery)
 	if err != nil { // its text may quote a token
 		return nil, fault.New(fault.Invalid, "the URL's query string is malformed; percent-encode the names and values")
@@ -56,7 +57,7 @@ func parseSubscribe(name, rawQuery, lastEventID string) (*subscribeRequest, erro
 		switch {
 		case len(query[key]) > 1:
 			err = fault.New(fault.Invalid, "parameter %q is specified more than once", key)
-		case auth.IsTokenParameter(key, value):
+		case auth.IsTokenParameter(key, value, byJWT):
 		case key == "_after":
 			if req.after, err = strconv.ParseUint(value, 10, 63); err != nil {
 				err = fault.New(fault.Invalid, "Last-Event-ID or _after is not a tick; use the id of an event")
@@ -133,7 +134,7 @@ func (s *Server) subscribe(r *http.Request, out *eventStream) error {
 	if err != nil {
 		return err
 	}
-	req, err := parseSubscribe(r.PathValue("name"), r.URL.RawQuery, r.Header.Get("Last-Event-ID"))
+	req, err := parseSubscribe(r.PathValue("name"), r.URL.RawQuery, r.Header.Get("Last-Event-ID"), access.From(r.Context()).How == access.ByJWT)
 	if err != nil {
 		return err
 	}

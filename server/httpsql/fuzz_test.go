@@ -14,7 +14,7 @@ func FuzzSubscribeURL(f *testing.F) {
 	f.Add(`s.feed") --`, `a%22+OR+%22b=1&%5C=2`, "")
 	f.Add("s.", "=1", "-1")
 	f.Fuzz(func(t *testing.T, name, query, lastEventID string) {
-		req, err := parseSubscribe(name, query, lastEventID)
+		req, err := parseSubscribe(name, query, lastEventID, false)
 		if err != nil {
 			return
 		}

@@ -17,7 +17,16 @@ func (s *Server) fetch(ctx context.Context, c *client, req *kmsg.FetchRequest) *
 
 // MayRead implements fetch.Client.
 func (c *client) MayRead(name string, id topicID) bool {
-	return c.checkTopic(c.srv.topics().find(name, id), name) == nil
+	return c.mayFetch(c.srv.topics().find(name, id), name)
+}
+
+// mayFetch authorizes reading the records of a topic, and reports that to the audit log.
+func (c *client) mayFetch(t *topic, name string) bool {
+	allowed := c.checkTopic(t, name) == nil
+	if allowed && t != nil && c.srv.Policy().AuditsReads() {
+		c.srv.AuditRead(c.is.Identity, t.name)
+	}
+	return allowed
 }
 
 // fetchNode implements fetch.Node.

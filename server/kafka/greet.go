@@ -138,6 +138,8 @@ func (c *conn) over() bool { return c.srv.ctx.Err() != nil || c.expelled.Load() 
 // has closed and they haven't logged in. Most come back at once, with the login that they were given.
 func (s *Server) keepStanding(ctx context.Context) {
 	var seen *access.Policy
+	expiry := s.Chores.Every(time.Second)
+	defer expiry.Stop()
 	for {
 		changed := s.Changed()
 		if p := s.Policy(); p != seen {
@@ -153,6 +155,8 @@ func (s *Server) keepStanding(ctx context.Context) {
 		}
 		select {
 		case <-changed:
+		case <-expiry.C: // tokens expire without a change of the catalog
+			seen = nil
 		case <-ctx.Done():
 			return
 		}

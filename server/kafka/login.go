@@ -20,7 +20,7 @@ import (
 // Clients log in by SASL: SaslHandshake names the mechanism, and SaslAuthenticate brings its messages. In version 0 of the handshake these come bare, each
 // behind its length.
 
-const plainMechanism = "PLAIN"
+const plainMechanism, bearerMechanism = "PLAIN", "OAUTHBEARER"
 
 // login is how far a client has come with saying who it is. It is of one mechanism.
 type login struct {
@@ -33,6 +33,9 @@ func (c *conn) mechanisms() []string {
 	all := []string{string(access.SHA256), string(access.SHA512)}
 	if c.encrypted != nil || c.local() {
 		all = append(all, plainMechanism)
+		if len(c.srv.Policy().Providers()) > 0 {
+			all = append(all, bearerMechanism)
+		}
 	}
 	return all
 }
@@ -52,9 +55,12 @@ func (s *Server) saslHandshake(_ context.Context, c *client, req *kmsg.SASLHands
 		return resp
 	}
 	l := &login{bare: req.Version == 0}
-	if req.Mechanism == plainMechanism {
+	switch req.Mechanism {
+	case plainMechanism:
 		l.step = c.plainLogin
-	} else {
+	case bearerMechanism:
+		l.step = c.bearerLogin
+	default:
 		l.step = c.scramLogin(access.Mechanism(req.Mechanism))
 	}
 	c.login = l
@@ -75,6 +81,9 @@ func (s *Server) saslAuthenticate(ctx context.Context, c *client, req *kmsg.SASL
 		text := err.Error()
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &text
 		return resp
+	}
+	if user := c.identity.Load().User; user != nil && c.login == nil { // the client then reauthenticates in time
+		resp.SessionLifetimeMillis = max(1, user.Expires/1000-s.Policy().Time().UnixMilli())
 	}
 	resp.SASLAuthBytes = answer
 	return resp
@@ -105,15 +114,26 @@ func (c *conn) plainLogin(ctx context.Context, message string) (string, *access.
 		return "", nil, fault.New(fault.Unauthenticated, "PLAIN authentication requires a user name and a password, and does not support acting as another user")
 	}
 	from, name, password := c.socket.RemoteAddr().String(), parts[1], parts[2]
-	if !access.IsToken(password) {
+	if !c.srv.Policy().IsToken(password) {
 		who, err := c.srv.Logins.Password(ctx, from, name, password)
 		return "", &who, err
 	}
 	who, err := c.srv.Logins.Token(ctx, from, password)
-	if err == nil && who.How != access.Unasked && who.Name != name {
+	if err == nil && who.How != access.Unasked && who.User == nil && who.Name != name {
 		err = fault.New(fault.Unauthenticated, "the token does not belong to user %q", name)
 	}
 	return "", &who, err
+}
+
+// bearerLogin accepts the message of RFC 7628: a header and key=value pairs, each ended by the byte 1.
+func (c *conn) bearerLogin(ctx context.Context, message string) (string, *access.Identity, error) {
+	for pair := range strings.SplitSeq(message, "\x01") {
+		if key, token, _ := strings.Cut(pair, " "); strings.EqualFold(key, "auth=Bearer") {
+			who, err := c.srv.Logins.Token(ctx, c.socket.RemoteAddr().String(), strings.TrimSpace(token))
+			return "", &who, err
+		}
+	}
+	return "", nil, fault.New(fault.Unauthenticated, "OAUTHBEARER authentication requires auth=Bearer and a token")
 }
 
 // scramLogin returns the steps of RFC 5802.

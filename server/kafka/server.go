@@ -87,6 +87,8 @@ type Deps struct {
 	SQL func(ctx context.Context, statement string) error
 	// Denied hears of what was refused: a request's kind, and what that was about. It mustn't block.
 	Denied func(who access.Identity, request, about string, err error)
+	// AuditRead is notified of fetches while the policy audits reads. It must not block.
+	AuditRead func(who access.Identity, topic string)
 	// RowKey returns what takes the key, as text, out of the records of a table; release gives it back. Not ok: the record is no row.
 	RowKey func(*millracev1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
 	// AdmitAvro returns a table's definition with the Avro schemas of records that are about to be appended; see registry.Pinner.

@@ -144,7 +144,7 @@ func (r *shareRequest) shardOf(at share.Partition) (id queues.ShardID, err error
 	switch {
 	case t == nil:
 		return id, kerr.UnknownTopicID
-	case r.checkTopic(t, "") != nil, subscribed && r.checkSubscription(sub) != nil:
+	case !r.mayFetch(t, ""), subscribed && r.checkSubscription(sub) != nil:
 		return id, kerr.TopicAuthorizationFailed
 	case !t.has(at.Index) || !subscribed:
 		return id, kerr.UnknownTopicOrPartition

@@ -17,7 +17,7 @@ import (
 const TokenUser = "__token__"
 
 // maxLoginBytes bounds a message of a login.
-const maxLoginBytes = 4 << 10
+const maxLoginBytes = access.MaxJWTBytes + 1<<10
 
 var errLoginTimeout = fault.SQL(fault.Deadline, "57014", "canceling authentication due to timeout")
 

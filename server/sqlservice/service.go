@@ -13,6 +13,8 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session"
+	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // responseRows bounds the rows of one response.
@@ -155,6 +157,9 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 		return err
 	}
 	view, err := s.Catalog.View(ctx, req.View)
+	if who, _ := s.Gate.Who(ctx); err == nil && s.Catalog.Policy().RowSecurity(who, view.Name) {
+		return s.subscribeFiltered(who, view.Name, after, seen, stream)
+	}
 	if err == nil {
 		err = s.Gate.Allow(ctx, access.Select, s.Gate.Relation(view.Name))
 	}
@@ -167,6 +172,27 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 	out := &subscribeOutput{stream: stream, warning: func() string { return s.Catalog.Snapshot().IncompleteWarning(view.ID) }}
 	out.schema, out.shown = view.Columns.Shown()
 	return s.Follower.Subscribe(ctx, view, after, 0, max(seen, s.Catalog.CreatedTick(view)), out)
+}
+
+// subscribeFiltered is Subscribe for a client to which row-level security applies.
+func (s *Service) subscribeFiltered(who access.Identity, view string, after, seen ids.Tick, stream millracev1.Sql_SubscribeServer) error {
+	parsed, err := parser.Parse("SUBSCRIBE TO " + syntax.NameText(view))
+	if err != nil {
+		return err
+	}
+	sess, err := session.Resume(s.Sessions, who, seen, nil)
+	if err != nil {
+		return err
+	}
+	st := parsed[0].(*syntax.Subscribe)
+	st.AfterTick = uint64(after)
+	sub, err := session.Subscribe(stream.Context(), sess, st)
+	if sess.Close(); err != nil {
+		return err
+	}
+	out := &subscribeOutput{stream: stream, warning: sub.Warning}
+	out.schema, out.shown = sub.Columns.Shown()
+	return sub.Run(stream.Context(), out)
 }
 
 // subscribeOutput sends changes as responses of Subscribe.

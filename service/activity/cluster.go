@@ -19,7 +19,11 @@ type Cluster struct {
 // VisibleTo returns the request for the statements that a client may see: those of the roles that it is a member of, and for members of
 // pg_monitor all others without their constants.
 func VisibleTo(p *access.Policy, who access.Identity) *internalv1.StatementsRequest {
-	return &internalv1.StatementsRequest{Roles: p.Memberships(who.Role), Monitor: p.Monitor(who, "") == nil, Superuser: p.IsSuperuser(who)}
+	var roles []uint64
+	if who.User == nil { // the users of JWTs share roles, but not their statements
+		roles = p.Memberships(who.Role)
+	}
+	return &internalv1.StatementsRequest{Roles: roles, Monitor: p.Monitor(who, "") == nil, Superuser: p.IsSuperuser(who)}
 }
 
 // Statements returns the statements that req selects on each node.

@@ -74,7 +74,14 @@ func (l *Log) Record(e access.Event) {
 	if l.Applied.Policy().Open() {
 		return
 	}
-	l.queue.add(logEntry{Node: l.Node, Role: e.Who.Name, Address: hostOf(e.Who.From), Action: e.Action, Object: e.Object, Outcome: e.Outcome}, time.Now())
+	l.queue.add(logEntry{Node: l.Node, Role: e.Who.Label(), Address: hostOf(e.Who.From), Action: e.Action, Object: e.Object, Outcome: e.Outcome}, time.Now())
+}
+
+// Read records that a client was allowed to read a relation, if its reads are audited.
+func (l *Log) Read(who access.Identity, relation string) {
+	if audited := l.Applied.Policy().Audited(relation); audited != "" && who.How != access.ByNode {
+		l.Succeeded(who, actionRead, audited)
+	}
 }
 
 // Refused records err if it is a denial. If object is empty, the object that the error names is used.

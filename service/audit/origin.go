@@ -35,7 +35,7 @@ func (l *Log) Attribute(cmd *internalv1.Command, who access.Identity) error {
 	if displaces {
 		cmd.Origin.Also = append(cmd.Origin.Also, &internalv1.Origin{Action: "DROP ALERT", Object: catalogcache.BuiltInAlert})
 	}
-	cmd.Origin.Role, cmd.Origin.From = who.Name, hostOf(who.From)
+	cmd.Origin.Role, cmd.Origin.From = who.Label(), hostOf(who.From)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,7 +40,7 @@ func describeChange(c *internalv1.AccessChange) (action, object string) {
 	switch c := c.GetWhat().(type) {
 	case *internalv1.AccessChange_CreateRole:
 		d := c.CreateRole.Def
-		text := syntax.Quoted(d.Name) + has(d.Superuser, "SUPERUSER") + has(d.Login, "LOGIN") + has(d.CreateRole, "CREATEROLE")
+		text := syntax.Quoted(d.Name) + has(d.Superuser, "SUPERUSER") + has(d.Login, "LOGIN") + has(d.CreateRole, "CREATEROLE") + has(d.BypassRls, "BYPASSRLS")
 		if d.Password != "" || d.Password_512 != "" {
 			text += " PASSWORD ***"
 		}
@@ -53,7 +54,7 @@ func describeChange(c *internalv1.AccessChange) (action, object string) {
 		return granted(m.Revoke, m.Admin, "ADMIN", namesAfter("", m.Roles), m.Members)
 	case *internalv1.AccessChange_ChangeGrants:
 		g := c.ChangeGrants
-		what := access.Privilege(g.Privileges).String()
+		what := access.Privilege(g.Privileges).OnColumns(g.Columns...)
 		if len(g.DefaultsOf) > 0 {
 			action, object = granted(g.Revoke, g.Grantable, "GRANT", what, g.To)
 			return "ALTER DEFAULT PRIVILEGES", strings.TrimSpace(namesAfter("FOR ROLE ", slices.DeleteFunc(slices.Clone(g.DefaultsOf), func(name string) bool { return name == "" })) + " " + action + " " + object)
@@ -74,8 +75,37 @@ func describeChange(c *internalv1.AccessChange) (action, object string) {
 		return "CREATE TOKEN", syntax.Quoted(c.CreateToken.Def.GetName()) + " FOR " + syntax.Quoted(c.CreateToken.Role)
 	case *internalv1.AccessChange_DropToken:
 		return "DROP TOKEN", syntax.Quoted(c.DropToken.Name)
+	case *internalv1.AccessChange_SetProtection:
+		return "ALTER TABLE", describeProtection(c.SetProtection)
+	case *internalv1.AccessChange_ChangePolicy:
+		return describePolicy(c.ChangePolicy)
+	case *internalv1.AccessChange_ChangeProvider:
+		if p := c.ChangeProvider; p.Def != nil {
+			return "CREATE IDENTITY PROVIDER", truncateText(syntax.Quoted(p.Name) + " for " + p.Def.Options["issuer"] + namesAfter(" TO ", p.Roles))
+		}
+		return "DROP IDENTITY PROVIDER", syntax.Quoted(c.ChangeProvider.Name)
 	}
 	return "CHANGE ACCESS", ""
+}
+
+func describeProtection(c *internalv1.SetProtection) string {
+	action := func(value *bool, on, off, what string) string {
+		return has(value != nil && *value, on+what) + has(value != nil && !*value, off+what)
+	}
+	return syntax.Quoted(c.Relation) + action(c.RowSecurity, "ENABLE", "DISABLE", " ROW LEVEL SECURITY") +
+		action(c.ForceRowSecurity, "FORCE", "NO FORCE", " ROW LEVEL SECURITY") + action(c.AuditReads, "ENABLE", "DISABLE", " READ AUDIT")
+}
+
+func describePolicy(c *internalv1.ChangePolicy) (action, object string) {
+	p := c.Policy
+	action, object = "ALTER POLICY", syntax.Quoted(cmp.Or(c.OldName, p.GetName()))+" ON "+syntax.Quoted(c.Relation)+namesAfter(" TO ", c.Roles)
+	if p == nil {
+		return "DROP POLICY", object
+	}
+	if c.OldName == "" {
+		action = "CREATE POLICY"
+	}
+	return action, truncateText(object + has(p.Using != "", "USING ("+p.Using+")") + has(p.Check != "", "WITH CHECK ("+p.Check+")"))
 }
 
 // classPrefix distinguishes a dashboard from a relation of the same name.
@@ -87,7 +117,7 @@ func classPrefix(o *internalv1.ObjectName) string {
 }
 
 func alteredRole(a *internalv1.AlterRole) string {
-	text := syntax.Quoted(a.Name) + changed(a.Superuser, "SUPERUSER") + changed(a.Login, "LOGIN") + changed(a.CreateRole, "CREATEROLE")
+	text := syntax.Quoted(a.Name) + changed(a.Superuser, "SUPERUSER") + changed(a.Login, "LOGIN") + changed(a.CreateRole, "CREATEROLE") + changed(a.BypassRls, "BYPASSRLS")
 	if a.Rename != nil {
 		text += " RENAME TO " + syntax.Quoted(*a.Rename)
 	}

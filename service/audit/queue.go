@@ -16,6 +16,10 @@ const (
 	auditSumEvery   = time.Minute
 	// maxAuditText bounds each text of an entry, because unauthenticated clients choose their user names.
 	maxAuditText = 300
+	// maxReads is maxAuditEntries for audited reads, which must not displace logins.
+	maxReads = 10_000
+
+	actionRead = "READ"
 )
 
 // queue collects this node's events, and merges those that differ only in their time. Failures have their own limits, so a flood of guesses
@@ -23,7 +27,8 @@ const (
 type queue struct {
 	mu     sync.Mutex
 	of     map[logEntry]*logEntry // keyed by the entry without its time and count
-	done   int                    // successful events in of
+	done   int                    // successful events in of, other than reads
+	reads  int
 	sums   map[logEntry]*logEntry // summaries of the events beyond the limits
 	summed time.Time              // when the summaries were last taken
 	logins allowance              // for failed logins
@@ -50,12 +55,17 @@ func (q *queue) add(entry logEntry, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if kept := q.of[entry]; kept != nil {
-		kept.Times++
+		if entry.Action != actionRead { // one statement can be authorized several times
+			kept.Times++
+		}
 		return
 	}
 	sum := logEntry{Node: entry.Node, Action: entry.Action, Outcome: "more than are kept one by one"}
 	alone := false
 	switch {
+	case entry.Action == actionRead && entry.Outcome == outcomeOK:
+		q.reads++
+		alone, sum.Object = q.reads <= maxReads, entry.Object
 	case entry.Outcome == outcomeOK:
 		if alone = q.done < maxAuditEntries; alone {
 			q.done++
@@ -91,7 +101,7 @@ func (q *queue) take(now time.Time, all bool) []logEntry {
 	for _, e := range q.of {
 		out = append(out, *e)
 	}
-	q.of, q.done = nil, 0
+	q.of, q.done, q.reads = nil, 0, 0
 	if all || now.Sub(q.summed) >= auditSumEvery {
 		for _, e := range q.sums {
 			out = append(out, *e)

@@ -29,7 +29,7 @@ func (s *Credentials) ParseHeader(header string) error {
 	case "basic":
 		return s.parseBasic(value)
 	case "apikey": // Elasticsearch: an ID and a key, or a plain token
-		if access.IsToken(value) {
+		if access.IsToken(value) || access.IsJWT(value) {
 			s.token = value
 			return nil
 		}

@@ -8,22 +8,26 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/lifetime"
+	"github.com/millrace/millrace/service/sso"
 )
 
 // Auditor records events in the audit log.
 type Auditor interface {
 	Refused(who access.Identity, action, object string, err error)
 	Succeeded(who access.Identity, action, object string)
+	Read(who access.Identity, relation string)
 }
 
 // Gate authenticates and authorizes clients. Every call and request passes it first.
 type Gate struct {
-	Applied *catalogcache.Applied
-	Scope   *lifetime.Scope
-	Logins  *access.Logins
-	Audit   Auditor
-	Certs   *certs.Store // nil: the node has no certificates
-	TLS     certs.Mode
+	Applied   *catalogcache.Applied
+	Scope     *lifetime.Scope
+	Logins    *access.Logins
+	Providers *sso.Verifier
+	Coord     Coordinator
+	Audit     Auditor
+	Certs     *certs.Store // nil: the node has no certificates
+	TLS       certs.Mode
 }
 
 // login verifies credentials and returns the client's identity.
@@ -31,6 +35,8 @@ func (g *Gate) login(ctx context.Context, s Credentials) (access.Identity, error
 	switch {
 	case s.token != "":
 		return g.Logins.Token(ctx, s.From, s.token)
+	case g.Applied.Policy().IsToken(s.password):
+		return g.Logins.Token(ctx, s.From, s.password)
 	case s.name != "" || s.password != "":
 		return g.Logins.Password(ctx, s.From, s.name, s.password)
 	case s.cookie != "":
@@ -62,9 +68,13 @@ func (g *Gate) Who(ctx context.Context) (access.Identity, error) {
 	return c.identity(ctx)
 }
 
-// Allow returns an error unless the client of ctx has a privilege, and records a denial in the audit log.
+// Allow returns an error unless the client of ctx has a privilege, and records a denial or a read in the audit log.
 func (g *Gate) Allow(ctx context.Context, want access.Privilege, on access.Object) error {
 	err := g.Check(ctx, want, on)
+	if err == nil && want == access.Select {
+		who, _ := g.Who(ctx)
+		g.Audit.Read(who, on.Name)
+	}
 	if fault.KindOf(err) == fault.Denied {
 		who, _ := g.Who(ctx)
 		action := "SELECT"

@@ -19,14 +19,13 @@ func (g *Gate) credentialsOf(r *http.Request) (s Credentials, err error) {
 	}
 	if strings.HasPrefix(r.URL.Path, "/subscribe/") { // EventSource cannot set headers
 		for name, values := range r.URL.Query() {
-			if IsTokenParameter(name, values[0]) {
+			if IsTokenParameter(name, values[0], len(g.Applied.Policy().Providers()) > 0) {
 				s.token = values[0]
 				return s, nil
 			}
 		}
 	}
-	if cookie, err := r.Cookie(CookieName); err == nil {
-		s.cookie = cookie.Value
+	if s.cookie = cookieOf(r, CookieName); s.cookie != "" {
 		return s, nil
 	}
 	if influxRoutes[r.URL.Path] {
@@ -38,8 +37,9 @@ func (g *Gate) credentialsOf(r *http.Request) (s Credentials, err error) {
 }
 
 // IsTokenParameter reports whether a URL parameter of a subscription is a credential. With any other value, it filters a column of that name.
-func IsTokenParameter(name, value string) bool {
-	return (name == "token" || name == "access_token") && access.IsToken(value)
+// jwts says whether JSON Web Tokens count.
+func IsTokenParameter(name, value string, jwts bool) bool {
+	return (name == "token" || name == "access_token") && (access.IsToken(value) || jwts && access.IsJWT(value))
 }
 
 // influxRoutes are the routes that accept credentials in the URL.

@@ -40,8 +40,10 @@ const (
 
 // Client is the role for which a query reads.
 type Client interface {
-	// MayRead returns an error unless the role may select from a relation.
+	// MayRead returns an error unless the role may read all of a relation.
 	MayRead(relation string) error
+	// MayQuery also accepts a role for which Select returns only a part.
+	MayQuery(relation string) error
 	// Select runs a query as the role. emit must not keep the rows. The warning, unless it is empty, says that they may be incomplete.
 	Select(ctx context.Context, query string, values []record.Value, emit func(*record.Delta) error) (warning string, err error)
 }

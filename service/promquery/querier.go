@@ -95,12 +95,12 @@ func (r *Reader) read(ctx context.Context, q *timeseries.Query, set *seriesSet) 
 			return err
 		}
 	}
-	o, err := r.Stream(ctx, stream)
+	o, err := r.find(ctx, stream, r.client.MayQuery)
 	switch {
 	case fault.KindOf(err) == fault.Denied && len(views) > 0 && (metricName(q.Matchers) != "" || q.Want == timeseries.Labels):
 		err = nil // a role may have only metric views
 	case o == nil:
-	case sample.IsStream(o.Stream):
+	case sample.IsStream(o.Stream) && r.client.MayRead(o.Name) == nil: // the index cannot apply policies
 		err = r.service.Series.Read(ctx, ids.StreamID(o.Stream.Id), q, set, set.reset)
 	default:
 		err = r.readRelation(ctx, o, q, set)
@@ -132,7 +132,11 @@ func (r *Reader) takeStream(q *timeseries.Query) (string, error) {
 
 // Stream returns a relation that the client may read, which is the reader's own if the name is empty. It returns nil if that is the default stream
 // and does not exist, because nothing has been sent yet.
-func (r *Reader) Stream(ctx context.Context, name string) (o *sql.Object, err error) {
+func (r *Reader) Stream(ctx context.Context, name string) (*sql.Object, error) {
+	return r.find(ctx, name, r.client.MayRead)
+}
+
+func (r *Reader) find(ctx context.Context, name string, authorize func(relation string) error) (o *sql.Object, err error) {
 	name = cmp.Or(name, r.stream)
 	if err := catalog.RequireUpgrade(r.service.Applied.State(), "PromQL"); err != nil {
 		return nil, err
@@ -143,7 +147,7 @@ func (r *Reader) Stream(ctx context.Context, name string) (o *sql.Object, err er
 	})
 	switch {
 	case err == nil && o != nil:
-		err = r.client.MayRead(o.Name)
+		err = authorize(o.Name)
 	case err == nil && name != sample.DefaultStream:
 		err = fault.SQL(fault.NotFound, "42P01", "unknown stream %q; SHOW STREAMS lists them", name)
 	}

@@ -46,7 +46,7 @@ func (r *Reader) metricViews(matchers []*labels.Matcher) (views []*sql.Object, e
 		}) && metricName(matchers) != view.Name {
 			continue
 		}
-		if err := r.client.MayRead(view.Name); err == nil {
+		if err := r.client.MayQuery(view.Name); err == nil {
 			views = append(views, view)
 		} else if metricName(matchers) != "" {
 			return nil, err

@@ -33,7 +33,7 @@ func (ex *Executor) CancelStatement(ctx context.Context, st *syntax.CancelStatem
 
 func (ex *Executor) mayCancel(role uint64) bool {
 	p, who := ex.cfg.Catalog.Policy(), ex.auth.Current()
-	return p.IsSuperuser(who) || p.Member(who.Role, role) && !p.RoleByID(role).GetSuperuser()
+	return p.IsSuperuser(who) || who.User == nil && p.Member(who.Role, role) && !p.RoleByID(role).GetSuperuser()
 }
 
 // Backends returns the connections of all reachable nodes as the session's role may see them, or the one with a pid if that is not 0.

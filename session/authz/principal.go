@@ -14,6 +14,9 @@ type Principal struct {
 	User       string          // the value of session_user
 	Alias      string          // a session_authorization from the startup message, which need not be a role
 	TempSchema string          // the schema of the session's temporary objects; empty if it cannot have any
+	Auditor    interface {
+		Read(who access.Identity, relation string)
+	} // may be nil
 
 	catalog *catalogcache.Applied
 	acting  *access.Identity // nil unless SET ROLE is in effect
@@ -62,9 +65,16 @@ func (pr *Principal) SetAuthorization(name string) error {
 }
 
 // AsNode runs a function with the privileges of the node.
-func (pr *Principal) AsNode(run func() error) error {
-	acting, node := pr.acting, access.Node
-	pr.acting = &node
+func (pr *Principal) AsNode(run func() error) error { return pr.as(access.Node, run) }
+
+// ForMaintenance runs a function that must see all rows of a table, or fail; see access.Identity.ForMaintenance.
+func (pr *Principal) ForMaintenance(run func() error) error {
+	return pr.as(pr.Current().ForMaintenance(), run)
+}
+
+func (pr *Principal) as(who access.Identity, run func() error) error {
+	acting := pr.acting
+	pr.acting = &who
 	defer func() { pr.acting = acting }()
 	return run()
 }

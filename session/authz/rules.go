@@ -112,15 +112,18 @@ var rules = map[reflect.Type]rule{
 		return pr.catalog.Policy().Superuser(pr.Current(), st.Verb+" RESOURCE GROUP")
 	}),
 
-	reflect.TypeFor[*syntax.CreateRole]():    free,
-	reflect.TypeFor[*syntax.AlterRole]():     free,
-	reflect.TypeFor[*syntax.DropRole]():      free,
-	reflect.TypeFor[*syntax.GrantRoles]():    free,
-	reflect.TypeFor[*syntax.Grant]():         free,
-	reflect.TypeFor[*syntax.ChangeOwner]():   free,
-	reflect.TypeFor[*syntax.ReassignOwned](): free,
-	reflect.TypeFor[*syntax.DropOwned]():     free,
-	reflect.TypeFor[*syntax.CreateToken]():   free,
+	reflect.TypeFor[*syntax.CreateRole]():     free,
+	reflect.TypeFor[*syntax.AlterRole]():      free,
+	reflect.TypeFor[*syntax.DropRole]():       free,
+	reflect.TypeFor[*syntax.GrantRoles]():     free,
+	reflect.TypeFor[*syntax.Grant]():          free,
+	reflect.TypeFor[*syntax.ChangeOwner]():    free,
+	reflect.TypeFor[*syntax.ReassignOwned]():  free,
+	reflect.TypeFor[*syntax.DropOwned]():      free,
+	reflect.TypeFor[*syntax.CreateToken]():    free,
+	reflect.TypeFor[*syntax.ChangePolicy]():   free,
+	reflect.TypeFor[*syntax.SetProtection]():  free,
+	reflect.TypeFor[*syntax.ChangeProvider](): free,
 
 	reflect.TypeFor[*syntax.Verify](): statementRule((*Principal).mayVerify),
 	reflect.TypeFor[*syntax.Resync](): statementRule((*Principal).mayResync),
@@ -255,7 +258,7 @@ func (pr *Principal) mayShow(st *syntax.Show) error {
 	if (st.What == "partitions" || st.What == "readers") && !pr.Sees(st.Name) {
 		return pr.MayRead(st.Name)
 	}
-	if st.What == "secrets" || st.What == "receivers" {
+	if st.What == "secrets" || st.What == "receivers" || st.What == "identity providers" {
 		return pr.catalog.Policy().Superuser(pr.Current(), "SHOW "+strings.ToUpper(st.What))
 	}
 	return nil
@@ -276,7 +279,7 @@ func (pr *Principal) mayDescribe(st *syntax.Describe) error {
 		if pr.Owns(st.Name) == nil { // even if the owner has lost its privileges on the sources
 			return nil
 		}
-		return pr.MayRead(st.Name)
+		return pr.MayQuery(st.Name)
 	}
 	return nil
 }
@@ -318,7 +321,9 @@ func (pr *Principal) mayLock(st *syntax.LockTable) error {
 	}
 	return checkEach(st.Names, func(name string) error {
 		on, err := pr.relation(name)
-		if err != nil || slices.ContainsFunc(oneOf, func(p access.Privilege) bool { return pr.Check(p, on) == nil }) {
+		if err != nil || slices.ContainsFunc(oneOf, func(p access.Privilege) bool {
+			return pr.Check(p, on) == nil || fault.HasReason(pr.Check(p, on), access.ReasonRowSecurity)
+		}) {
 			return err
 		}
 		return pr.Check(oneOf[0], on)

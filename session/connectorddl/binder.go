@@ -1,12 +1,9 @@
 package connectorddl
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -14,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/secret"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -29,9 +27,6 @@ type Binder struct {
 func NewBinder(connectors connect.Connectors, log *slog.Logger) *Binder {
 	return &Binder{connectors: connectors, log: log}
 }
-
-// maxSecret bounds a secret's file, in bytes.
-const maxSecret = 64 << 10
 
 // Bind returns the connector of a definition and its options, including those of its connection and its secrets. own returns the connector's
 // options for this kind of object. Secrets are read on each call, so rotating one needs no statement.
@@ -64,7 +59,7 @@ func (bd *Binder) Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own 
 		return nil, none, fault.New(fault.Invalid, "unknown connector %q; valid connectors are %s", typ, strings.Join(bd.connectors.Types(), ", "))
 	}
 	for option, name := range secrets { // a secret overrides a plain option of the same name
-		value, err := secret(c.State, name)
+		value, err := secret.Named(c.State, name)
 		if err != nil {
 			return nil, none, err
 		}
@@ -75,40 +70,6 @@ func (bd *Binder) Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own 
 		options = options.Hiding(given[option])
 	}
 	return connector, options, err
-}
-
-// secret reads the current value of a secret on this node.
-func secret(st *internalv1.ClusterState, name string) (string, error) {
-	i := slices.IndexFunc(st.Secrets, func(s *internalv1.SecretDef) bool { return s.Name == name })
-	if i < 0 {
-		return "", fault.New(fault.NotFound, "secret %q does not exist; create it with CREATE SECRET %s FROM FILE '...'", name, name)
-	}
-	return readSecret(st.Secrets[i])
-}
-
-func readSecret(s *internalv1.SecretDef) (string, error) {
-	name := s.Name
-	if s.Env != "" {
-		v, ok := os.LookupEnv(s.Env)
-		if !ok {
-			return "", fault.New(fault.NotFound, "secret %q: environment variable %s is not set on this node", name, s.Env)
-		}
-		return v, nil
-	}
-	f, err := os.Open(s.File)
-	if err != nil {
-		var reason *os.PathError
-		if errors.As(err, &reason) {
-			err = reason.Err
-		}
-		return "", fault.New(fault.NotFound, "secret %q: this node cannot read %s: %v", name, s.File, err)
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxSecret+1))
-	if err != nil || len(text) > maxSecret {
-		return "", fault.New(fault.Invalid, "secret %q: %s must be a readable file of at most %d KiB", name, s.File, maxSecret>>10)
-	}
-	return strings.TrimRight(string(text), "\r\n"), nil // editors and echo add a final newline
 }
 
 // SinkSpec returns the specification that opens a sink over the relation reads. An error about an option is a *connect.OptionError.

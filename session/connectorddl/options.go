@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/secret"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
@@ -175,7 +176,7 @@ func (bd *Binder) bindClause(c *catalogcache.Snapshot, of string, said *syntax.C
 		return nil, err
 	}
 	for option, name := range b.def.Secrets {
-		if _, err := secret(c.State, name); err != nil {
+		if _, err := secret.Named(c.State, name); err != nil {
 			return nil, said.Place(b.names[option], err)
 		}
 	}

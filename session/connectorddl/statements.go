@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/internal/secret"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/connectors"
@@ -75,7 +76,7 @@ func (ex *Executor) CreateSecret(ctx context.Context, st *syntax.CreateSecret, o
 	}
 	def := &internalv1.SecretDef{Name: st.Name, File: st.File, Env: st.Env}
 	// A missing secret is only a warning, because other nodes may have it and the file may be created later.
-	_, missing := readSecret(def)
+	_, missing := secret.Read(def)
 	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {
 		return "", err
 	}

@@ -2,6 +2,7 @@ package ddl
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,7 +55,7 @@ func (al *Alterer) unaffectedBy(c *catalogcache.Snapshot, r catalogcache.Reader,
 	after := c.WithNames(of, names)
 	view := after.ByName[r.Name]
 	if view == nil || view.ID != r.ID {
-		view = after.Objects[ids.StreamID(r.ID)]
+		view = cmp.Or(after.Objects[ids.StreamID(r.ID)], after.PolicyView(r.ID))
 	}
 	then, err := compile.Fingerprint(view, al.node.Names(after))
 	return err == nil && bytes.Equal(now, then)

@@ -72,7 +72,7 @@ func (ex *Executor) panelDef(ctx context.Context, p *syntax.Panel) (*internalv1.
 		if ex.catalog.Snapshot().IsTemporary(u.Object) {
 			return nil, fault.SQL(fault.Unsupported, "0A000", "panel %q cannot read the temporary relation %q; use a permanent one", p.Name, u.Object.Bare())
 		}
-		if u.Direct {
+		if u.Through == nil {
 			def.Reads[u.Object.Name] = u.Object.Name
 		}
 	}

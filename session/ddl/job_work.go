@@ -93,7 +93,7 @@ func (al *Alterer) firstRow(ctx context.Context, query string, asNode bool) (row
 	if asNode {
 		err = al.auth.AsNode(read)
 	} else {
-		err = read()
+		err = al.auth.ForMaintenance(read)
 	}
 	return row, err
 }

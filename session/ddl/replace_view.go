@@ -114,9 +114,9 @@ func (ex *Executor) checkReaders(name string, before, after *catalogcache.Snapsh
 		if v == before.State.PlainViews[i] {
 			continue
 		}
-		if _, _, err := compile.Replan(after.ByName[v.Name], ex.alter.node.Names(after)); err != nil {
-			if _, _, broken := compile.Replan(before.ByName[v.Name], ex.alter.node.Names(before)); broken == nil {
-				return errBreaksDependent(name, after.ByName[v.Name], err)
+		if _, _, err := compile.Replan(after.PlainView(v), ex.alter.node.Names(after)); err != nil {
+			if _, _, broken := compile.Replan(before.PlainView(v), ex.alter.node.Names(before)); broken == nil {
+				return errBreaksDependent(name, after.PlainView(v), err)
 			}
 		}
 	}

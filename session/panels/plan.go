@@ -64,6 +64,9 @@ func (v *Viewer) withDigest(p *planned) *planned {
 	// The rows of pg_catalog and the results of its functions depend on the role, without appearing in the plan.
 	if p.err == nil && p.plan.ReadsSystem() {
 		fmt.Fprintf(h, "role %d %q\n", v.Auth.Current().Role, v.Auth.Current().Name)
+		if user := v.Auth.Login.User; user != nil {
+			h.Write(user.Claims)
+		}
 	}
 	memory := v.Catalog.Policy().RoleByID(v.Auth.Login.Role).GetQueryMemory()
 	fmt.Fprintf(h, "%q %q %q %d %v\n%s", p.Name, p.Query, p.Options, memory, p.err, encoded)

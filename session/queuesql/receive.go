@@ -68,6 +68,7 @@ func (ex *Executor) awaitRows(ctx context.Context, queue uint64, columns record.
 		case ex.Serving.Err() != nil:
 			return nil, reading.Stopping()
 		}
+		ex.Auth.NoteRead(q.Name)
 		if err := ex.Auth.MayReceive(q.Name); err != nil { // the role may lose its privileges while it waits
 			return nil, err
 		}

@@ -27,29 +27,32 @@ type guardedCatalog struct {
 
 // Use is a relation that a statement reads.
 type Use struct {
-	Object *sql.Object
-	Direct bool // the statement itself names it, and not only a plain view
+	Object  *sql.Object
+	Through *sql.Object // the plain view that names it; nil if the statement does
+	Want    access.Privilege
+	Limits  *sql.Restriction
 }
 
 // Allow implements sql.Guard.
 func (g guardedCatalog) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
-	on := access.Object{Class: access.Relation, Name: o.Name, Kind: string(o.Kind)}
-	if g.uses != nil {
-		*g.uses = append(*g.uses, Use{o, through == nil})
+	return g.note(Use{o, through, want, nil}, g.nr.auth.Allow(o, want, through))
+}
+
+// Restrict implements sql.RestrictingGuard.
+func (g guardedCatalog) Restrict(o *sql.Object, want access.Privilege, through *sql.Object) (*sql.Restriction, error) {
+	limits, err := g.nr.auth.Restrict(g.Snapshot, o, want, through)
+	if limits.FiltersRows() && g.nr.AllRows {
+		return nil, fault.New(fault.Denied, "query would be affected by row-level security policy for table %q; SET row_security = on, or use a role with BYPASSRLS", o.Name)
 	}
-	if through == nil {
-		return g.nr.auth.Check(want, on)
+	return limits, g.note(Use{o, through, want, limits}, err)
+}
+
+// note records a use unless it was refused, and returns the refusal.
+func (g guardedCatalog) note(use Use, refusal error) error {
+	if g.uses != nil && refusal == nil {
+		*g.uses = append(*g.uses, use)
 	}
-	if g.Sink(through.Name) != nil { // a sink's dead letters are governed by the privileges on the sink
-		return nil
-	}
-	p := g.nr.catalog.Policy()
-	owner := p.Owner(access.Object{Class: access.Relation, Name: through.Name})
-	if has, _ := p.Privileges(owner, on); owner == 0 || want&^has == 0 {
-		return nil
-	}
-	return fault.New(fault.Denied, "permission denied for %s %s: view %q reads it with the privileges of its owner, who lacks them; GRANT %s ON %s TO %s", o.Kind, o.Name, through.Name,
-		want, syntax.Quoted(o.Name), syntax.Quoted(authz.RoleName(p, owner)))
+	return refusal
 }
 
 // Locale implements sql.Localized.
@@ -65,6 +68,10 @@ func (g guardedCatalog) RowsOf(object uint64) int64 {
 
 // Plan is WithCatalog for a client's statement, with its privileges, search_path and locale.
 func Plan[T any](ctx context.Context, nr *Resolver, f func(sql.Catalog) (T, error)) (T, error) {
+	if nr.catalog.Policy().AuditsReads() {
+		out, _, err := PlanUses(ctx, nr, f)
+		return out, err
+	}
 	return WithCatalog(ctx, nr.catalog, func(c sql.Catalog) (T, error) {
 		return f(guardedCatalog{c.(*catalogcache.Snapshot), pgcatalog.New(nr.System), nr, nil})
 	})
@@ -77,6 +84,11 @@ func PlanUses[T any](ctx context.Context, nr *Resolver, f func(sql.Catalog) (T, 
 		uses = nil
 		return f(guardedCatalog{c.(*catalogcache.Snapshot), pgcatalog.New(nr.System), nr, &uses})
 	})
+	for _, use := range uses {
+		if err == nil && use.Want&access.Select != 0 {
+			nr.auth.NoteRead(use.Object.Name)
+		}
+	}
 	return out, uses, err
 }
 
@@ -128,4 +140,18 @@ func (nr *Resolver) CheckedReads(c *catalogcache.Snapshot, view *sql.Object) ([]
 	var r catalogcache.ReadRecorder
 	_, _, err := compile.Replan(view, recordingCatalog{guardedCatalog{c, pgcatalog.New(nr.System), nr, nil}, &r})
 	return r.Reads, err
+}
+
+// unfilteredCatalog checks privileges, but applies no policies.
+type unfilteredCatalog struct{ guardedCatalog }
+
+// Allow implements sql.Guard.
+func (u unfilteredCatalog) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
+	_, err := u.nr.auth.Restrict(u.Snapshot, o, want, through)
+	return err
+}
+
+// WithoutPolicies returns a catalog for binding a text that is never run, so that a broken policy cannot prevent its own replacement.
+func (nr *Resolver) WithoutPolicies() sql.Catalog {
+	return unfilteredCatalog{guardedCatalog{nr.catalog.Snapshot(), pgcatalog.New(nr.System), nr, nil}}
 }

@@ -14,9 +14,10 @@ import (
 
 // Resolver resolves the names of one session. It implements syntax.Names.
 type Resolver struct {
-	Path   []string         // search_path; nil selects the default
-	Locale *record.Locale   // time zone and date styles; nil selects the defaults
-	System pgcatalog.Source // the content of pg_catalog and information_schema
+	Path    []string         // search_path; nil selects the default
+	Locale  *record.Locale   // time zone and date styles; nil selects the defaults
+	System  pgcatalog.Source // the content of pg_catalog and information_schema
+	AllRows bool             // row_security is off: a statement fails rather than have its rows filtered
 	// Rows, if not nil, estimates the rows of a relation.
 	Rows func(ids.StreamID) int64
 

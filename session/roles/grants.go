@@ -71,6 +71,9 @@ func (ex *Executor) Grant(ctx context.Context, st *syntax.Grant, out result.Outp
 			}
 		}
 		change := &internalv1.ChangeGrants{Privileges: uint32(privileges), To: to, Revoke: st.Revoke, Grantable: st.Option, Cascade: st.Cascade, Class: class}
+		if err := c.columnGrants(st, to); err != nil || st.OnColumns != nil && st.Privileges == nil {
+			return err
+		}
 		if st.Defaults {
 			for _, name := range st.Schemas {
 				if !ex.catalog.Snapshot().HasSchema(name) {
@@ -95,6 +98,33 @@ func (ex *Executor) Grant(ctx context.Context, st *syntax.Grant, out result.Outp
 		}
 		return c.grants(change, names, len(st.Privileges) == 0 || len(st.Names) == 0)
 	})
+}
+
+// columnGrants adds the changes for the privileges that have a list of columns.
+func (c *request) columnGrants(st *syntax.Grant, to []string) error {
+	for _, on := range st.OnColumns {
+		privileges := access.ParsePrivilege(on.Name)
+		if on.Name == "" {
+			privileges = access.ColumnPrivileges
+		}
+		switch {
+		case st.Defaults || st.Kind != syntax.GrantOnRelation || len(st.Names) == 0:
+			return fault.SQL(fault.Invalid, "0LP01", "column privileges are only valid for relations that the statement names")
+		case privileges&access.ColumnPrivileges == 0:
+			return fault.SQL(fault.Invalid, "0LP01", "invalid privilege type %s for column; valid privileges are %s", strings.ToUpper(on.Name), access.ColumnPrivileges)
+		case st.Option:
+			return fault.SQL(fault.Unsupported, "0A000", "GRANT OPTION is not supported for columns; omit it")
+		}
+		change := &internalv1.ChangeGrants{Privileges: uint32(privileges), Columns: on.Columns, To: to, Revoke: st.Revoke}
+		for _, name := range st.Names {
+			if err := c.policy.Owns(c.who, access.Object{Class: access.Relation, Name: name}); err != nil {
+				return err
+			}
+			change.Objects = append(change.Objects, &internalv1.ObjectName{Class: access.Relation, Name: name})
+		}
+		c.add(&internalv1.AccessChange{What: &internalv1.AccessChange_ChangeGrants{ChangeGrants: change}})
+	}
+	return nil
 }
 
 // allRelations expands ON ALL TABLES IN SCHEMA.

@@ -235,6 +235,7 @@ func (ex *Executor) CreateRole(ctx context.Context, st *syntax.CreateRole, out r
 		def := &internalv1.RoleDef{Name: st.Name, Password: sha256, Password_512: sha512}
 		setIfGiven(&def.Superuser, st.Superuser)
 		setIfGiven(&def.Login, st.Login)
+		setIfGiven(&def.BypassRls, c.bypassRLS(st.Name, st.BypassRLS))
 		setIfGiven(&def.CreateRole, st.CreateRole)
 		setIfGiven(&def.ValidUntilUs, st.ValidUntil)
 		setIfGiven(&def.MaxConnections, st.MaxConnections)
@@ -261,6 +262,18 @@ func (ex *Executor) CreateRole(ctx context.Context, st *syntax.CreateRole, out r
 		c.add(&internalv1.AccessChange{What: &internalv1.AccessChange_CreateRole{CreateRole: role}})
 		return nil
 	})
+}
+
+// bypassRLS returns the new value of a role's BYPASSRLS, or nil to keep it. Earlier releases ignored the option, so it is never an error.
+func (c *request) bypassRLS(role string, given *bool) *bool {
+	if given == nil || *given == c.policy.Role(role).GetBypassRls() {
+		return nil
+	}
+	if !c.policy.IsSuperuser(c.who) || !catalog.Upgraded(c.state) {
+		c.notice = append(c.notice, syntax.Notice{State: "01000", Message: "BYPASSRLS was not changed, because that needs a superuser and a fully upgraded cluster"})
+		return nil
+	}
+	return given
 }
 
 func (c *request) ignored(options []string) {
@@ -303,7 +316,8 @@ func (ex *Executor) AlterRole(ctx context.Context, st *syntax.AlterRole, out res
 		if err != nil {
 			return err
 		}
-		own := c.who.Role != 0 && name == c.who.Name && !limits && st.Rename == "" &&
+		alter.BypassRls = c.bypassRLS(name, st.BypassRLS)
+		own := c.isOwnRole(name) && !limits && st.Rename == "" &&
 			st.Superuser == nil && st.Login == nil && st.CreateRole == nil && st.ValidUntil == nil && st.MaxConnections == nil
 		if !own { // every role may change its own password and settings
 			if err := cmp.Or(c.createsRoles("alter role"), c.mayManage(name, "alter")); err != nil {
@@ -433,7 +447,7 @@ func (ex *Executor) CreateToken(ctx context.Context, st *syntax.CreateToken, out
 var tokenFields = record.Schema{result.Text("name"), result.Text("token")}
 
 func (c *request) mayHaveTokens(role string) error {
-	if c.who.Role != 0 && role == c.who.Name {
+	if c.isOwnRole(role) {
 		return nil
 	}
 	return cmp.Or(c.createsRoles("create or drop tokens of another role"), c.mayManage(role, "create or drop tokens of"))

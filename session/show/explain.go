@@ -3,6 +3,7 @@ package show
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
@@ -72,12 +73,12 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 	case *syntax.ExecutePrepared:
 		return nil, result.ErrNeedsConnection
 	}
-	p, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanExplain(st, c) })
+	p, uses, err := resolve.PlanUses(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanExplain(st, c) })
 	if err != nil {
 		return nil, err
 	}
 	if st.Analyze {
-		return ex.explainRun(ctx, p)
+		return ex.explainRun(ctx, p, slices.ContainsFunc(uses, func(u resolve.Use) bool { return u.Limits.FiltersRows() }))
 	}
 	return explain.Plan(p), nil
 }
@@ -99,8 +100,8 @@ func (ex *Executor) explainMerge(ctx context.Context, st *syntax.Merge) (lines [
 	return lines, nil
 }
 
-// explainRun runs a query for EXPLAIN ANALYZE.
-func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan) ([]string, error) {
+// explainRun runs a query for EXPLAIN ANALYZE. If policies filter its input, the counts of its operators would include hidden rows.
+func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, filtered bool) ([]string, error) {
 	began := time.Now()
 	l, err := ex.reader.QueryLayout(ctx, p)
 	if err != nil {
@@ -119,6 +120,9 @@ func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan) ([]string, err
 	})
 	if err != nil {
 		return nil, err
+	}
+	if filtered {
+		return append([]string{fmt.Sprintf("%d rows; row-level security hides the other measurements", rows)}, explain.Plan(p)...), nil
 	}
 	ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 	head := fmt.Sprintf("%d rows at tick %d in %.3f ms, of which %.3f ms to find the tick", rows, l.Tick, ms(time.Since(began)), ms(waited))

@@ -111,10 +111,12 @@ func (ex *Executor) showGrants(st *syntax.Show) (*result.Table, error) {
 		if o.Owner != 0 && (role == nil || role[o.Owner]) {
 			t.Add(o.Name, kind, authz.RoleName(p, o.Owner), "OWNER", "", "")
 		}
-		for _, g := range o.Grants {
-			concerns := g.Role == 0 || ex.auth.SeesRole(g.Role) || g.Grantor != 0 && p.Member(who.Role, g.Grantor) || p.Owns(who, on) == nil
-			if concerns && (role == nil || role[g.Role]) {
-				t.Add(o.Name, kind, authz.RoleName(p, g.Role), access.Privilege(g.Privileges).String(), access.Privilege(g.Grantable).String(), grantorName(p, o, g))
+		for _, list := range append([]*internalv1.ColumnGrants{{Grants: o.Grants}}, o.Columns...) {
+			for _, g := range list.Grants {
+				concerns := g.Role == 0 || ex.auth.SeesRole(g.Role) || g.Grantor != 0 && p.Member(who.Role, g.Grantor) || p.Owns(who, on) == nil
+				if concerns && (role == nil || role[g.Role]) {
+					t.Add(o.Name, kind, authz.RoleName(p, g.Role), access.Privilege(g.Privileges).OnColumns(list.Name), access.Privilege(g.Grantable).String(), grantorName(p, o, g))
+				}
 			}
 		}
 	}

@@ -81,6 +81,10 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t, err = ex.showGrants(st)
 	case "tokens":
 		t = ex.showTokens()
+	case "identity providers":
+		t = ex.showProviders(ctx)
+	case "policies":
+		t = ex.showProtection()
 	case "all":
 		t = result.NewTable(showFields(st.What)...)
 		err = ex.showSettings(t)
@@ -180,6 +184,10 @@ func showFields(what string) record.Schema {
 		return grantsFields
 	case "tokens":
 		return tokensFields
+	case "identity providers":
+		return providersFields
+	case "policies":
+		return protectionFields
 	case "all":
 		return record.Schema{result.Text("name"), result.Text("setting"), result.Text("description")}
 	}

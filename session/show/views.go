@@ -31,7 +31,7 @@ func (ex *Executor) showViews(ctx context.Context) (*result.Table, error) {
 			int64(v.StateSize), v.WaitsFor, int64(c.ViewWidth(d.Id)))
 	}
 	for _, d := range c.State.PlainViews { // these have no state
-		if d.Temporary != nil {
+		if d.Temporary != nil || d.Policy != nil {
 			continue
 		}
 		t.Add(d.Name, "plain", nil, nil, nil, nil, nil, nil, nil, nil, nil, nil)

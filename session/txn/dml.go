@@ -341,6 +341,9 @@ func (c *changer) confirms(writes map[ids.PartitionID]*write, err error) bool {
 	for _, w := range writes {
 		rows += w.rows
 	}
+	if p := c.ch.PolicyReads; p != nil && len(reading.InputsOf(p)) > 1 {
+		return false
+	}
 	in := reading.InputsOf(c.ch.Plan)
 	if c.ch.Kind == dml.ChangeInsert {
 		return len(in) == 0 && rows == c.want
@@ -364,7 +367,7 @@ func (c *changer) fixesKey() bool {
 func (c *changer) readPlan() *plan.Plan {
 	p := *c.ch.Plan
 	p.Stages = append(p.Stages[:len(p.Stages):len(p.Stages)], c.tablePlan().Stages...)
-	return &p
+	return withPolicyReads(&p, c.ch)
 }
 
 // tablePlan returns a plan that scans the table.
@@ -427,6 +430,12 @@ func (c *changer) changes(ctx context.Context, l *reading.Layout, rows *record.D
 	var moves []rowMove
 	seen := map[string]bool{}
 	n := len(c.ch.Table.Columns)
+	if err := c.wr.checkPolicies(ctx, c.ch.Existing, l, rows, nil); err != nil {
+		return nil, err
+	}
+	if err := c.wr.checkPolicies(ctx, c.ch.Updated, l, &record.Delta{N: rows.N, Cols: rows.Cols[n:]}, nil); err != nil {
+		return nil, err
+	}
 	returning := rows.Cols[len(rows.Cols)-len(c.ch.Returned):]
 	for i := range rows.N {
 		key := c.keyOf(rows, i)

@@ -42,7 +42,7 @@ var (
 // allowsBulk reports whether the statement can be evaluated in independent batches. A join could return a row in several of them.
 func (c *changer) allowsBulk() bool {
 	tc := c.wr.tc
-	if c.notBulk || c.ch.Kind == dml.ChangeInsert || c.ch.Returned != nil || tc.InBlock() || tc.DefaultIsolation == Serializable {
+	if c.notBulk || c.ch.PolicyReads != nil || c.ch.Kind == dml.ChangeInsert || c.ch.Returned != nil || tc.InBlock() || tc.DefaultIsolation == Serializable {
 		return false
 	}
 	for _, stage := range c.ch.Plan.Stages {

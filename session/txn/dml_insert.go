@@ -28,6 +28,9 @@ func (c *changer) inserts(ctx context.Context, l *reading.Layout, rows *record.D
 		c.counted = rows
 	}
 	rows, err := generate(c.generated, c.ch.Table.Name, rows)
+	if err == nil {
+		err = c.wr.checkPolicies(ctx, c.ch.Inserted, l, rows, nil)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +50,7 @@ func (c *changer) inserts(ctx context.Context, l *reading.Layout, rows *record.D
 	if err != nil {
 		return nil, err
 	}
-	updates, err := c.updates(found, l.Tick)
+	updates, err := c.updates(ctx, l, found)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +117,7 @@ func (u *updatedRows) row(i int) (*record.Delta, int) {
 }
 
 // updates computes DO UPDATE for the rows that are in conflict.
-func (c *changer) updates(found *conflicts, tick ids.Tick) (*updatedRows, error) {
+func (c *changer) updates(ctx context.Context, l *reading.Layout, found *conflicts) (*updatedRows, error) {
 	out := &updatedRows{at: map[int]int{}}
 	if c.ch.Conflict == nil {
 		return out, nil
@@ -133,7 +136,11 @@ func (c *changer) updates(found *conflicts, tick ids.Tick) (*updatedRows, error)
 		}
 		in.N++
 	}
-	d, err := compute(c.ch.Conflict, in, tick)
+	// This comes first, so that the statement's expressions never see a hidden row.
+	if err := c.wr.checkPolicies(ctx, c.ch.Existing, l, &record.Delta{N: in.N, Cols: in.Cols[1:]}, nil); err != nil {
+		return nil, err
+	}
+	d, err := compute(c.ch.Conflict, in, l.Tick)
 	if err != nil || d == nil {
 		return out, err
 	}
@@ -141,7 +148,7 @@ func (c *changer) updates(found *conflicts, tick ids.Tick) (*updatedRows, error)
 	for i := range d.N {
 		out.at[int(d.Cols[0].Ints[i])] = i
 	}
-	return out, nil
+	return out, c.wr.checkPolicies(ctx, c.ch.Updated, l, out.rows, out.update)
 }
 
 // computeReturning computes RETURNING of the rows that are written.

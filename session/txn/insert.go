@@ -33,7 +33,7 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	if err := wr.tc.commitBeforeView(ctx, ch.Plan); err != nil {
 		return "", err
 	}
-	l, err := wr.reader.Layout(ctx, withReturning(ch))
+	l, err := wr.reader.Layout(ctx, withPolicyReads(withReturning(ch), ch))
 	if err != nil {
 		return "", err
 	}
@@ -50,12 +50,19 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	memory := wr.engine.memory.Begin(ctx)
 	defer memory.End()
 	returned := &returnedRows{ch: ch, tick: l.Tick, memory: memory}
+	unchecked := record.NewDelta(ch.Table.Columns, 0)
 	err = wr.engine.gateway.Query(ctx, ch.Plan, l, func(d *record.Delta) error {
 		d, err := generate(generated, ch.Table.Name, d)
+		if err == nil && ch.Inserted != nil {
+			err = memory.Add(d.Bytes())
+		}
 		if err != nil {
 			return err
 		}
 		for i := range d.N {
+			if ch.Inserted != nil {
+				unchecked.AppendRow(d, i, 1)
+			}
 			value, err := enc.Encode(nil, d, i)
 			if err != nil {
 				return err
@@ -69,6 +76,9 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 		}
 		return returned.inserted(d)
 	})
+	if err == nil {
+		err = wr.checkPolicies(ctx, ch.Inserted, l, unchecked, nil)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -24,11 +24,7 @@ func (wr *Writer) Merge(ctx context.Context, st *syntax.Merge, out result.Output
 		changed := map[string]*changedRow{} // by the earlier branches
 		for _, branch := range st.Branches {
 			plan := func(c sql.Catalog) (*dml.Change, error) {
-				ch, err := dml.PlanChange(branch, c)
-				if err == nil {
-					ch.Once = true
-				}
-				return ch, err
+				return dml.PlanMergeBranch(branch, c)
 			}
 			c, err := wr.runChange(ctx, plan, nil, memory)
 			if err != nil {

@@ -93,7 +93,7 @@ func (wr *Writer) mayNumber(of uint64, want access.Privilege) error {
 	if s == nil {
 		return fault.SQL(fault.NotFound, "42P01", "the sequence was dropped concurrently")
 	}
-	return wr.auth.Check(access.Insert, access.Object{Class: access.Relation, Name: s.Stream.Name, Kind: "table"})
+	return wr.auth.CheckRestricted(access.Insert, access.Object{Class: access.Relation, Name: s.Stream.Name, Kind: "table"})
 }
 
 // NextNumber implements pgcatalog.Numbers.

@@ -102,6 +102,9 @@ func (rd *Reader) singleRowLayout(ctx context.Context, p *plan.Plan, now bool) *
 
 // isSingleRow reports whether the statement reads only one row, by primary key.
 func (c *changer) isSingleRow() bool {
+	if c.ch.PolicyReads != nil { // its checks may read other rows
+		return false
+	}
 	ch := c.ch
 	return c.rules == nil && c.given == nil && ch.Returning == nil && ch.Conflict == nil && ch.OnConflict == syntax.ConflictError && !ch.Truncate && isSingleRow(ch.Plan, ch.Table)
 }

@@ -17,20 +17,22 @@ import (
 // Analyzer binds the queries of one statement. The caller sets the options in Analysis before it calls Query, and then passes Analysis to the planner.
 type Analyzer struct {
 	tree.Analysis
-	catalog    sql.Catalog
-	locks      *syntax.Select // the query whose rows are locked; nil: none
-	locked     []string       // the tables that it locks
-	used       []uint64       // catalog ids
-	params     *typing.Parameters
-	rels       int                               // relations in FROM so far
-	change     *Change                           // of a statement that changes rows; else nil
-	asOf       uint64                            // within a plain view that is read AS OF a tick: that; else 0
-	calling    *calling                          // the function whose query is being checked; nil: none
-	through    *sql.Object                       // the plain view whose text is being checked, which reads with its owner's rights; nil: none
-	recursions int                               // recursive queries around the one that is being checked
-	windowed   map[*tree.WindowRel][]scopeColumn // the columns that windows are over
-	matched    map[*tree.MatchRel][]scopeColumn  // the same for MATCH_RECOGNIZE
-	computed   []computedExpr                    // what indexes of the tables in FROM are over
+	catalog     sql.Catalog
+	locks       *syntax.Select     // the query whose rows are locked; nil: none
+	locked      []string           // the tables that it locks
+	lockedItems []*syntax.FromItem // the same in its FROM
+	policies    []syntax.Expr      // the conditions of the policies that are being bound
+	used        []uint64           // catalog ids
+	params      *typing.Parameters
+	rels        int                               // relations in FROM so far
+	change      *Change                           // of a statement that changes rows; else nil
+	asOf        uint64                            // within a plain view that is read AS OF a tick: that; else 0
+	calling     *calling                          // the function whose query is being checked; nil: none
+	through     *sql.Object                       // the plain view whose text is being checked, which reads with its owner's rights; nil: none
+	recursions  int                               // recursive queries around the one that is being checked
+	windowed    map[*tree.WindowRel][]scopeColumn // the columns that windows are over
+	matched     map[*tree.MatchRel][]scopeColumn  // the same for MATCH_RECOGNIZE
+	computed    []computedExpr                    // what indexes of the tables in FROM are over
 	// sessionsFirst binds the text of a view that an earlier release planned; see noteFilteredSessions.
 	sessionsFirst bool
 }
@@ -276,6 +278,9 @@ func (s *scope) star(src *syntax.Source, st *syntax.Star) ([]Output, error) {
 	for _, c := range s.cols {
 		if c.hidden && !(st.Whole && syntax.IsHidden(c.name)) || st.Table == "" && c.qualified || st.Table != "" && c.table != st.Table {
 			continue
+		}
+		if c.denied != nil && !st.Whole {
+			return nil, c.denied
 		}
 		out = append(out, Output{Name: c.name, Node: tree.Column(c.id, c.typ, st.Pos()), Pos: st.Pos()})
 	}
@@ -582,4 +587,6 @@ func (a *Analyzer) Over(outs []tree.Output, clause string) *Binder {
 }
 
 // LockRows makes Query append all columns of the given tables to the select list of s, for FOR UPDATE.
-func (a *Analyzer) LockRows(s *syntax.Select, tables []string) { a.locks, a.locked = s, tables }
+func (a *Analyzer) LockRows(s *syntax.Select, tables []string, items []*syntax.FromItem) {
+	a.locks, a.locked, a.lockedItems = s, tables, items
+}

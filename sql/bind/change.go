@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -15,6 +16,9 @@ type Change struct {
 	Statement string         // INSERT, UPDATE, DELETE or TRUNCATE
 	// TargetAt is the position of the changed table's name. The analyzer does not check privileges for it; the caller must.
 	TargetAt int
+	// Restriction is that of the changed table, whose rows must satisfy the policies for Commands.
+	Restriction *sql.Restriction
+	Commands    access.Privilege
 	// Edit receives the bound select list of the query and its binder, and returns the list to use. It may be nil.
 	Edit func(a *Analyzer, b *Binder, outs []Output) ([]Output, error)
 

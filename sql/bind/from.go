@@ -1,9 +1,9 @@
 package bind
 
 import (
+	"cmp"
 	"slices"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -167,12 +167,7 @@ func (a *Analyzer) lookup(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn,
 	if obj.Kind == syntax.ObjectPlainView && f.Kind != syntax.FromDead {
 		return a.plainView(f, obj)
 	}
-	if !a.change.changes(a.Src, f) { // the right to change a table is asked for with the statement
-		if err := sql.Allow(a.catalog, obj, access.Select, a.through); err != nil {
-			return nil, nil, err
-		}
-	}
-	return a.scan(f, obj)
+	return a.restrictedScan(f, obj)
 }
 
 // scan reads an object that who asks may read.
@@ -419,6 +414,9 @@ func (a *Analyzer) using(f *syntax.FromItem, names []string, left, right []scope
 		}
 		r, err := a.usingColumn(f, right, name, "right")
 		if err != nil {
+			return nil, nil, nil, err
+		}
+		if err := cmp.Or(left[l].denied, right[r].denied); err != nil {
 			return nil, nil, nil, err
 		}
 		ln, rn := tree.Column(left[l].id, left[l].typ, f.Pos()), tree.Column(right[r].id, right[r].typ, f.Pos())

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
@@ -14,7 +13,8 @@ import (
 
 // plainView puts the query of a plain view in the place of its name.
 func (a *Analyzer) plainView(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scopeColumn, error) {
-	if err := sql.Allow(a.catalog, obj, access.Select, a.through); err != nil {
+	limits, err := a.allowRead(f, obj)
+	if err != nil {
 		return nil, nil, err
 	}
 	outer := *a
@@ -23,7 +23,6 @@ func (a *Analyzer) plainView(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []
 	}
 	defer restore()
 	if f.Past != nil {
-		var err error
 		if a.asOf, err = a.tickOf(f.Past); err != nil {
 			return nil, nil, err
 		}
@@ -40,7 +39,8 @@ func (a *Analyzer) plainView(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []
 	for i := range q.Outs {
 		q.Outs[i].Name = obj.Columns[i].Name
 	}
-	return q.Rel, a.scopeOf(q.Outs, syntax.TableName(f)), nil
+	cols := a.scopeOf(q.Outs, syntax.TableName(f))
+	return a.denyColumns(q.Rel, cols, limits, true), cols, nil
 }
 
 // viewQuery checks the query of a plain view as it stands in the text that made it.

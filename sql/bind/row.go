@@ -80,6 +80,9 @@ func (r *Row) Add(table string, cols record.Schema) int {
 	return first
 }
 
+// Restrict applies the column privileges to the columns that have been added.
+func (r *Row) Restrict(limits *sql.Restriction) { r.a.denyColumns(nil, r.cols, limits, false) }
+
 // Binder returns a binder over the columns that have been added.
 func (r *Row) Binder() *Binder { return r.a.binder(newScope(r.cols), r.clause) }
 

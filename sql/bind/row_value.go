@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
@@ -82,6 +83,9 @@ func (b *Binder) columnRef(e *syntax.ColumnRef) (*tree.Node, error) {
 	c, err := b.scope.resolve(b.src, e)
 	if err == nil {
 		return tree.Column(c.id, c.typ, e.Pos()), nil
+	}
+	if fault.KindOf(err) == fault.Denied {
+		return nil, err
 	}
 	if n := b.argumentNamed(e); n != nil {
 		return n, nil

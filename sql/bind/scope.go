@@ -18,6 +18,7 @@ type scopeColumn struct {
 	hidden bool // usable when named, not in *
 	// qualified: usable with its table's name alone, because USING made another column of it.
 	qualified bool
+	denied    error // set if the role may not read the column
 }
 
 // scope is the columns of a query's FROM.
@@ -43,12 +44,12 @@ func (s *scope) resolve(src *syntax.Source, r *syntax.ColumnRef) (*scopeColumn, 
 		return &s.cols[i], nil
 	}
 	var e *fault.Error
-	if s.parent == nil || errors.As(err, &e) && e.GetSQLState() == syntax.StateAmbiguous {
+	if s.parent == nil || errors.As(err, &e) && (e.GetSQLState() == syntax.StateAmbiguous || e.Kind == fault.Denied) {
 		return nil, err
 	}
 	if c, perr := s.parent.resolve(src, r); perr == nil {
 		return c, nil
-	} else if len(s.cols) == 0 {
+	} else if len(s.cols) == 0 || fault.KindOf(perr) == fault.Denied {
 		return nil, perr
 	}
 	return nil, err
@@ -79,7 +80,7 @@ func (s *scope) find(src *syntax.Source, r *syntax.ColumnRef) (int, error) {
 	if found < 0 {
 		return 0, s.unknown(src, r)
 	}
-	return found, nil
+	return found, s.cols[found].denied
 }
 
 func (s *scope) unknown(src *syntax.Source, r *syntax.ColumnRef) error {

@@ -225,7 +225,7 @@ func (q *selection) fillSessions() {
 			}
 		}
 		switch r.Kind {
-		case tree.RelWindow, tree.RelFilter, tree.RelExtend, tree.RelJoin:
+		case tree.RelWindow, tree.RelFilter, tree.RelBarrier, tree.RelExtend, tree.RelJoin:
 			for _, in := range r.In {
 				visit(in, joined || r.Kind == tree.RelJoin)
 			}

@@ -23,6 +23,7 @@ func PlanLocked(s *syntax.Select, c sql.Catalog) (*plan.Plan, []LockedTable, err
 		return nil, nil, s.Src.Unsupported(s.Lock.Pos(), "", "FOR UPDATE with UNION, INTERSECT, EXCEPT, VALUES, DISTINCT, GROUP BY or HAVING is not supported")
 	}
 	objects, names, missing := map[string]*sql.Object{}, []string(nil), slices.Clone(s.Lock.Of)
+	var items []*syntax.FromItem
 	var walk func(f *syntax.FromItem)
 	walk = func(f *syntax.FromItem) {
 		if f.Kind == syntax.FromJoin {
@@ -40,7 +41,7 @@ func PlanLocked(s *syntax.Select, c sql.Catalog) (*plan.Plan, []LockedTable, err
 			return
 		}
 		if o, ok := sql.FindRelation(s.Src, c, f.NameAt, f.Name); ok && o.Kind == syntax.ObjectTable && o.Connector == nil {
-			objects[name], names = o, append(names, name)
+			objects[name], names, items = o, append(names, name), append(items, f)
 		}
 	}
 	for _, f := range s.From {
@@ -50,13 +51,13 @@ func PlanLocked(s *syntax.Select, c sql.Catalog) (*plan.Plan, []LockedTable, err
 		return nil, nil, s.Src.Fail(s.Lock.Pos(), syntax.StateNoRelation, "", "relation %q in FOR UPDATE clause not found in FROM clause", missing[0])
 	}
 	for _, name := range names { // at COMMIT its rows are written again
-		if err := sql.Allow(c, objects[name], access.Update, nil); err != nil {
+		if _, err := sql.AllowPart(c, objects[name], access.Update, nil); err != nil {
 			return nil, nil, err
 		}
 	}
 	a := bind.NewAnalyzer(s.Src, c, typing.ParametersOf(s.Base))
 	a.Shows = true
-	a.LockRows(s, names)
+	a.LockRows(s, names, items)
 	p, err := planAdHoc(a, s)
 	if err != nil {
 		return nil, nil, err

@@ -29,7 +29,9 @@ func PlanSubscribe(s *syntax.Subscribe, c sql.Catalog) (*Subscription, error) {
 		return nil, s.Src.Fail(s.From, syntax.StateNoRelation, syntax.Suggest(s.View, c.Names()), "unknown view %q", s.View)
 	}
 	if o.Kind != syntax.ObjectPlainView && o.Kind != syntax.ObjectStream {
-		return &Subscription{Whole: o}, sql.Allow(c, o, access.Select, nil)
+		if limits, err := sql.AllowPart(c, o, access.Select, nil); limits == nil {
+			return &Subscription{Whole: o}, err
+		}
 	}
 	all, err := parser.Parse("SELECT * FROM " + syntax.NameText(o.Name))
 	if err != nil {

@@ -1,6 +1,8 @@
 package dml
 
 import (
+	"cmp"
+
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -36,6 +38,12 @@ type Change struct {
 	Numbered []int
 	// Random lists the columns in which the caller replaces an inserted NULL with a random UUID.
 	Random []int
+	// Inserted, Updated and Existing are what row-level security requires of new rows, of changed rows, and of the rows that ON CONFLICT or MERGE
+	// finds. Each may be nil. PolicyReads is a plan with all their inputs, and is nil if they all are.
+	Inserted, Updated, Existing *PolicyCheck
+	PolicyReads                 *plan.Plan
+
+	limits *sql.Restriction
 }
 
 // ChangeKind is the kind of a Change.
@@ -55,6 +63,15 @@ func PlanChange(s syntax.Statement, c sql.Catalog) (*Change, error) {
 
 // PlanWithParameters is PlanChange with other parameters than the statement's own, such as open ones. If ps is nil, it uses the statement's.
 func PlanWithParameters(s syntax.Statement, ps *typing.Parameters, c sql.Catalog) (*Change, error) {
+	return planChange(s, ps, c, false)
+}
+
+// PlanMergeBranch is PlanChange for a branch of MERGE.
+func PlanMergeBranch(s syntax.Statement, c sql.Catalog) (*Change, error) {
+	return planChange(s, nil, c, true)
+}
+
+func planChange(s syntax.Statement, ps *typing.Parameters, c sql.Catalog, merges bool) (*Change, error) {
 	switch s := s.(type) {
 	case *syntax.Insert:
 		if ps == nil {
@@ -69,15 +86,11 @@ func PlanWithParameters(s syntax.Statement, ps *typing.Parameters, c sql.Catalog
 		if err != nil {
 			return nil, err
 		}
-		if err := sql.Allow(c, obj, updatePrivileges(s), nil); err != nil {
-			return nil, err
-		}
-		rows := updateQuery(s)
-		ch := &Change{Table: obj, Kind: ChangeUpdate}
-		ch.Plan, err = planRows(ps, c, &bind.Change{Query: rows, Statement: "UPDATE", TargetAt: s.TableAt,
+		ch := &Change{Table: obj, Kind: ChangeUpdate, Once: merges}
+		err = ch.planTarget(ps, c, &bind.Change{Commands: updatePrivileges(s), Query: updateQuery(s), Statement: "UPDATE", TargetAt: s.TableAt,
 			Edit: func(a *bind.Analyzer, b *bind.Binder, outs []bind.Output) ([]bind.Output, error) {
 				outs, err := assignUpdate(s, a, b, outs, obj)
-				if err != nil {
+				if err := cmp.Or(err, ch.checkAssigned(s.Set)); err != nil {
 					return nil, err
 				}
 				return ch.addReturning(s.Returning, a, b, outs)
@@ -91,11 +104,8 @@ func PlanWithParameters(s syntax.Statement, ps *typing.Parameters, c sql.Catalog
 		if err != nil {
 			return nil, err
 		}
-		if err := sql.Allow(c, obj, deletePrivileges(s), nil); err != nil {
-			return nil, err
-		}
-		ch := &Change{Table: obj, Kind: ChangeDelete}
-		ch.Plan, err = planRows(ps, c, &bind.Change{Query: s.Rows, Statement: "DELETE", TargetAt: s.TableAt,
+		ch := &Change{Table: obj, Kind: ChangeDelete, Once: merges}
+		err = ch.planTarget(ps, c, &bind.Change{Commands: deletePrivileges(s), Query: s.Rows, Statement: "DELETE", TargetAt: s.TableAt,
 			Edit: func(a *bind.Analyzer, b *bind.Binder, outs []bind.Output) ([]bind.Output, error) {
 				return ch.addReturning(s.Returning, a, b, outs)
 			}})
@@ -113,6 +123,21 @@ func PlanWithParameters(s syntax.Statement, ps *typing.Parameters, c sql.Catalog
 		return ch, err
 	}
 	return nil, syntax.SourceOf(s).Unsupported(0, "", "this kind of data-modifying statement is not supported")
+}
+
+// planTarget authorizes an UPDATE or DELETE, and plans its query.
+func (ch *Change) planTarget(ps *typing.Parameters, c sql.Catalog, change *bind.Change) (err error) {
+	want := change.Commands
+	if ch.limits, err = sql.AllowPart(c, ch.Table, want, nil); err != nil {
+		return err
+	}
+	if change.Restriction = ch.limits; ch.Once { // MERGE fails for a matched row that it may not change
+		change.Commands = access.Select
+	}
+	if ch.Plan, err = planRows(ps, c, change); err != nil {
+		return err
+	}
+	return ch.addPolicyChecks(c, want)
 }
 
 // planRows plans the query of a statement that changes rows.

@@ -102,7 +102,7 @@ func nameConflict(s *syntax.Insert) string {
 }
 
 // planConflict plans DO UPDATE SET ... [WHERE ...].
-func planConflict(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog, obj *sql.Object) (*bind.RowExprs, error) {
+func planConflict(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog, obj *sql.Object, limits *sql.Restriction) (*bind.RowExprs, error) {
 	places, err := assignedColumns(s.Src, s.Set, obj)
 	if err != nil {
 		return nil, err
@@ -111,6 +111,7 @@ func planConflict(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog, obj *s
 	ordinal := r.Add("", ordinalField)
 	rows := r.Add(nameConflict(s), obj.Columns)
 	r.Add(excludedTable, obj.Columns)
+	r.Restrict(limits)
 	b := r.Binder()
 	become := make([]*tree.Node, len(obj.Columns))
 	for i, c := range obj.Columns {

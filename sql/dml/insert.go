@@ -1,8 +1,10 @@
 package dml
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -32,14 +34,15 @@ func planInsert(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog) (*Change
 			return nil, sql.ReadOnlyError(s.Src, s.StreamAt, obj)
 		}
 	}
-	if err := sql.Allow(c, obj, insertPrivileges(s), nil); err != nil {
+	limits, err := sql.AllowPart(c, obj, insertPrivileges(s), nil)
+	if err != nil {
 		return nil, err
 	}
 	targets, err := insertTargets(s, obj)
 	if err != nil {
 		return nil, err
 	}
-	ch := &Change{Table: obj, Kind: ChangeInsert, OnConflict: s.OnConflict}
+	ch := &Change{Table: obj, Kind: ChangeInsert, OnConflict: s.OnConflict, limits: limits}
 	if s.Query == nil {
 		if err := numberRows(s, ch, targets); err != nil {
 			return nil, err
@@ -53,7 +56,8 @@ func planInsert(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog) (*Change
 		ch.Plan, err = planRows(ps, c, &bind.Change{Query: query, Statement: "INSERT",
 			Edit: func(a *bind.Analyzer, b *bind.Binder, outs []bind.Output) ([]bind.Output, error) {
 				ch.Numbered = nil // the query may be bound again
-				if err := numberRows(s, ch, targets[:min(len(outs), len(targets))]); err != nil {
+				given := targets[:min(len(outs), len(targets))]
+				if err := cmp.Or(ch.checkColumns(given, access.Insert), numberRows(s, ch, given)); err != nil {
 					return nil, err
 				}
 				return fillTargets(s, a, b, outs, obj, targets)
@@ -68,17 +72,17 @@ func planInsert(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog) (*Change
 		return nil, err
 	}
 	if s.OnConflict == syntax.ConflictUpdate {
-		if ch.Conflict, err = planConflict(s, ps, c, obj); err != nil {
+		if ch.Conflict, err = planConflict(s, ps, c, obj, limits); err != nil {
 			return nil, err
 		}
 	}
 	if len(s.Returning) > 0 {
-		if ch.Returning, err = planInsertReturning(s, ps, c, obj); err != nil {
+		if ch.Returning, err = planInsertReturning(s, ps, c, obj, limits); err != nil {
 			return nil, err
 		}
 		ch.Returned = ch.Returning.Output[1:]
 	}
-	return ch, nil
+	return ch, cmp.Or(ch.checkInsertColumns(s, targets), ch.addPolicyChecks(c, insertPrivileges(s)))
 }
 
 // typedQuery returns the query, which tells its VALUES, if it is that, which types literals and parameters are to have.

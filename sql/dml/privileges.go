@@ -1,6 +1,8 @@
 package dml
 
 import (
+	"cmp"
+
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -35,4 +37,37 @@ func deletePrivileges(s *syntax.Delete) access.Privilege {
 		return access.Delete | access.Select
 	}
 	return access.Delete
+}
+
+// checkAssigned requires UPDATE on the columns of SET, and SELECT on those of which it keeps a part.
+func (ch *Change) checkAssigned(set []syntax.Assignment) (err error) {
+	for _, a := range set {
+		if err = cmp.Or(err, ch.limits.CheckColumn(a.Name, access.Update)); a.OfPart() {
+			err = cmp.Or(err, ch.limits.CheckColumn(a.Name, access.Select))
+		}
+	}
+	return err
+}
+
+// checkColumns requires a privilege on the columns at some positions.
+func (ch *Change) checkColumns(positions []int, want access.Privilege) (err error) {
+	for _, i := range positions {
+		err = cmp.Or(err, ch.limits.CheckColumn(ch.Table.Columns[i].Name, want))
+	}
+	return err
+}
+
+// checkInsertColumns checks the column privileges of INSERT, other than for the targets of its query and for the columns in expressions.
+func (ch *Change) checkInsertColumns(s *syntax.Insert, targets []int) error {
+	if ch.limits == nil {
+		return nil
+	}
+	err := ch.checkAssigned(s.Set)
+	for _, row := range s.Rows {
+		err = cmp.Or(err, ch.checkColumns(targets[:len(row)], access.Insert))
+	}
+	for _, c := range s.Conflict {
+		err = cmp.Or(err, ch.limits.CheckColumn(c.Name, access.Select))
+	}
+	return err
 }

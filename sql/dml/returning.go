@@ -14,10 +14,11 @@ import (
 // the other tables of FROM and USING are at hand too.
 
 // planInsertReturning plans RETURNING of INSERT.
-func planInsertReturning(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog, obj *sql.Object) (*bind.RowExprs, error) {
+func planInsertReturning(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog, obj *sql.Object, limits *sql.Restriction) (*bind.RowExprs, error) {
 	r := bind.NewRow(s.Src, c, ps, "RETURNING")
 	outs := []bind.Output{{Name: "ordinal", Node: tree.Column(r.Add("", ordinalField), record.BigInt, s.StreamAt)}}
 	r.Add(nameConflict(s), obj.Columns)
+	r.Restrict(limits)
 	if obj.Kind == syntax.ObjectTable {
 		r.AddHidden(nameConflict(s), replacedField)
 	}

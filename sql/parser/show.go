@@ -25,6 +25,10 @@ func show(c *cursor.Cursor) (*syntax.Show, error) {
 	if named, err := showNamed(c, s); named {
 		return s, err
 	}
+	if c.Accept("identity", "providers") {
+		s.What = "identity providers"
+		return s, c.Finish()
+	}
 	if c.Accept("grants") {
 		s.What = "grants"
 		return s, showGrants(c, s)

@@ -183,6 +183,12 @@ func (a asking) Allow(o *sql.Object, want access.Privilege, through *sql.Object)
 	return a.sessionCatalog.Allow(o, want, through)
 }
 
+// Restrict implements RestrictingGuard. A restricted plan usually contains values of its session, so it is not kept.
+func (a asking) Restrict(o *sql.Object, want access.Privilege, through *sql.Object) (*sql.Restriction, error) {
+	a.said.others = true
+	return sql.AllowPart(a.sessionCatalog, o, want, through)
+}
+
 // SystemFunction implements SystemCatalog.
 func (a asking) SystemFunction(name string) *sql.SystemFunction {
 	f := a.sessionCatalog.SystemFunction(name)

@@ -377,6 +377,8 @@ func (p *planner) build(r *tree.Rel, need tree.IDSet) *stream {
 			return s
 		}
 		return p.filter(r, need)
+	case tree.RelBarrier:
+		return p.build(r.In[0], need)
 	case tree.RelExtend:
 		return p.extend(r, need)
 	case tree.RelWindow:

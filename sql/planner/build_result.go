@@ -101,7 +101,7 @@ func unmatched(r *tree.Rel, missing tree.IDSet) {
 
 // shown returns the scan of the only object that a query shows rows of; nil: it is another query.
 func shown(r *tree.Rel) *tree.ScanRel {
-	for r.Kind == tree.RelFilter || r.Kind == tree.RelExtend {
+	for r.Kind == tree.RelFilter || r.Kind == tree.RelBarrier || r.Kind == tree.RelExtend {
 		r = r.In[0]
 	}
 	if r.Kind != tree.RelScan {

@@ -19,6 +19,8 @@ func (a *rewriter) push(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	switch r.Kind {
 	case tree.RelFilter:
 		return a.push(r.In[0], append(slices.Clone(r.Preds), preds...))
+	case tree.RelBarrier:
+		return a.pushBarrier(r, preds)
 	case tree.RelExtend:
 		return a.pushExtend(r, preds)
 	case tree.RelJoin:

@@ -15,7 +15,8 @@ const (
 type Grant struct {
 	Base
 	Revoke     bool
-	Privileges []string // in lower case; empty: all
+	Privileges []string // in lower case; empty: all, unless there are OnColumns
+	OnColumns  []ColumnPrivilege
 	Kind       GrantKind
 	Names      []string  // empty: all relations, those of
 	Schemas    []string  // or, of default privileges, the schemas that they are for; none: all

@@ -27,10 +27,10 @@ func (s *RedactedText) Text() string { return s.text }
 
 // RoleOptions are what CREATE ROLE and ALTER ROLE say of a role; nil: nothing.
 type RoleOptions struct {
-	Superuser, Login, CreateRole *bool
-	Password                     *string // or its verifier, as psql's \password sends it; empty: none
-	ValidUntil                   *int64  // microseconds since 1970; 0: for ever
-	MaxConnections               *int32  // 0: no limit
+	Superuser, Login, CreateRole, BypassRLS *bool
+	Password                                *string // or its verifier, as psql's \password sends it; empty: none
+	ValidUntil                              *int64  // microseconds since 1970; 0: for ever
+	MaxConnections                          *int32  // 0: no limit
 	// Ignored are options that change nothing here, in PostgreSQL's words.
 	Ignored []string
 }

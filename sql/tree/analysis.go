@@ -161,7 +161,7 @@ func (a *Analysis) AppendOnly(r *Rel) bool {
 		return true
 	case RelShared:
 		return a.AppendOnly(r.Shared.Def.Rel)
-	case RelFilter, RelExtend, RelEmit, RelUnnest, RelExpand, RelUnion, RelMatch, RelLate:
+	case RelFilter, RelBarrier, RelExtend, RelEmit, RelUnnest, RelExpand, RelUnion, RelMatch, RelLate:
 	case RelWindow:
 		if r.Window.Kind == WindowSession {
 			return !a.Live

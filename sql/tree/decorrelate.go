@@ -398,7 +398,7 @@ func (r *Rel) AtMostOne(bound IDSet) bool {
 		return bound.HasAll(r.Cols) || r.In[0].AtMostOne(bound)
 	case RelFilter:
 		return r.In[0].AtMostOne(r.fixed(bound))
-	case RelExtend, RelOver, RelEmit, RelVolatile:
+	case RelExtend, RelOver, RelEmit, RelVolatile, RelBarrier:
 		return r.In[0].AtMostOne(bound)
 	case RelScan:
 		if r.Scan.Object.Key == nil || r.Scan.Kind != plan.ScanView {

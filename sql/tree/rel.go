@@ -19,6 +19,7 @@ const (
 	RelScan RelKind = iota
 	RelValues
 	RelFilter
+	RelBarrier // has its input's rows; only leakproof conditions move below it
 	RelExtend
 	RelWindow
 	RelAggregate

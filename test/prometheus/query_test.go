@@ -190,6 +190,18 @@ func TestPrivileges(t *testing.T) {
 }
 
 // The comparison with Prometheus covers streamed chunks.
+func TestRowSecurity(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t)
+	api(n.HTTP).write(t, `up{team="a"} 0=1`, `up{team="b"} 0=2`)
+	awaitRows(t, n, "SELECT count(*) FROM metrics", "2")
+	n.SQL(`ALTER STREAM metrics ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON metrics USING (labels->>'team' = current_user);
+		GRANT SELECT ON metrics TO PUBLIC; CREATE ROLE a LOGIN PASSWORD 'secret'`)
+	a := api("a:secret@" + n.HTTP)
+	a.expect(t, 0, "up", `up{team="a"} 1`)
+	a.expectData(t, `["a"]`, "label/team/values")
+}
+
 func TestRemoteReadOfSamples(t *testing.T) {
 	t.Parallel()
 	a := api(process.Start(t).HTTP)

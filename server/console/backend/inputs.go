@@ -60,7 +60,9 @@ func (d *directInputs) of(c *catalogcache.Snapshot) map[string][]string {
 		}
 	}
 	for _, v := range c.State.PlainViews {
-		add(v.Id, v.Sql, v.Reads)
+		if v.Policy == nil {
+			add(v.Id, v.Sql, v.Reads)
+		}
 	}
 	for _, s := range c.State.Sinks {
 		add(s.Id, s.Sql, nil)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/server/console"
 )
 
 // Enter implements console.Door.
@@ -21,10 +22,5 @@ func (b *Backend) Who(ctx context.Context) (access.Identity, error) {
 	return who, err
 }
 
-// Login implements console.Door.
-func (b *Backend) Login(r *http.Request, name, password string) (*http.Cookie, error) {
-	return b.Auth.LoginCookie(r, name, password)
-}
-
-// Logout implements console.Door.
-func (b *Backend) Logout(r *http.Request) *http.Cookie { return b.Auth.LogoutCookie(r) }
+// Logins implements console.Door.
+func (b *Backend) Logins() console.Logins { return b.Auth }

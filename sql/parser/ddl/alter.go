@@ -24,6 +24,9 @@ func hasColumns(r *syntax.Rename) bool {
 
 // Alter parses ALTER. It rejects the unsupported actions by name.
 func Alter(c *cursor.Cursor) (syntax.Statement, error) {
+	if c.Word(1) == "policy" {
+		return changePolicy(c)
+	}
 	if isResourceGroup(c) {
 		return changeResourceGroup(c)
 	}
@@ -97,6 +100,9 @@ func (p alterParser) alterRelation() (syntax.Statement, error) {
 	p.target.Name = n.Stored
 	if w := p.Peek(); p.target.Kind == syntax.ObjectIndex && w != "rename" && w != "" {
 		return nil, p.Src.Unsupported(p.Pos(), "drop the index and create a new one", "ALTER INDEX ... %s is not supported", strings.ToUpper(w))
+	}
+	if s := p.setProtection(); s != nil {
+		return s, p.Finish()
 	}
 	if p.Accept("owner", "to") {
 		return ownerTo(p.Cursor, &syntax.ChangeOwner{Base: p.Base(), Kind: p.target.Kind, Name: p.target.Name, IfExists: p.target.IfExists})

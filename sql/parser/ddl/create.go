@@ -12,6 +12,9 @@ func Create(c *cursor.Cursor, parse ParseFunc) (syntax.Statement, error) {
 	if makesAggregate(c) {
 		return createAggregate(c, parse)
 	}
+	if c.Word(1) == "policy" {
+		return changePolicy(c)
+	}
 	if isResourceGroup(c) {
 		return changeResourceGroup(c)
 	}
@@ -66,6 +69,8 @@ func Create(c *cursor.Cursor, parse ParseFunc) (syntax.Statement, error) {
 		return createMetric(c, c.Word(1) == "or")
 	case c.Accept("create", "rules"), c.Accept("create", "or", "replace", "rules"):
 		return createRules(c, c.Word(1) == "or")
+	case c.Accept("create", "identity", "provider"), c.Accept("create", "or", "replace", "identity", "provider"):
+		return createProvider(c, c.Word(1) == "or")
 	case c.Word(1) == "type":
 		return createType(c)
 	case c.Word(1) == "domain":

@@ -9,6 +9,9 @@ import (
 
 // Drop parses DROP.
 func Drop(c *cursor.Cursor) (syntax.Statement, error) {
+	if c.Word(1) == "policy" {
+		return changePolicy(c)
+	}
 	if isResourceGroup(c) {
 		return changeResourceGroup(c)
 	}
@@ -32,6 +35,8 @@ func Drop(c *cursor.Cursor) (syntax.Statement, error) {
 		d.Kind = syntax.ObjectTable
 	case c.Accept("materialized", "view"):
 		d.Kind = syntax.ObjectView
+	case c.Accept("identity", "provider"):
+		return dropProvider(c)
 	case c.Accept("rules"):
 		return dropRules(c)
 	case c.Accept("view"), c.Accept("metric"):

@@ -105,10 +105,15 @@ func grantOf(c *cursor.Cursor, n *pgquery.GrantStmt) (*syntax.Grant, error) {
 	}
 	for _, p := range n.Privileges {
 		priv := p.GetAccessPriv()
-		if len(priv.Cols) > 0 {
-			return nil, c.Src.Unsupported(c.Start(), "create a view of these columns, and grant SELECT on the view", "privileges on columns are not supported")
+		on := syntax.ColumnPrivilege{Name: priv.PrivName}
+		for _, column := range priv.Cols {
+			on.Columns = append(on.Columns, column.GetString_().GetSval())
 		}
-		s.Privileges = append(s.Privileges, priv.PrivName)
+		if on.Columns != nil {
+			s.OnColumns = append(s.OnColumns, on)
+		} else {
+			s.Privileges = append(s.Privileges, priv.PrivName)
+		}
 	}
 	return s, nil
 }

@@ -12,7 +12,7 @@ import (
 
 const (
 	adviceSpread = "omit it; rows are distributed over the cluster's partitions by their key"
-	adviceRows   = "grant privileges on a VIEW that selects only the permitted rows"
+	adviceRows   = "use a separate ALTER statement for it"
 )
 
 // otherClauses are parts of statements that PostgreSQL has and Millrace doesn't, by the words that they begin with.
@@ -40,8 +40,8 @@ var otherClauses = []otherKind{
 	{"enable rule", adviceTrigger},
 	{"disable rule", "omit it; rules are not supported"},
 	{"enable row level security", adviceRows},
-	{"disable row level security", "omit it; row-level security is never enabled"},
-	{"no force row level security", "omit it; row-level security is never enabled"},
+	{"disable row level security", adviceRows},
+	{"no force row level security", adviceRows},
 	{"cluster on", "omit it; rows are stored in key order"},
 	{"set without cluster", "omit it"},
 	{"set tablespace", adviceStorage},

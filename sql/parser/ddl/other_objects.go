@@ -43,7 +43,6 @@ var otherKinds = []otherKind{
 	{"operator class", "omit it"},
 	{"operator family", "omit it"},
 	{"operator", adviceFunction},
-	{"policy", adviceRows},
 	{"procedure", "run the statements in the block separately"},
 	{"publication", "use CREATE SINK, or follow a table with SUBSCRIBE"},
 	{"rule", adviceTrigger},

@@ -134,9 +134,11 @@ func roleOption(c *cursor.Cursor, to *syntax.RoleOptions, o *pgquery.DefElem) er
 		if !on {
 			return c.Src.Unsupported(pos, "grant a role that has fewer privileges", "NOINHERIT is not supported: a member always inherits the privileges of its roles")
 		}
-	case "createdb", "isreplication", "bypassrls":
+	case "bypassrls":
+		to.BypassRLS = &on
+	case "createdb", "isreplication":
 		if on {
-			to.Ignored = append(to.Ignored, map[string]string{"createdb": "CREATEDB", "isreplication": "REPLICATION", "bypassrls": "BYPASSRLS"}[o.Defname])
+			to.Ignored = append(to.Ignored, map[string]string{"createdb": "CREATEDB", "isreplication": "REPLICATION"}[o.Defname])
 		}
 	case "sysid":
 		to.Ignored = append(to.Ignored, "SYSID")
