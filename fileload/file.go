@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/record/infer"
 )
 
@@ -198,17 +199,11 @@ func Spool(ctx context.Context, f File) (spooled File, remove func(), err error)
 	return Section(f.Name, temp, size), remove, inFile(f.Name, err)
 }
 
-func spool(r io.Reader) (temp *os.File, size int64, remove func(), err error) {
-	if temp, err = os.CreateTemp("", "millrace-load-*"); err != nil {
+func spool(r io.Reader) (temp *tempfile.File, size int64, remove func(), err error) {
+	if temp, err = tempfile.New(""); err != nil {
 		return nil, 0, nil, fault.Wrap(fault.Unavailable, err, "cannot create a temporary file")
 	}
-	// Without a name, the file also disappears after a crash. Windows can remove it only once it is closed.
-	named := os.Remove(temp.Name()) != nil
-	remove = func() {
-		if temp.Close(); named {
-			os.Remove(temp.Name())
-		}
-	}
+	remove = func() { temp.Close() }
 	if size, err = io.Copy(temp, r); err != nil {
 		remove()
 		return nil, 0, nil, err

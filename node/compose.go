@@ -86,6 +86,7 @@ func (n *Node) composeReads() error {
 	if err != nil {
 		return err
 	}
+	spill.Encrypt = n.cfg.Encryption.Enabled()
 	n.queries = &reading.Memory{Each: n.cfg.QueryMemoryBytes, Governor: n.resources}
 	readers := reading.NewReaders(n.cfg.MaxReaders)
 	n.gateway, n.reads, n.follower = reading.New(reading.Deps{

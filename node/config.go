@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition"
@@ -65,6 +66,8 @@ type Config struct {
 	TraceShare float64 // fraction of the ticks that are traced, 0 to 1
 
 	Connectors connect.Connectors // the available connectors; statements that name another one fail
+	// Encryption has the master keys for the data directory and the archive. It may be nil.
+	Encryption *encryption.Master
 	// OpenArchive returns the store for tiered storage that a URL names. The default supports directories and S3.
 	OpenArchive  func(url string) (objstore.Store, error)
 	ArchiveGrace time.Duration // how long a segment stays in the archive after its records have expired

@@ -58,7 +58,7 @@ func (n *Node) composeEngine() (err error) {
 	n.registry = registry.New(&registrystore.Table{Applied: &n.applied, SQL: n.sessions, StatementTimeout: n.cfg.StatementTimeout})
 	streams := &registrystore.Streams{Applied: &n.applied, Coord: n.coord, Gateway: &n.gateway, MaxStaleness: n.cfg.MaxStaleness}
 	n.avro = registry.NewPinner(n.registry, streams, n.log.With("part", "registry"))
-	n.location.Open = n.cfg.OpenArchive
+	n.composeEncryption()
 	if n.host, err = n.newHost(); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/storage"
 )
@@ -25,13 +26,13 @@ const (
 // RecoverMajority changes the data directory of a stopped node after a majority of the voters is permanently lost.
 //
 // Errors: Invalid if the directory belongs to no cluster member; Conflict with LOCKED if its node is running.
-func RecoverMajority(dataDir string, log *slog.Logger, step MajorityStep) (out *coordinator.LostMajority, err error) {
+func RecoverMajority(dataDir string, master *encryption.Master, log *slog.Logger, step MajorityStep) (out *coordinator.LostMajority, err error) {
 	dir := filepath.Join(dataDir, "log")
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, fault.New(fault.Invalid, "%s is not the data directory of a node", dataDir)
 	}
 	options := storage.DefaultOptions()
-	options.Logger = log
+	options.Logger, options.Master = log, master
 	store, err := storage.OpenLog(dir, options)
 	if err != nil {
 		return nil, err

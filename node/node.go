@@ -48,6 +48,7 @@ import (
 	"github.com/millrace/millrace/service/governor"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/promquery"
+	"github.com/millrace/millrace/service/rotation"
 	"github.com/millrace/millrace/service/rules"
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
@@ -60,6 +61,7 @@ import (
 
 // Node is one running node. It holds the components that its lifecycle or the creation of a later component needs; they hold no reference to it.
 type Node struct {
+	keys    rotation.Service
 	cfg     Config
 	budget  Budget
 	log     *slog.Logger
@@ -193,7 +195,10 @@ func (n *Node) open() error {
 	if err := n.ports.open(n.cfg, n.log); err != nil {
 		return err
 	}
-	n.stores = stores{fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log}
+	if err := n.cfg.Encryption.Load(); err != nil {
+		return err
+	}
+	n.stores = stores{master: n.cfg.Encryption, fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log}
 	if err := n.stores.open(n.budget, n.cfg.DiskReserve, n.metrics.Synced); err != nil {
 		return err
 	}

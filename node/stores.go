@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
@@ -18,6 +19,7 @@ import (
 // stores are the two stores in a node's data directory.
 type stores struct {
 	fs     vfs.FS
+	master *encryption.Master
 	dir    string
 	logger *slog.Logger
 	log    *storage.Store // the logs of the partitions and of Raft
@@ -40,7 +42,7 @@ func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) 
 		return err
 	}
 	options := storage.DefaultOptions()
-	options.FS, options.Logger = s.fs, s.logger
+	options.FS, options.Logger, options.Master = s.fs, s.logger, s.master
 	options.OnSync = synced
 	options.CacheBytes, options.MemTableBytes = budget.BlockCache/4, int(budget.Tables/tablesInMemory)
 	options.HighWaterBytes, options.ReserveBytes = uint64(reserve), uint64(reserve/2)

@@ -16,6 +16,9 @@ import (
 
 // Directory returns the path of a store that is a directory.
 func Directory(s Store) (path string, ok bool) {
+	if e, encrypted := s.(*Encrypted); encrypted {
+		s = e.Store
+	}
 	f, ok := s.(folder)
 	return f.root, ok
 }

@@ -68,8 +68,9 @@ type Metrics interface {
 
 // Config lists the components that sessions use.
 type Config struct {
-	MaxConnections int  // the value of the setting max_connections
-	HasTLS         bool // the node has certificates
+	MaxConnections int           // the value of the setting max_connections
+	HasTLS         bool          // the node has certificates
+	Encryption     func() string // the value of the setting encryption_key
 
 	Log        *slog.Logger
 	Catalog    *catalogcache.Applied

@@ -36,6 +36,7 @@ type setting struct {
 // otherwise. Settings for features that Millrace lacks are stored and have no effect.
 var settings = map[string]setting{
 	"min_tick":                            {initial: "0", apply: setMinTick},
+	"encryption_key":                      {show: func(s *Session) string { return s.srv.cfg.Encryption() }},
 	"max_staleness":                       {apply: setMaxStaleness, show: func(s *Session) string { return s.reader.MaxStaleness.String() }},
 	"read_from":                           {initial: "primary", apply: setReadFrom},
 	"statement_timeout":                   {initial: "0", apply: timeoutSetter(func(s *Session, d time.Duration) { s.timeout = d })},
@@ -52,7 +53,7 @@ var settings = map[string]setting{
 	"bytea_output":                  {initial: "hex", apply: acceptOnly("hex")},
 	"xmloption":                     {initial: "content", apply: acceptAny, ignored: true},
 	"lock_timeout":                  {initial: "0", apply: setLockTimeout},
-	"row_security":                  {initial: "on", apply: boolSetter(func(s *Session, v bool) { s.names.AllRows = !v })},
+	"row_security":                  {initial: "on", apply: setRowSecurity},
 	"search_path":                   {initial: `"$user", public`, apply: setSearchPath},
 	"session_authorization":         {initial: authz.Anonymous, apply: setAuthorization},
 	"role":                          {initial: "none", apply: setRole},

@@ -212,7 +212,7 @@ func (h *history) check(t *testing.T, o opener, fs vfs.FS, least, most int64) {
 // TestCrash crashes a store just before a random change of the file system, with a random part of what wasn't synced
 // being lost, and opens it anew.
 func TestCrash(t *testing.T) {
-	for _, o := range openers {
+	for _, o := range slices.Concat(openers, []opener{encrypted(t, openers[0]), encrypted(t, openers[1])}) {
 		t.Run(o.kind, func(t *testing.T) {
 			rng := seeded(t)
 			ops := 400

@@ -49,7 +49,8 @@ func (a *fillAhead) fill(f vfs.File, at int64, n int, zeros []byte) {
 	if a.synced == 0 || a.group > smallSync {
 		return
 	}
-	if _, err := f.WriteAt(zeros, at); err == nil {
+	f, offset := unencrypted(f, at) // encrypted zeros would reveal the key stream
+	if _, err := f.WriteAt(zeros, offset); err == nil {
 		a.end = max(a.end, at+int64(len(zeros)))
 	}
 }

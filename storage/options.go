@@ -10,11 +10,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/arrays"
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 )
 
 // Options configure a store. The zero value of a field that DefaultOptions sets isn't valid.
 type Options struct {
+	// Master, if it is enabled and loaded, encrypts the store. That includes the files that it already has, and cannot be undone.
+	Master *encryption.Master
 	// FS is the file system; vfs.Default is the machine's own.
 	FS vfs.FS
 	// Cache holds uncompressed blocks and is shared by the stores that are given the same one; nil: the store makes its

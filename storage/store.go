@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/millrace/millrace/internal/arrays"
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 )
 
@@ -28,6 +29,8 @@ const (
 // Store is an ordered map of bytes on disk. All methods are safe for concurrent use; after Close they return an
 // Unavailable error with reason STORE_CLOSED.
 type Store struct {
+	master *encryption.Master // nil unless the store is encrypted
+
 	kind string
 	dir  string
 	db   *pebble.DB
@@ -103,6 +106,11 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
+	encrypting, err := s.beginEncryption(o.Master, format)
+	if err != nil {
+		return nil, classify(err, "open the %s store in %s", kind, dir)
+	}
+	o.FS = d.fs
 	if err = checkManifest(o.FS, dir); err == nil && kind == kindLog {
 		d.journals, err = openJournals(o.FS, dir)
 	}
@@ -123,13 +131,18 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
 	d.opened.Store(true)
-	if err = checkBlobs(s.db, d); err == nil {
+	if err = checkBlobs(s.db, d); err == nil && encrypting {
+		err = s.finishEncryption()
+	}
+	if err == nil {
 		s.values, err = openValues(s.db, d, &o, kind)
 	}
 	if cause := d.failed(); cause != nil {
 		err = cause
 	}
-	if err == nil && format < formatVersion {
+	if s.upgraded = s.upgraded || format == upgradedVersion; err == nil && kind == kindLog && d.encrypts() {
+		err = s.MarkUpgraded()
+	} else if err == nil && format < formatVersion {
 		err = finishFormat(o.FS, dir, kind, formatVersion)
 	}
 	if err != nil {
@@ -138,7 +151,7 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
 	if kind == kindLog {
-		s.reclaim.sweepWhole, s.upgraded = s.sweepWhole, format == upgradedVersion
+		s.reclaim.sweepWhole = s.sweepWhole
 	} else {
 		s.reclaim.compactQuiet, s.quiet.below = s.compactQuiet, int64(o.MemTableBytes)
 		s.reclaim.much = make(chan struct{}, 1)

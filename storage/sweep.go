@@ -92,7 +92,7 @@ func openValues(db *pebble.DB, d *disk, o *Options, kind string) (*values, error
 		bytes := bytesOnDisk(st)
 		f := &valueFile{number: number, end: end, bytes: bytes, live: min(bytes, end), pushed: end, exists: true}
 		v.files[number], v.last = f, max(v.last, number)
-		if end < v.size {
+		if end < v.size && !d.encrypts() { // a key stream must not be used again, and uncommitted values may follow
 			v.idle = append(v.idle, f) // it goes on where its last value ends
 		}
 	}

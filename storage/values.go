@@ -351,7 +351,9 @@ func (v *values) create(f *valueFile) error {
 			return err
 		}
 		if spare := v.takeSpare(); spare != nil {
-			if err = v.d.fs.Rename(v.name(spare.number), name); err == nil {
+			if v.d.encrypts() {
+				f.w, err = v.d.fs.ReuseForWrite(v.name(spare.number), name, valuesCategory)
+			} else if err = v.d.fs.Rename(v.name(spare.number), name); err == nil {
 				f.w, err = v.d.fs.OpenReadWrite(name, valuesCategory)
 			}
 			f.allocated = spare.bytes

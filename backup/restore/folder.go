@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/storage"
@@ -69,12 +70,12 @@ func readStandby(dir string) (*standbyFile, error) {
 }
 
 // openFolder locks a directory and opens its stores. With follow, the directory becomes a standby. Unless it is one, it needs free bytes of space.
-func openFolder(dir string, follow bool, free int64, logger *slog.Logger) (_ *folder, err error) {
+func openFolder(dir string, master *encryption.Master, follow bool, free int64, logger *slog.Logger) (_ *folder, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fault.Wrap(fault.Invalid, err, "--data %s", dir)
 	}
 	f := &folder{dir: dir, temp: filepath.Join(dir, storage.RestoreDir), options: storage.DefaultOptions()}
-	f.options.Logger = logger
+	f.options.Logger, f.options.Master = logger, master
 	if err := f.claim(); err != nil {
 		return nil, err
 	}

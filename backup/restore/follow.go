@@ -46,7 +46,7 @@ func Follow(ctx context.Context, from backup.Store, plan Plan, how Following, lo
 	if err := plan.check(); err != nil {
 		return err
 	}
-	folder, err := openFolder(plan.Data, true, 0, log)
+	folder, err := openFolder(plan.Data, plan.Encryption, true, 0, log)
 	if err != nil {
 		return err
 	}

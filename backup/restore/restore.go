@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/version"
@@ -27,6 +28,8 @@ import (
 
 // Plan says what cluster a backup becomes. It must be the same on all machines, but for Data and Node.
 type Plan struct {
+	Encryption *encryption.Master // for the data directory; may be nil
+
 	Backup   string // its id; empty: the newest
 	Data     string // folder of this node
 	Node     int    // which of the nodes this is, from 1
@@ -100,7 +103,7 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 		return nil, err
 	}
 	// What can be refused has been by now: from here on there is a directory to clean up.
-	if r.folder, err = openFolder(plan.Data, false, r.size(), log); err != nil {
+	if r.folder, err = openFolder(plan.Data, plan.Encryption, false, r.size(), log); err != nil {
 		return nil, err
 	}
 	res := r.describe(plan)

@@ -387,3 +387,6 @@ func (c *Snapshot) Internal(o *sql.Object) bool {
 func (c *Snapshot) IsTemporary(o *sql.Object) bool {
 	return o != nil && o.Kind == syntax.ObjectTable && c.Streams[ids.StreamID(o.Stream.Id)].GetTemporary() != nil
 }
+
+// UserType implements sql.TypeCatalog for stored texts, which have the full names.
+func (c *Snapshot) UserType(name string) *syntax.UserType { return c.Types[name] }

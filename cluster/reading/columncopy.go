@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/columnar"
@@ -21,7 +22,7 @@ import (
 // other in a temporary file. Columns are named by their positions.
 type columnCopy struct {
 	ranges *store.Ranges
-	file   *temporaryFile
+	file   *tempfile.File
 	ends   []int64 // of each range's column file
 	users  atomic.Int32
 }

@@ -2,7 +2,6 @@ package reading
 
 import (
 	"encoding/binary"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,11 +9,14 @@ import (
 
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/tempfile"
 )
 
 // Spill is the disk space for rows that exceed a statement's memory. Each statement that spills has one file in a directory of the node's data.
 // The file is unlinked at once, so that nothing is left of it after a crash. Where open files cannot be unlinked, the next start removes them.
 type Spill struct {
+	Encrypt bool // set before the first use
+
 	dir  string
 	free func() uint64 // bytes of the disk
 	used atomic.Int64  // bytes, of all statements
@@ -38,33 +40,22 @@ func OpenSpill(dir string, free func() uint64) (*Spill, error) {
 	return &Spill{dir: dir, free: free}, nil
 }
 
-// temporaryFile is a file that Close removes.
-type temporaryFile struct {
-	*os.File
-	named bool // the file could not be unlinked while it was open
-}
-
-func (s *Spill) createFile() (*temporaryFile, error) {
-	f, err := os.CreateTemp(s.dir, "spill-") // for the node's user only
+func (s *Spill) createFile() (*tempfile.File, error) {
+	create := tempfile.NewUnencrypted
+	if s.Encrypt {
+		create = tempfile.New
+	}
+	f, err := create(s.dir)
 	if err != nil {
 		return nil, fault.Wrap(fault.Unavailable, err, "could not create a temporary file in %s", s.dir)
 	}
-	return &temporaryFile{File: f, named: os.Remove(f.Name()) != nil}, nil
-}
-
-// Close closes and removes the file.
-func (f *temporaryFile) Close() error {
-	err := f.File.Close()
-	if f.named {
-		err = errors.Join(err, os.Remove(f.Name()))
-	}
-	return err
+	return f, nil
 }
 
 // statementSpill is the file of one statement. Its runs share the file, because a query may have thousands of them. It is not for concurrent use.
 type statementSpill struct {
 	space  *Spill
-	file   *temporaryFile // nil until the first run
+	file   *tempfile.File // nil until the first run
 	size   int64          // bytes
 	unused []int64        // offsets of the pages of closed runs
 	framed []byte         // the block that is being appended

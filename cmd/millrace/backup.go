@@ -48,6 +48,7 @@ while it is behind, or if --max-lag is exceeded. See millrace restore --follow f
 		Args: cobra.ExactArgs(1),
 	}
 	addr := addrFlag(c)
+	unencrypted := c.Flags().Bool("unencrypted", false, "allow an unencrypted backup of an encrypted cluster")
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object, and progress on stderr")
 	full := c.Flags().Bool("full", false, "reuse no files: read everything from the cluster and write it again")
 	trust := c.Flags().Bool("no-verify", false, "reuse the previous backup's files without reading them, unless their size changed or backup verify found damage")
@@ -66,7 +67,7 @@ while it is behind, or if --max-lag is exceeded. See millrace restore --follow f
 		if err != nil {
 			return err
 		}
-		to, err := openStore(args[0])
+		to, err := a.openStore(args[0])
 		if err != nil {
 			return &usageError{err}
 		}
@@ -75,6 +76,11 @@ while it is behind, or if --max-lag is exceeded. See millrace restore --follow f
 			return err
 		}
 		defer cl.Close()
+		if !a.keys.Enabled() && !*unencrypted {
+			if err := refuseEncrypted(c.Context(), cl); err != nil {
+				return err
+			}
+		}
 		if schedule != nil {
 			return a.backUpContinuously(c.Context(), to, cl.Cluster().Backup, *schedule, *asJSON)
 		}
@@ -114,7 +120,7 @@ func (a *app) backupListCommand() *cobra.Command {
 	}
 	asJSON := c.Flags().Bool("json", false, "print a JSON object for each backup")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		from, err := openStore(args[0])
+		from, err := a.openStore(args[0])
 		if err != nil {
 			return &usageError{err}
 		}
@@ -176,7 +182,7 @@ pinned stay until millrace backup retire releases them.`,
 		if err != nil {
 			return err
 		}
-		from, err := openStore(args[0])
+		from, err := a.openStore(args[0])
 		if err != nil {
 			return &usageError{err}
 		}

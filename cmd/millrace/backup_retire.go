@@ -25,7 +25,7 @@ archived records. The restore prints the cluster's ID, and millrace cluster arch
 	}
 	force := c.Flags().Bool("force", false, "also retire a cluster that has backups in the archive, or that has no pins")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		store, err := openStore(args[0])
+		store, err := a.openStore(args[0])
 		if err != nil {
 			return &usageError{err}
 		}

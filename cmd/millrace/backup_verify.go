@@ -33,7 +33,7 @@ Of continuous backups, the default is the newest one that has counted the rows.`
 	temp := f.String("temp", "", "directory for the temporary node (default: the system's temporary directory)")
 	asJSON := f.Bool("json", false, "print the result as a JSON object, and progress on stderr")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		from, err := openStore(args[0])
+		from, err := a.openStore(args[0])
 		if err != nil {
 			return &usageError{err}
 		}

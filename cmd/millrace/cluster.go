@@ -24,7 +24,7 @@ func (a *app) clusterCommand() *cobra.Command {
   millrace cluster drain n2
   millrace cluster remove n2`,
 	}
-	c.AddCommand(a.statusCommand(), a.growCommand(), a.archiveCommand(), a.drainCommand(), a.removeCommand(), a.recoverCommand(), a.recoverMajorityCommand())
+	c.AddCommand(a.statusCommand(), a.growCommand(), a.archiveCommand(), a.drainCommand(), a.removeCommand(), a.recoverCommand(), a.withKeys(a.recoverMajorityCommand()))
 	return c
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/javascript/worker"
 )
 
@@ -36,6 +37,7 @@ type app struct {
 	args           []string // of the command line
 	stdin          io.Reader
 	stdout, stderr io.Writer
+	keys           encryption.Master
 
 	mu        sync.Mutex
 	interrupt func() // takes the next SIGINT instead of the whole program; nil: none does
@@ -77,9 +79,10 @@ client (the other commands).`,
   millrace sql -c "SELECT item, max(price) FROM bids GROUP BY item"`,
 	}
 	root.AddCommand(
-		a.serveCommand(), a.sqlCommand(), a.sendCommand(), a.readCommand(), a.agentCommand(), a.rulesCommand(), a.clusterCommand(),
+		a.withKeys(a.serveCommand()), a.sqlCommand(), a.sendCommand(), a.readCommand(), a.agentCommand(), a.rulesCommand(), a.clusterCommand(),
 		a.loginCommand(), a.logoutCommand(), a.tokenCommand(),
-		a.certsCommand(), a.backupCommand(), a.restoreCommand(), a.monitoringCommand(), newDemoCommand(), a.versionCommand(),
+		a.certsCommand(), a.withKeys(a.backupCommand()), a.withKeys(a.restoreCommand()), a.withKeys(a.encryptCommand()),
+		a.monitoringCommand(), newDemoCommand(), a.versionCommand(),
 	)
 	root.Version = versionLine()
 	root.SetVersionTemplate("{{.Version}}\n")

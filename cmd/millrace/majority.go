@@ -62,7 +62,10 @@ discards its Raft state, keeps its records, and follows the recovered node from 
 		case *unsafe:
 			step = node.ForceMajority
 		}
-		m, err := node.RecoverMajority(*dir, log, step)
+		if err := a.keys.Load(); err != nil {
+			return err
+		}
+		m, err := node.RecoverMajority(*dir, &a.keys, log, step)
 		if err != nil {
 			return err
 		}

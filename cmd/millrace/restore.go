@@ -59,7 +59,7 @@ key, so they get new offsets and arrival times. The copy gets its name only when
   millrace restore /backup/prod --only clicks --as clicks_old --addr db1:7070`,
 		Args: cobra.ExactArgs(1),
 	}
-	plan := restore.Plan{Node: 1, Of: 1}
+	plan := restore.Plan{Node: 1, Of: 1, Encryption: &a.keys}
 	f := c.Flags()
 	f.SortFlags = false
 	f.StringVar(&plan.Data, "data", "", "data directory to restore into; must be empty, not exist, or be a standby")
@@ -78,7 +78,7 @@ key, so they get new offsets and arrival times. The copy gets its name only when
 	addr := addrFlag(c)
 	asJSON := f.Bool("json", false, "print the result as a JSON object, and progress on stderr")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		from, err := openStore(args[0])
+		from, err := a.openStore(args[0])
 		if err != nil {
 			return &usageError{err}
 		}
@@ -99,7 +99,7 @@ key, so they get new offsets and arrival times. The copy gets its name only when
 			return usagef("specify the node's data directory with --data DIR, or restore one stream or table into a running cluster with --only NAME --as NAME")
 		}
 		if *archive != "" {
-			if plan.Archive.Store, err = openStore(*archive); err != nil {
+			if plan.Archive.Store, err = a.openStore(*archive); err != nil {
 				return &usageError{err}
 			}
 			if plan.Archive.URL, err = absoluteURL(*archive); err != nil {

@@ -45,7 +45,7 @@ func (a *app) startSpare(ctx context.Context, from backup.Store, plan restore.Pl
 		os.RemoveAll(temp)
 	}
 	plan.Data, plan.Node, plan.Of, plan.Peers, plan.Zones, plan.Live = filepath.Join(temp, "node"), 1, 1, nil, nil, false
-	plan.Archive.ReadOnly = true
+	plan.Archive.ReadOnly, plan.Encryption = true, &a.keys
 	plan.ApplyRetention = false // the node would delete old records while they are being read
 	if res, err = restore.Run(ctx, from, plan, a.quietLog(), progress); err != nil {
 		if fault.ReasonOf(err) == storage.ReasonDiskFull {
@@ -53,7 +53,8 @@ func (a *app) startSpare(ctx context.Context, from backup.Store, plan restore.Pl
 		}
 		return n, nil, stop, err
 	}
-	if n.demoNode, err = startDemoNode("restored", plan.Data, []string{"--http", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--kafka", "127.0.0.1:0"}); err != nil {
+	if n.demoNode, err = startDemoNode("restored", plan.Data, []string{"--http", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--kafka", "127.0.0.1:0",
+		"--encryption-key-file", a.keys.File, "--encryption-key-command", a.keys.Command}); err != nil {
 		return n, nil, stop, err
 	}
 	if err = n.await(ctx, sparePatience); err != nil {

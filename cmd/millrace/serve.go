@@ -39,6 +39,7 @@ type serveOptions struct {
 func (a *app) serveCommand() *cobra.Command {
 	cfg := node.DefaultConfig()
 	cfg.DataDir, cfg.Connectors, cfg.OpenArchive = "millrace-data", all.Connectors(), openStore
+	cfg.Encryption = &a.keys
 	var o serveOptions
 	c := &cobra.Command{
 		Use:   "serve",

@@ -7,11 +7,11 @@ import (
 	"io"
 	"iter"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/record"
 )
 
@@ -41,7 +41,7 @@ type layout struct {
 
 // openFile is a file that is being encoded.
 type openFile struct {
-	temp *os.File
+	temp *tempfile.File
 	enc  encoder
 	rows int64
 }
@@ -166,7 +166,7 @@ func (s *fileSet) close() error {
 }
 
 func newOpenFile(newEncoder func(io.Writer) (encoder, error)) (*openFile, error) {
-	temp, err := newTemp()
+	temp, err := tempfile.New("")
 	if err != nil {
 		return nil, err
 	}
@@ -190,10 +190,7 @@ func (f *openFile) put(ctx context.Context, store Store, name string) error {
 	if err := f.enc.finish(); err != nil {
 		return err
 	}
-	size, err := f.temp.Seek(0, io.SeekEnd)
-	if err != nil {
-		return err
-	}
+	size := f.temp.Size()
 	return store.Put(ctx, name, io.NewSectionReader(f.temp, 0, size), size)
 }
 

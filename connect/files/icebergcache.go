@@ -5,7 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
+
+	"github.com/millrace/millrace/internal/tempfile"
 )
 
 // cacheSlack is the space of obsolete entries, in bytes, up to which a rowCache is not rewritten.
@@ -14,7 +15,7 @@ const cacheSlack = 16 << 20
 // rowCache keeps 16 bytes for each row of a table's file in a temporary file: the key's digest, or the target of a position delete. The files are
 // immutable, so no commit, rollback or other writer can invalidate an entry.
 type rowCache struct {
-	temp    *os.File
+	temp    *tempfile.File
 	end     int64
 	entries map[string]extent // by the file's URL
 }
@@ -24,7 +25,7 @@ func (c *rowCache) has(url string) bool { _, ok := c.entries[url]; return ok }
 // store records what fill adds. fill must not call store.
 func (c *rowCache) store(url string, fill func(add func([16]byte) error) error) (err error) {
 	if c.temp == nil {
-		if c.temp, err = newTemp(); err != nil {
+		if c.temp, err = tempfile.New(""); err != nil {
 			return err
 		}
 		c.entries = map[string]extent{}
@@ -73,7 +74,7 @@ func (c *rowCache) retain(ctx context.Context, keep map[string]*liveFile) error 
 	if c.end <= 2*used+cacheSlack {
 		return nil
 	}
-	temp, err := newTemp()
+	temp, err := tempfile.New("")
 	if err != nil {
 		return err
 	}

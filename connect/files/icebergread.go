@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/record/parquetfile"
 )
 
@@ -31,7 +31,7 @@ type remoteFile struct {
 	store   Store
 	name    string
 	size    int64
-	temp    *os.File
+	temp    *tempfile.File
 	fetched map[int64]bool
 	err     error // of the store or the disk, which the Parquet reader would report as a malformed file
 }
@@ -59,7 +59,7 @@ func (t *icebergTable) download(ctx context.Context, f *liveFile, fn func(io.Rea
 	if r.name, err = t.files.resolve(f.path); err != nil {
 		return err
 	}
-	if r.temp, err = newTemp(); err != nil {
+	if r.temp, err = tempfile.New(""); err != nil {
 		return err
 	}
 	defer r.temp.Close()

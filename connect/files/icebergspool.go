@@ -2,10 +2,11 @@ package files
 
 import (
 	"encoding/binary"
-	"os"
 	"slices"
 
 	"github.com/parquet-go/parquet-go"
+
+	"github.com/millrace/millrace/internal/tempfile"
 )
 
 // The bounds of a spool's memory.
@@ -17,7 +18,7 @@ const (
 
 // spool groups rows by partition in a temporary file. A sink therefore encodes one Parquet file at a time, however many partitions it writes.
 type spool struct {
-	temp       *os.File // nil until the buffers overflow
+	temp       *tempfile.File // nil until the buffers overflow
 	partitions map[string]*spooled
 	extents    int
 	rows       int64
@@ -61,7 +62,7 @@ func (s *spool) add(t tuple, row parquet.Row) error {
 
 func (s *spool) flush() (err error) {
 	if s.temp == nil {
-		if s.temp, err = newTemp(); err != nil {
+		if s.temp, err = tempfile.New(""); err != nil {
 			return err
 		}
 	}

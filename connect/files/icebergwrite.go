@@ -5,11 +5,12 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
-	"os"
 	"path"
 	"strings"
 
 	"github.com/parquet-go/parquet-go"
+
+	"github.com/millrace/millrace/internal/tempfile"
 )
 
 // The bounds of a file's column statistics, which every reader of the manifest has to decode.
@@ -34,7 +35,7 @@ type tableWriter struct {
 	files   []addedFile
 
 	// The file that is being encoded.
-	temp   *os.File
+	temp   *tempfile.File
 	enc    *parquetEncoder
 	ranges []*valueRange // by leaf; nil for a leaf without statistics
 }
@@ -42,7 +43,7 @@ type tableWriter struct {
 // write appends a row, and stores the file once it has the target size.
 func (w *tableWriter) write(ctx context.Context, row parquet.Row) (err error) {
 	if w.temp == nil {
-		if w.temp, err = newTemp(); err != nil {
+		if w.temp, err = tempfile.New(""); err != nil {
 			return err
 		}
 		w.enc = newParquetEncoder(w.temp, w.shapes, w.table.compression)

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/millrace/millrace/internal/datafile"
+	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/parquetfile"
 )
@@ -17,13 +17,13 @@ const parquetMemory = 1 << 30
 
 // parquetRecords are the rows of a Parquet file. It is copied to a temporary file without a name, because its metadata is at its end.
 type parquetRecords struct {
-	temp    *os.File
+	temp    *tempfile.File
 	file    *parquetfile.Reader
 	folders []folderValue
 }
 
 func newParquetRecords(in io.Reader, spec fileSpec) (_ *parquetRecords, err error) {
-	temp, err := newTemp()
+	temp, err := tempfile.New("")
 	if err != nil {
 		return nil, err
 	}

@@ -67,6 +67,21 @@ func (l *Location) current() (s objstore.Store, err error) {
 	return l.store, err
 }
 
+// Rewrap is objstore.Encrypted.Rewrap for an archive to which the cluster writes.
+func (l *Location) Rewrap(ctx context.Context) error {
+	l.mu.Lock()
+	writes := l.url != "" && !l.readOnly
+	l.mu.Unlock()
+	if !writes {
+		return nil
+	}
+	store, err := l.current()
+	if encrypted, ok := store.(*objstore.Encrypted); ok {
+		return encrypted.Rewrap(ctx)
+	}
+	return err
+}
+
 // checkMounted fails for a directory without the cluster's subdirectory. The directory is then probably an empty mount point: segments written there would
 // vanish with the next mount, and those that are missing there are not lost.
 func (l *Location) checkMounted(s objstore.Store) error {

@@ -2,9 +2,9 @@ package sources
 
 import (
 	"io"
-	"os"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/tempfile"
 )
 
 // spoolMemory is the number of bytes that a spool keeps in memory. It exceeds pendingBytes, so that only unusually large units reach the disk.
@@ -13,9 +13,9 @@ const spoolMemory = 12 << 20
 // spool is a temporary sequence of bytes whose beginning moves to a file when it grows large.
 type spool struct {
 	dir    string
-	file   *os.File // nil until it is needed
-	stored int64    // bytes in the file
-	tail   []byte   // the bytes after those
+	file   *tempfile.File // nil until it is needed
+	stored int64          // bytes in the file
+	tail   []byte         // the bytes after those
 }
 
 func (s *spool) size() int64 { return s.stored + int64(len(s.tail)) }
@@ -26,9 +26,7 @@ func (s *spool) spill(limit int) (err error) {
 		return nil
 	}
 	if s.file == nil {
-		if s.file, err = os.CreateTemp(s.dir, "source-"); err == nil {
-			_ = os.Remove(s.file.Name()) // if this fails, the next start of the node empties the directory
-		}
+		s.file, err = tempfile.New(s.dir)
 	}
 	if err == nil {
 		_, err = s.file.WriteAt(s.tail, s.stored)

@@ -71,7 +71,7 @@ func (ex *Executor) jobProgress(c *catalogcache.Snapshot, job *internalv1.Job, t
 // jobError returns the error of a job, unless it may quote values that the role may not read.
 func (ex *Executor) jobError(c *catalogcache.Snapshot, job *internalv1.Job) string {
 	text := job.Error.GetMessage()
-	if job.Error.GetKind() == uint32(fault.Canceled) || job.Owner != 0 && job.Owner == ex.auth.Current().Role && job.Token != 0 { // the role's statement has received it
+	if job.Error.GetKind() == uint32(fault.Canceled) || job.Owner != 0 && job.Owner == ex.auth.Current().Role && ex.auth.Login.User == nil && job.Token != 0 { // the role's statement has received it
 		return text
 	}
 	// The values may come from the inputs of a view or a query, and the name may belong to another relation by now.

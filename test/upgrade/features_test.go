@@ -10,6 +10,9 @@ var newFeatures = []string{
 	"CREATE QUEUE added_jobs ON added",
 	"CREATE METRIC added_rows AS SELECT count(*) AS value FROM added",
 	"CREATE RULES added AS 'groups: []'",
+	"CREATE POLICY positive ON added USING (a > 0)",
+	"ALTER STREAM added ENABLE ROW LEVEL SECURITY, ENABLE READ AUDIT",
+	"GRANT SELECT (a) ON added TO PUBLIC",
 }
 
 // featureSetup creates the objects that newFeatures uses. The previous release accepts it.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/tempfile"
 )
 
 const (
@@ -48,10 +49,10 @@ type File struct {
 	Review  *Review
 	Outcome *Outcome
 
-	store  *Store
-	owner  access.Identity
-	data   *os.File      // nil once the file has been loaded
-	named  bool          // the operating system does not remove open files
+	store *Store
+	owner access.Identity
+	data  *tempfile.File // nil once the file has been loaded
+
 	busy   chan struct{} // holds a token while a request has the file
 	expiry *time.Timer
 
@@ -109,10 +110,9 @@ func (s *Store) admit(f *File) error {
 }
 
 func (f *File) write(content io.Reader) (err error) {
-	if f.data, err = os.CreateTemp(f.store.Dir, "upload-"); err != nil {
+	if f.data, err = tempfile.New(f.store.Dir); err != nil {
 		return fault.Wrap(fault.Unavailable, err, "could not create a temporary file")
 	}
-	f.named = os.Remove(f.data.Name()) != nil // without a name, the file disappears however the process ends
 	f.Size, err = io.Copy(f.data, content)
 	if path := (*os.PathError)(nil); errors.As(err, &path) {
 		return fault.Wrap(fault.Unavailable, err, "could not write a temporary file")
@@ -208,8 +208,5 @@ func (f *File) closeData() {
 		return
 	}
 	_ = f.data.Close()
-	if f.named {
-		_ = os.Remove(f.data.Name())
-	}
 	f.data = nil
 }

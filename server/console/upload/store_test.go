@@ -71,7 +71,7 @@ func TestStoreBounds(t *testing.T) {
 	if _, err := s.Open(t.Context(), access.Identity{Role: 1}, last.ID); fault.KindOf(err) != fault.NotFound {
 		t.Errorf("another role's file: %v", err)
 	}
-	if names, err := os.ReadDir(s.Dir); err != nil || len(names) > 0 && !last.named {
+	if names, err := os.ReadDir(s.Dir); err != nil || len(names) > 0 {
 		t.Errorf("a crash would leave %v behind: %v", names, err)
 	}
 }
