@@ -401,7 +401,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		fmt.Fprintf(out, "deallocate %q\n", s.Name)
 	case *syntax.Discard:
 		fmt.Fprintf(out, "discard %s\n", s.What)
-	case *syntax.CreateDashboard, *syntax.AlterDashboard:
+	case *syntax.CreateDashboard, *syntax.AlterDashboard, *syntax.ChangePolicy, *syntax.SetProtection, *syntax.ChangeProvider:
 		fmt.Fprintf(out, "%T\n", s)
 	case *syntax.ChangeResourceGroup, *syntax.ControlView, *syntax.VacuumFull, *syntax.CancelStatement, *syntax.CancelJob, *syntax.TestReceiver, *syntax.ResetOffsets, *syntax.AlterReplacement, *syntax.AlterPartitions,
 		*syntax.Listen, *syntax.Unlisten, *syntax.Notify, *syntax.LockTable, *syntax.CreateSchema, *syntax.DropSchema, *syntax.RenameSchema, *syntax.CreateRole, *syntax.AlterRole, *syntax.DropRole, *syntax.GrantRoles, *syntax.Grant, *syntax.ChangeOwner, *syntax.Comment, *syntax.CreateEnum, *syntax.AlterEnum, *syntax.CreateDomain, *syntax.ReassignOwned, *syntax.DropOwned, *syntax.CreateToken:

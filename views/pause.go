@@ -125,6 +125,9 @@ func (v *view) failure() error {
 		name := cmp.Or(v.pause.input, v).Name
 		return fault.SQL(fault.Conflict, "55000", "view %q is paused: %s; resume %q with ALTER MATERIALIZED VIEW name RESUME", v.Name, st.LastError, name).WithReason(ReasonViewPaused)
 	}
+	if v.hasRestrictedReaders() {
+		st.LastError = "SHOW VIEWS has the cause" // which can quote values
+	}
 	err := fault.New(fault.Conflict, "view %q has failed: %s", v.Name, st.LastError).WithReason(ReasonViewFailed)
 	if st.Paused {
 		err.Message = fmt.Sprintf("view %q is paused: %s", v.Name, st.LastError)
@@ -133,6 +136,13 @@ func (v *view) failure() error {
 		err.SQLState = SQLStateOf(v.failed.Load().err)
 	}
 	return err
+}
+
+// hasRestrictedReaders reports whether row security or column grants hide a part of the view from some of its readers.
+func (v *view) hasRestrictedReaders() bool {
+	return slices.ContainsFunc(v.rt.access.Load().GetObjects(), func(o *internalv1.ObjectAccess) bool {
+		return o.Name == v.Name && (o.RowSecurity || len(o.Columns) > 0)
+	})
 }
 
 // SQLStateOf returns the SQLSTATE that the readers of a view get for its error, or "" for that of a conflict.

@@ -81,6 +81,7 @@ type Runtime struct {
 	all       atomic.Pointer[inventory]
 	switching atomic.Bool // some view reads one that is being widened
 	upgraded  atomic.Bool // see catalog.ReachedVersion17
+	access    atomic.Pointer[internalv1.Access]
 
 	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
 	state   *internalv1.ClusterState

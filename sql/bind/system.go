@@ -100,6 +100,8 @@ func (b *Binder) systemCall(name string, pos int, args []*tree.Node) (n *tree.No
 	if !f.Volatile && !slices.ContainsFunc(args, func(n *tree.Node) bool { return n.Kind != plan.ExprConst }) {
 		if v, err := callConstant(f, args); err == nil { // else it fails when a row gets to it
 			return tree.WithWidth(tree.Constant(v, pos), f.Result.Declared.Kind), true, nil
+		} else if len(b.a.policies) > 0 { // whether it fails must not depend on hidden rows
+			return nil, true, err
 		}
 	}
 	n = tree.New(plan.ExprSystem, f.Result.Type, pos, args...)

@@ -218,6 +218,20 @@ func TestRestrictionsSurviveChanges(t *testing.T) {
 	admin.expect("CREATE POLICY p ON u USING (true); DROP TABLE u; CREATE TABLE u (id INT); SHOW POLICIES", "")
 }
 
+func TestPolicyWithSettingAndEnum(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	c.admin.do(`CREATE TYPE stage AS ENUM ('draft', 'final'); CREATE TABLE t (tenant INT, s stage, unused INT); INSERT INTO t VALUES (1, 'final'), (1, 'draft'), (2, 'final');
+		ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (tenant = current_setting('app.tenant')::int AND s = 'final'::stage)`)
+	c.admin.do("ALTER TABLE t DROP unused")
+	app := c.role("app", "SELECT ON t")
+	app.refused("42704", "ERROR: unrecognized configuration parameter", "TABLE t")
+	for _, tenant := range []string{"1", "2"} {
+		app.expect("BEGIN; SET LOCAL app.tenant = "+tenant+"; TABLE t", tenant+"|final")
+		app.do("COMMIT")
+	}
+}
+
 func TestPolicyOfReplacedView(t *testing.T) {
 	t.Parallel()
 	c, ann := startWithNotes(t)
@@ -226,6 +240,20 @@ func TestPolicyOfReplacedView(t *testing.T) {
 	ann.expect("SELECT note FROM v", visible)
 	if _, err := c.admin.try("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT note FROM s"); err == nil {
 		t.Error("a replacement has removed a policy's column")
+	}
+}
+
+func TestFailedViewQuotesNothing(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	c.admin.do(`CREATE STREAM s (id BIGINT); CREATE FUNCTION loops(n BIGINT) RETURNS BIGINT LANGUAGE javascript AS $$ for (;;) {} $$;
+		CREATE MATERIALIZED VIEW old AS SELECT sum(loops(id)) FROM s; ALTER MATERIALIZED VIEW old ENABLE ROW LEVEL SECURITY;
+		CREATE POLICY p ON old USING (sum > 0); ALTER MATERIALIZED VIEW old RENAME TO v`)
+	ann := c.role("ann", "SELECT ON v")
+	c.admin.do("INSERT INTO s VALUES (1)")
+	c.admin.awaits("SHOW VIEWS", "CPU time", true)
+	if _, err := ann.try("TABLE v"); err == nil || !strings.Contains(err.Error(), "SHOW VIEWS has the cause") {
+		t.Errorf("a restricted reader got %v", err)
 	}
 }
 
