@@ -14,12 +14,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/golang-jwt/jwt/v5"
+
 	"github.com/millrace/millrace/test/process"
 )
 
 var (
 	subscribers = flag.Int("subscribers", 200, "number of subscribers in BenchmarkSubscribers")
 	rate        = flag.Int("rate", 1000, "changes per second in BenchmarkSubscribers")
+	byPolicy    = flag.Bool("policy", false, "in BenchmarkSubscribers, filter by a policy and a JWT instead of a condition")
 	seconds     = flag.Int("seconds", 5, "duration of the load in BenchmarkSubscribers")
 )
 
@@ -28,9 +31,15 @@ var (
 //
 //	go test ./test/push -run '^$' -bench Subscribers -benchtime 1x -subscribers 10000 -rate 10000 -seconds 20
 func BenchmarkSubscribers(b *testing.B) {
-	n := process.Start(b, "--pprof")
+	n := process.New(b, "--pprof")
+	n.Env = []string{"KEY=" + signingKey}
+	n.Restart()
 	n.SQL(`CREATE STREAM posts (reader BIGINT, sent BIGINT);
 		CREATE MATERIALIZED VIEW feed AS SELECT reader, max(sent) AS sent FROM posts GROUP BY reader`)
+	anonymous, feedOf := &process.Node{HTTP: n.HTTP}, func(reader int) string { return fmt.Sprint("feed?reader=", reader) }
+	if *byPolicy {
+		feedOf = protectFeed(b, n)
+	}
 	post := func(first, count int, at time.Time) {
 		var records strings.Builder
 		for i := range count {
@@ -52,7 +61,7 @@ func BenchmarkSubscribers(b *testing.B) {
 		connected.Add(1)
 		turns <- struct{}{}
 		ended.Go(func() {
-			s, err := openEvents(b.Context(), n, fmt.Sprint("feed?reader=", reader))
+			s, err := openEvents(b.Context(), anonymous, feedOf(reader))
 			if err == nil {
 				defer s.body.Close()
 				_, _, err = s.event()
@@ -142,4 +151,22 @@ func metric(b *testing.B, n *process.Node, path, name string) float64 {
 		b.Fatal(err)
 	}
 	return v
+}
+
+const signingKey = "a key of at least thirty-two characters"
+
+// protectFeed gives the feed a policy, and returns a function for each reader's URL. Requests to n are then those of a superuser.
+func protectFeed(b *testing.B, n *process.Node) func(reader int) string {
+	n.SQL(`CREATE SECRET k FROM ENV 'KEY'; ALTER MATERIALIZED VIEW feed ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON feed USING (reader = jwt_claim('sub')::bigint);
+		CREATE ROLE web LOGIN; GRANT SELECT ON feed TO web; ALTER ROLE admin PASSWORD 'secret';
+		CREATE IDENTITY PROVIDER app WITH (issuer = 'app', audience = 'feed', key = SECRET k) MAP ALL TO web`)
+	n.HTTP = "admin:secret@" + n.HTTP
+	return func(reader int) string {
+		claims := jwt.MapClaims{"iss": "app", "aud": "feed", "sub": strconv.Itoa(reader), "exp": time.Now().Add(time.Hour).Unix()}
+		token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(signingKey))
+		if err != nil {
+			b.Error(err)
+		}
+		return "feed?token=" + token
+	}
 }

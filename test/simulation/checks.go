@@ -19,6 +19,7 @@ func (w *world) checkAll() {
 }
 
 func (w *world) check(o *object) {
+	w.checkPolicy(o)
 	switch o.kind {
 	case table, stream:
 		w.checkRows(o, w.read(o))

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/test/simulation/machine"
 )
@@ -117,7 +119,7 @@ func (w *world) start(m *member) *process {
 	cfg.Listen, cfg.Gossip, cfg.HTTP = m.address(grpcPort), m.address(gossipPort), m.address(httpPort)
 	cfg.PG, cfg.Kafka = m.address(pgPort), m.address(kafkaPort)
 	cfg.Partitions = max(w.settings.number("partitions"), 1)
-	cfg.Env = node.Env{Network: p.network, FS: m.disk}
+	cfg.Env, cfg.Encryption = node.Env{Network: p.network, FS: m.disk}, w.masterKey()
 	cfg.Connectors = connect.Connectors{w.external.connector(&p.killed)}
 	if bytes := w.settings.number("compact"); bytes > 0 {
 		cfg.CompactBytes = int64(bytes)
@@ -194,4 +196,17 @@ func (l nodeLog) Write(line []byte) (int, error) {
 		}
 	}
 	return len(line), nil
+}
+
+// masterKey returns the key of the nodes and the backups, or nil if they are not encrypted.
+func (w *world) masterKey() *encryption.Master {
+	if w.settings.text("encrypt") != "true" {
+		return nil
+	}
+	m := &encryption.Master{File: filepath.Join(w.dir, "key")}
+	if _, err := os.Stat(m.File); err != nil {
+		w.must(os.WriteFile(m.File, bytes.Repeat([]byte("7"), 64), 0o600))
+	}
+	w.must(m.Load())
+	return m
 }

@@ -18,8 +18,9 @@ import (
 
 // exempt lists the statements and kinds of objects of package sql/syntax that the simulation does not generate, with the reason.
 var exempt = map[string]string{
-	"CreateToken": "needs a role with LOGIN, which turns authentication on for all of the simulation's clients",
-	"ObjectToken": "as CreateToken",
+	"CreateToken":    "needs a role with LOGIN, which turns authentication on for all of the simulation's clients",
+	"ObjectToken":    "as CreateToken",
+	"ChangeProvider": "as CreateToken",
 
 	"ObjectSystem": "a relation of pg_catalog, which cannot be created or changed",
 	"Provided":     "accepted for compatibility, and has no effect",

@@ -35,8 +35,8 @@ func Generate(seed uint64) Workload {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, seed)), backups: map[string][]sketch{}}
 	g.nodes, g.rows = oneOf(g, 3, 3, 3, 3, 4, 5), oneOf(g, 3, 10, 10, 100)
 	var w Workload
-	w.Cluster, _ = parseStep(fmt.Sprintf("cluster seed=%d nodes=%d partitions=%d keys=%d latency=%s skew=%s compact=%d seal=%d",
-		seed, g.nodes, oneOf(g, 1, 2, 2, 3), oneOf(g, 3, 8, 30), oneOf(g, "0s", "200us", "2ms"), oneOf(g, "0s", "0s", "300ms", "-300ms"), oneOf(g, 4<<10, 16<<20), 1<<(seed%5)))
+	w.Cluster, _ = parseStep(fmt.Sprintf("cluster seed=%d nodes=%d partitions=%d keys=%d latency=%s skew=%s compact=%d seal=%d encrypt=%v",
+		seed, g.nodes, oneOf(g, 1, 2, 2, 3), oneOf(g, 3, 8, 30), oneOf(g, "0s", "200us", "2ms"), oneOf(g, "0s", "0s", "300ms", "-300ms"), oneOf(g, 4<<10, 16<<20), 1<<(seed%5), seed%3 == 0))
 
 	// Simulated time is what costs, so a workload of nothing but changes under writes tries the most interleavings.
 	racing := g.chance(40)

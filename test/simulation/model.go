@@ -96,6 +96,8 @@ type object struct {
 	uses   []string // the handles of the objects with which it is dropped
 	how    string   // the variant of its kind, such as a view's template or a column's default
 
+	visibleEvery int64 // its policy admits the rows whose id is a multiple of this; 0 without a policy
+
 	// Tables, streams and sources.
 	rows      []row // a stream's include those that were truncated
 	truncated int64 // a stream's rows up to this id are removed

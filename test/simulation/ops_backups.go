@@ -38,7 +38,7 @@ type snapshot struct {
 func (w *world) archive() objstore.Store {
 	store, err := objstore.Open(filepath.Join(w.dir, "backups"))
 	w.must(err)
-	return store
+	return &objstore.Encrypted{Store: store, Master: w.masterKey()}
 }
 
 // contents returns all columns of all rows that do not change by themselves, by relation. It needs no model, so it covers what the model
@@ -97,7 +97,7 @@ func restoreBackup(w *world, s Step) {
 	}
 	for _, m := range w.members {
 		w.install(m, func(dir string) error {
-			plan := restore.Plan{Backup: b.id, Data: dir, Node: m.number + 1, Of: len(w.members), Peers: w.addresses(gossipPort), Live: true}
+			plan := restore.Plan{Backup: b.id, Data: dir, Node: m.number + 1, Of: len(w.members), Peers: w.addresses(gossipPort), Live: true, Encryption: w.masterKey()}
 			if _, err := restore.Run(context.Background(), w.archive(), plan, slog.New(slog.DiscardHandler), &restore.Progress{}); err != nil {
 				w.fail("restore", "%v", err)
 			}
