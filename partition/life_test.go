@@ -211,6 +211,24 @@ func TestDroppedStream(t *testing.T) {
 	})
 }
 
+func TestDropDuringReadIsNoCorruption(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 1, nil).startAll()
+	for range 300 { // more than a read takes from memory at once
+		c.must(0, 1, batchtest.Native(0, 0, "a"))
+	}
+	err := c.nodes["n1"].host.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) {
+		if b.BaseOffset == 0 {
+			c.setStreams(&millracev1.Stream{Id: 2})
+		}
+		return true, nil
+	})
+	if fault.KindOf(err) != fault.NotFound {
+		t.Fatalf("got %v, want NotFound", err)
+	}
+	c.must(0, 2, batchtest.Native(0, 0, "b"))
+}
+
 // TestCorruption damages a batch on a follower: it is found, never served, and copied anew.
 func TestCorruption(t *testing.T) {
 	t.Parallel()

@@ -33,9 +33,9 @@ func (h *Host) extent(p ids.PartitionID, s ids.StreamID, from ids.Offset) (x rep
 // changed. Every payload's checksum is verified. It works on the primary and on in-sync followers, which may lag behind
 // by a tick.
 //
-// Errors: NotPrimary when the partition isn't here; Unavailable when it isn't in sync; Corrupted when a batch is damaged
-// or missing: then this replica serves no more reads. Archived batches are waited for, and can fail with ReasonArchiveUnavailable or
-// ReasonArchiveDamaged, which leave the replica as it is.
+// Errors: NotPrimary when the partition isn't here; Unavailable when it isn't in sync; NotFound when the stream is dropped meanwhile;
+// Corrupted when a batch is damaged or missing: then this replica serves no more reads. Archived batches are waited for, and can fail
+// with ReasonArchiveUnavailable or ReasonArchiveDamaged, which leave the replica as it is.
 func (h *Host) Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (more bool, err error)) error {
 	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, left: maxBytes, fn: fn}).run(false)
 }
@@ -95,6 +95,8 @@ func (s *scan) run(all bool) error {
 			return nil
 		}
 		switch {
+		case x.End < stop:
+			return fault.New(fault.NotFound, "partition %d: stream %d was dropped while it was being read", p, stream)
 		case s.Next < x.Local:
 			err = s.cold(x)
 		case len(x.Recent) > 0:
@@ -218,7 +220,10 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 // moved tells whether what was read isn't the log as it is now.
 func (s *scan) moved(x replica.Extent) bool {
 	now, err := s.h.extent(s.Partition, s.Stream, s.Next)
-	return err == nil && (now.Local > x.Local || now.End < x.End)
+	if err != nil {
+		return fault.KindOf(err) != fault.Corrupted // the replica was removed, or is being copied again
+	}
+	return now.Local > x.Local || now.End < x.End
 }
 
 // slotUnless returns the replica that is to blame for damage, or nil when the log changed meanwhile.
