@@ -21,7 +21,7 @@ const maxPolicies = 100
 func PoliciesOf(st *internalv1.ClusterState, relation string) (out []*internalv1.PlainViewDef) {
 	g := depgraph.Of(st)
 	for _, v := range st.PlainViews {
-		if v.Policy != nil && g.Node(v.DependsOn[0]).Name == relation {
+		if v.Policy != nil && g.Node(g.Inputs(v.Id)[0]).Name == relation {
 			out = append(out, v)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -354,7 +355,7 @@ func (o *authNode) routes(t *testing.T) {
 	if status, _ := ask("POST", "/login", "admin", "name=admin&password=root", form...); status != http.StatusSeeOther || jar["admin"] == "" {
 		t.Errorf("logging in: %d", status)
 	}
-	jar["forged"] = strings.Replace(jar["ann"], "101.", "100.", 1)
+	jar["forged"] = strings.TrimSuffix(jar["admin"], filepath.Ext(jar["admin"])) + filepath.Ext(jar["ann"]) // with another session's signature
 	pair := func(name, password string) string {
 		return base64.StdEncoding.EncodeToString([]byte(name + ":" + password))
 	}

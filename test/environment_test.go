@@ -27,17 +27,15 @@ var mayBypassEnv = map[string]string{
 	"cluster/peers/pool.go":  "gives gRPC a dialer that uses Env.Network",
 	"service/notify/post.go": "gives HTTP a dialer that uses Env.Network",
 
-	"node/node.go":                   "creates the directory for temporary files, and removes the admin file",
-	"cluster/reading/spill.go":       "temporary files, which no restart reads",
-	"server/console/upload/store.go": "temporary files, which no restart reads",
-	"service/sources/spool.go":       "temporary files, which no restart reads",
+	"node/node.go":             "creates the directory for temporary files, and removes the admin file",
+	"cluster/reading/spill.go": "temporary files, which no restart reads",
 
 	"node/admin.go":                  "files that are shared with the operator, and need file modes",
 	"views/quarantine/quarantine.go": "receives the process's crash report; only with Env.OwnsProcess",
 	"node/private.go":                "file modes",
 	"node/majority.go":               "an offline command",
-	"session/connectorddl/binder.go": "reads the operator's secrets",
 	"service/archive/location.go":    "checks the operator's archive directory; Config.OpenArchive supplies the store",
+	"service/sso/keys.go":            "asks the operator's identity provider, which the simulation does not have",
 	"service/trace/export.go":        "exports to the operator's collector, only with --traces",
 
 	"node/diskfull.go":             "measures the real machine",

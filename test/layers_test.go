@@ -79,6 +79,7 @@ var siblings = map[string]map[string][]string{
 		"source":      {"closedticks", "graph", "memory", "progress", "scheduler", "shuffle", "store"},
 	},
 	"service": {
+		"auth":       {"sso"},
 		"alerts":     {"notify", "trace"},
 		"audit":      {"auth", "sources"},
 		"connectors": {"sources"},
@@ -199,6 +200,7 @@ var dependsOnUsers = []string{
 	"catalog/depgraph/", "sql/", "proto/", "test/",
 	"catalog/functions.go", "catalog/rebuild.go", "catalog/restore_relation.go", "cluster/catalogcache/catalog.go",
 	"session/connectorddl/statements.go", "session/ddl/functions.go", "session/resolve/plan.go",
+	"catalog/policies.go", "session/roles/policies.go",
 }
 
 // Code that walks the dependencies by hand forgets some, so it must ask the graph.

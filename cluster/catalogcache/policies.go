@@ -19,14 +19,15 @@ func (c *Snapshot) addPolicy(v *internalv1.PlainViewDef) {
 	if c.policies == nil {
 		c.policies, c.policyViews = map[string][]*sql.RowPolicy{}, map[uint64]*sql.Object{}
 	}
-	view := &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Policy.Name, Text: v.Sql, DependsOn: v.DependsOn}
+	inputs := c.Graph.Inputs(v.Id) // the first is the relation
+	view := &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Policy.Name, Text: v.Sql, DependsOn: inputs}
 	meaning := fmt.Sprint(v.Policy.Restrictive, v.Sql)
 	for _, f := range c.State.Functions {
-		if slices.Contains(v.DependsOn, f.Id) {
+		if slices.Contains(inputs, f.Id) {
 			meaning += f.Sql
 		}
 	}
-	relation := c.Graph.Node(v.DependsOn[0]).Name
+	relation := c.Graph.Node(inputs[0]).Name
 	c.policyViews[v.Id] = view
 	c.policies[relation] = append(c.policies[relation], &sql.RowPolicy{
 		Def: v.Policy, View: view, Digest: catalog.DigestOf(meaning), Query: sync.OnceValues(func() (*syntax.Select, error) {

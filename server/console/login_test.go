@@ -2,16 +2,16 @@ package console
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
 
-	"log/slog"
-
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/service/sso"
 )
 
 func (f *fakeNode) Enter(r *http.Request) (*http.Request, error) {

@@ -1,13 +1,14 @@
 package privileges
 
 import (
+	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -145,13 +146,17 @@ func TestCookieLastsTwelveHoursAndSurvivesRestart(t *testing.T) {
 	}
 	cookie := resp.Cookies()[0]
 	parts := strings.Split(cookie.Value, ".")
-	end, err := strconv.ParseInt(parts[1], 10, 64)
+	payload, err := base64.RawURLEncoding.DecodeString(parts[1])
 	must(t, err)
-	if issued := time.Unix(end, 0).Add(-12 * time.Hour); issued.Before(before.Add(-time.Minute)) || issued.After(time.Now().Add(time.Minute)) {
-		t.Errorf("the cookie ends at %v", time.Unix(end, 0))
+	var session struct{ Expires int64 }
+	must(t, json.Unmarshal(payload, &session))
+	end := session.Expires
+	parts[1] = base64.RawURLEncoding.EncodeToString([]byte(strings.Replace(string(payload), fmt.Sprint(end), fmt.Sprint(end+1), 1)))
+	if issued := time.UnixMicro(end).Add(-12 * time.Hour); issued.Before(before.Add(-time.Minute)) || issued.After(time.Now().Add(time.Minute)) {
+		t.Errorf("the cookie ends at %v", time.UnixMicro(end))
 	}
 	c.Restart() // the signature depends on the catalog alone, which is why every node accepts it
-	for value, want := range map[string]int{cookie.Value: http.StatusOK, fmt.Sprintf("%s.%d.%s", parts[0], end+1, parts[2]): http.StatusSeeOther} {
+	for value, want := range map[string]int{cookie.Value: http.StatusOK, strings.Join(parts, "."): http.StatusSeeOther} {
 		req, err := http.NewRequest(http.MethodGet, "http://"+c.HTTP+"/views", nil)
 		must(t, err)
 		req.AddCookie(&http.Cookie{Name: cookie.Name, Value: value})

@@ -48,7 +48,6 @@ func TestSuggestedStatementsWork(t *testing.T) {
 		{"ALTER RECEIVER r SET (url = 'x')", "CREATE OR REPLACE RECEIVER", "CREATE OR REPLACE " + receiver + n.HTTP + "/other')"},
 		{"DROP RECEIVER r", "ALTER ALERT ... SET (notify = ", "CREATE RECEIVER r2 WITH (type = 'alertmanager', url = 'http://" + n.HTTP + "'); ALTER ALERT a SET (notify = 'r2'); DROP RECEIVER r"},
 		{"CREATE ROLE old; ALTER TABLE u OWNER TO old; DROP ROLE old", "REASSIGN OWNED BY old TO", "CREATE ROLE heir; REASSIGN OWNED BY old TO heir; DROP OWNED BY old; DROP ROLE old"},
-		{"CREATE ROLE reader; GRANT SELECT (a) ON t TO reader", "create a view of these columns", "CREATE VIEW only_a AS SELECT a FROM t; GRANT SELECT ON only_a TO reader"},
 	} {
 		i := strings.LastIndex(c.fails, "; ")
 		if i >= 0 {

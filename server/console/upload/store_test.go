@@ -58,7 +58,7 @@ func TestStoreBounds(t *testing.T) {
 	if _, err := s.Open(t.Context(), access.Identity{Role: 1}, first.ID); fault.KindOf(err) != fault.NotFound {
 		t.Errorf("a role's oldest file was not replaced: %v", err)
 	}
-	if _, err := data.Stat(); !errors.Is(err, os.ErrClosed) {
+	if _, err := data.ReadAt(make([]byte, 1), 0); !errors.Is(err, os.ErrClosed) {
 		t.Errorf("the replaced file is still open: %v", err)
 	}
 	var last *File
