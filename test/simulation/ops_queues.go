@@ -55,7 +55,7 @@ func work(w *world, s Step) {
 	if o := w.find(q.inputs[0]); o.kind == stream {
 		rows := w.newRows(o, s.number("rows"))
 		w.disturbed = true
-		w.write(effect{insertStatement(w.qualified(o), rows), map[*object][]row{o: slices.Concat(o.rows, rows)}})
+		w.write(effect{"BEGIN; " + insertStatement(w.qualified(o), rows) + "; COMMIT", map[*object][]row{o: slices.Concat(o.rows, rows)}})
 		w.disturbed = false
 	}
 	crew := w.newCrew(q)
