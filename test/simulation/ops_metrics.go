@@ -59,6 +59,7 @@ func scrapeTargets(w *world, s Step) {
 	if finish(); attempts > s.number("times") {
 		w.settle()
 	}
+	time.Sleep(clockError) // the reply has no tick, and the leader's clock may be ahead
 	w.catchUp()
 	w.checkMetrics()
 }
