@@ -28,7 +28,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 		return
 	}
 	rt.upgraded.Store(catalog.ReachedVersion17(st))
-	rt.access.Store(st.Access)
+	rt.latest.Store(st)
 	if rt.state != nil && st.Index != 0 && st.Index == rt.state.Index {
 		return // only ticks or numbers were reserved: with thousands of views all that follows takes long
 	}

@@ -140,8 +140,10 @@ func (v *view) failure() error {
 
 // hasRestrictedReaders reports whether row security or column grants hide a part of the view from some of its readers.
 func (v *view) hasRestrictedReaders() bool {
-	return slices.ContainsFunc(v.rt.access.Load().GetObjects(), func(o *internalv1.ObjectAccess) bool {
-		return o.Name == v.Name && (o.RowSecurity || len(o.Columns) > 0)
+	st := v.rt.latest.Load()
+	i := slices.IndexFunc(st.Views, func(d *internalv1.ViewDef) bool { return d.Id == v.Def.Id }) // v.Name does not follow a rename
+	return i < 0 || slices.ContainsFunc(st.Access.GetObjects(), func(o *internalv1.ObjectAccess) bool {
+		return o.Name == st.Views[i].Name && (o.RowSecurity || len(o.Columns) > 0)
 	})
 }
 

@@ -79,9 +79,9 @@ type Runtime struct {
 
 	// published by Configure
 	all       atomic.Pointer[inventory]
-	switching atomic.Bool // some view reads one that is being widened
-	upgraded  atomic.Bool // see catalog.ReachedVersion17
-	access    atomic.Pointer[internalv1.Access]
+	switching atomic.Bool                             // some view reads one that is being widened
+	upgraded  atomic.Bool                             // see catalog.ReachedVersion17
+	latest    atomic.Pointer[internalv1.ClusterState] // for readers that do not hold mu
 
 	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
 	state   *internalv1.ClusterState
