@@ -88,3 +88,23 @@ func Client(ctx context.Context, otherwise Identity) Identity {
 	}
 	return otherwise
 }
+
+// Key is equal for all requests of one user. Identities cannot be compared for that, because they have pointers and the client's address.
+type Key struct {
+	Role uint64
+
+	identity Identity
+	provider uint64
+	claims   string // users who share a role can see different rows
+}
+
+// Key returns the identity's key.
+func (id Identity) Key() Key {
+	key := Key{Role: id.Role}
+	if id.User != nil {
+		key.provider, key.claims = id.User.Provider, string(id.User.Claims)
+	}
+	id.From, id.User, id.session = "", nil, nil
+	key.identity = id
+	return key
+}

@@ -19,7 +19,7 @@ const (
 // asked is an answer that the pages of one user share: others may see more, or less.
 type asked[T any] struct {
 	mu sync.Mutex // held while somebody asks: others wait for the answer
-	by map[access.Identity]answer[T]
+	by map[access.Key]answer[T]
 }
 
 type answer[T any] struct {
@@ -44,7 +44,7 @@ func (a *asked[T]) get(ctx context.Context, door Door, ask func(context.Context)
 	value, err := ask(ctx)
 	if err == nil {
 		if a.by == nil || len(a.by) >= maxAskers {
-			a.by = map[access.Identity]answer[T]{}
+			a.by = map[access.Key]answer[T]{}
 		}
 		a.by[who] = answer[T]{time.Now(), value}
 	}
@@ -52,10 +52,9 @@ func (a *asked[T]) get(ctx context.Context, door Door, ask func(context.Context)
 }
 
 // asker is who asks, from wherever.
-func asker(ctx context.Context, door Door) (access.Identity, error) {
+func asker(ctx context.Context, door Door) (access.Key, error) {
 	who, err := door.Who(ctx)
-	who.From = ""
-	return who, err
+	return who.Key(), err
 }
 
 // forget makes the next one ask again: something was changed here.

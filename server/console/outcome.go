@@ -25,7 +25,7 @@ type outcome struct {
 	*listing
 
 	id  string
-	who access.Identity
+	who access.Key
 	at  time.Time
 }
 

@@ -145,7 +145,7 @@ func (w *worksheet) Rowed() bool {
 // keptSheet is a text that ran, with its results if it changed something.
 type keptSheet struct {
 	id      string
-	who     access.Identity // whose it is
+	who     access.Key // whose it is
 	at      time.Time
 	text    string
 	results []*result
@@ -157,7 +157,7 @@ type sheets struct {
 	kept []keptSheet // the newest last
 }
 
-func (s *sheets) keep(who access.Identity, text string, results []*result) string {
+func (s *sheets) keep(who access.Key, text string, results []*result) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id := rand.Text()

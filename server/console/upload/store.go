@@ -50,7 +50,7 @@ type File struct {
 	Outcome *Outcome
 
 	store *Store
-	owner access.Identity
+	owner access.Key
 	data  *tempfile.File // nil once the file has been loaded
 
 	busy   chan struct{} // holds a token while a request has the file
@@ -62,7 +62,7 @@ type File struct {
 }
 
 // Add stores a file of at most size bytes. If the role has too many files, its least recently used one is removed.
-func (s *Store) Add(owner access.Identity, name string, size int64, content io.Reader) (*File, error) {
+func (s *Store) Add(owner access.Key, name string, size int64, content io.Reader) (*File, error) {
 	f := &File{ID: rand.Text(), Name: name, store: s, owner: owner, busy: make(chan struct{}, 1), users: 1, pending: min(size, MaxBytes)}
 	f.busy <- struct{}{}
 	limit := f.pending
@@ -123,7 +123,7 @@ func (f *File) write(content io.Reader) (err error) {
 }
 
 // Open waits until no other request has a file. Only the user who uploaded a file can open it.
-func (s *Store) Open(ctx context.Context, owner access.Identity, id string) (*File, error) {
+func (s *Store) Open(ctx context.Context, owner access.Key, id string) (*File, error) {
 	gone := fault.New(fault.NotFound, "the uploaded file is no longer on this node; upload it again")
 	s.mu.Lock()
 	i := slices.IndexFunc(s.files, func(f *File) bool { return f.ID == id && f.owner == owner })
