@@ -42,6 +42,12 @@ func BenchmarkCost(b *testing.B) {
 		n.SQL("CREATE STREAM s (n BIGINT, kind TEXT, note TEXT) WITH (seal_after = 'never')")
 	}
 	compare("appends", 41, func(n *process.Node) { send(b, n, records) })
+	for _, n := range nodes { // sealing all those records would take many minutes
+		n.SQL("TRUNCATE s")
+		for range 8 {
+			send(b, n, records)
+		}
+	}
 	scans := func(of string, pairs int) {
 		awaitRest(b, nodes)
 		compare("sum-"+of, pairs, func(n *process.Node) { n.SQL("SELECT kind, sum(n) FROM s GROUP BY 1") })

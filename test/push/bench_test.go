@@ -105,7 +105,7 @@ func BenchmarkSubscribers(b *testing.B) {
 	posting.Wait()
 	cpu = metric(b, n, "/metrics", "process_cpu_seconds_total") - cpu
 	live, resident := memory(b, n)
-	n.SQL("INSERT INTO posts SELECT g, %d FROM generate_series(0, %d) g", last, *subscribers-1)
+	post(0, *subscribers, time.UnixMicro(last))
 	ended.Wait()
 
 	slices.Sort(latencies)

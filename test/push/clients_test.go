@@ -149,6 +149,9 @@ func send(ctx context.Context, n *process.Node, method, path, body string, heade
 			r.Host = headers[i+1]
 		}
 	}
+	if password, ok := r.URL.User.Password(); ok {
+		r.SetBasicAuth(r.URL.User.Username(), password)
+	}
 	return http.DefaultTransport.RoundTrip(r)
 }
 
