@@ -31,12 +31,13 @@ type disk struct {
 	fs  vfs.FS
 	dir string
 
-	cause  atomic.Pointer[ioError]
-	onFail func(error) // called once, by whoever met the error
-	onSync func(time.Duration)
-	frozen chan struct{}
-	closed chan struct{} // no compaction waits any longer
-	opened atomic.Bool   // Pebble has opened the store
+	cause   atomic.Pointer[ioError]
+	onFail  func(error) // called once, by whoever met the error
+	onSync  func(time.Duration)
+	frozen  chan struct{}
+	closed  chan struct{} // no compaction waits any longer
+	opened  atomic.Bool   // Pebble has opened the store
+	purging atomic.Bool   // no file is reused, because it would keep a part of its old content
 
 	overlay *vfs.MemFS // files made since the disk froze
 	mu      sync.Mutex
@@ -166,6 +167,10 @@ func (d *disk) createFrozen(name string, category vfs.DiskWriteCategory) (vfs.Fi
 }
 
 func (d *disk) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if d.purging.Load() {
+		d.freeze(d.Remove(oldname))
+		return d.Create(newname, category)
+	}
 	d.unlistJournal(oldname)
 	if d.failed() == nil {
 		f, err := d.fs.ReuseForWrite(oldname, newname, category)

@@ -42,6 +42,14 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 	} else {
 		stateOptions(po, cmp.Or(o.rewriteAfter, rewriteAfter))
 	}
+	usual := po.Experimental.ValueSeparationPolicy()
+	po.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+		policy := usual
+		if s.purger.rewriteBlobs.Load() {
+			policy.MaxBlobReferenceDepth = 0
+		}
+		return policy
+	}
 	if o.Cache != nil {
 		var err error
 		po.Cache, err = o.Cache.use(o.MemTableBytes)
@@ -94,6 +102,8 @@ const separateBytes = 256
 // stateOptions: small values, many reads by key (most of them of keys that aren't there), no write-ahead log.
 func stateOptions(po *pebble.Options, rewriteAfter time.Duration) {
 	po.DisableWAL = true
+	// Pebble then starts a new manifest once the old one has more changes than tables. A purge has no other way to get one.
+	po.MaxManifestFileSize = 1
 	po.MemTableStopWritesThreshold = stateMemTables
 	// What was flushed is soon written again with what lies below it, and only then compressed. Values in blob files stay there.
 	flushed := *block.NoCompression
@@ -137,8 +147,13 @@ func (s *Store) listener(logger pebble.Logger) *pebble.EventListener {
 		// A flush or compaction failed: its data can't get to the disk, or what is on the disk can't be read.
 		BackgroundError: func(err error) { s.disk.freeze(err) },
 		DataCorruption:  func(i pebble.DataCorruptionInfo) { s.disk.freeze(i.Details) },
-		FlushEnd:        func(pebble.FlushInfo) { s.pressure.notify() },
-		CompactionEnd:   func(pebble.CompactionInfo) { s.pressure.notify() },
+		ManifestCreated: func(i pebble.ManifestCreateInfo) {
+			if i.Err == nil {
+				s.purger.manifest.Store(uint64(i.FileNum))
+			}
+		},
+		FlushEnd:      func(pebble.FlushInfo) { s.pressure.notify() },
+		CompactionEnd: func(pebble.CompactionInfo) { s.pressure.notify() },
 	}
 	both := pebble.TeeEventListener(events, own)
 	return &both

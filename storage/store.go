@@ -54,6 +54,7 @@ type Store struct {
 	pressure pressure
 	reclaim  reclaimer
 	quiet    quietState
+	purger   purger
 	values   *values
 	arrays   func(block []byte) []arrays.Array // see Options
 	roomy    sync.Pool                         // of *pebble.Batch; see roomyBatch

@@ -148,6 +148,8 @@ func badPlace(key []byte) error {
 
 // sweep frees what it can; all: as much as possible, as the disk is nearly full. again: it has more to do later, such as what waits for readers.
 func (s *Store) sweep(ctx context.Context, all bool) (again bool, err error) {
+	s.values.sweeping.Lock()
+	defer s.values.sweeping.Unlock()
 	if err := s.dropSurplus(all); err != nil {
 		return false, err
 	}
@@ -165,6 +167,8 @@ func (s *Store) sweepWhole(ctx context.Context) error {
 	if !s.values.filling() {
 		return nil
 	}
+	s.values.sweeping.Lock()
+	defer s.values.sweeping.Unlock()
 	if err := s.dropSurplus(false); err != nil {
 		return err
 	}
@@ -198,6 +202,11 @@ func (s *Store) sweepFiles(ctx context.Context, files []*sweepFile, count map[ui
 	if len(free) == 0 {
 		return false, nil
 	}
+	return s.free(ctx, free, all)
+}
+
+// free removes the garbage that look has found in some files. again reports that readers have prevented it.
+func (s *Store) free(ctx context.Context, free []*sweepFile, all bool) (again bool, err error) {
 	if err := s.forgetPlaces(free); err != nil {
 		return false, err
 	}
@@ -382,7 +391,7 @@ func (v *values) remove(f *valueFile, spare bool) error {
 	v.mu.Lock()
 	v.forget(f)
 	delete(v.files, f.number)
-	if spare = spare && f.end > v.size/2 && f.remade == 0 && len(v.spares) < v.enough; spare {
+	if spare = spare && f.end > v.size/2 && f.remade == 0 && len(v.spares) < v.enough && !v.d.purging.Load(); spare {
 		v.spares = append(v.spares, f)
 	}
 	v.mu.Unlock()

@@ -124,6 +124,8 @@ type values struct {
 	size  int64 // of a file, about
 	ages  ages
 
+	sweeping sync.Mutex // held by a sweep, and by a purge; before mu
+
 	mu     sync.Mutex
 	files  map[uint64]*valueFile
 	idle   []*valueFile // with room for more, and nobody who writes to them; the last is used next
@@ -154,7 +156,8 @@ type valueFile struct {
 	live    int64 // of them in use, when that was counted last
 	first   int64 // all values before are garbage
 	reader  *valueReader
-	remade  int // how often sweep has made it smaller
+	remade  int   // how often sweep has made it smaller
+	purged  int64 // the live bytes at the last purge; guarded by values.sweeping
 
 	unsynced, syncing bool // see laterSync
 
