@@ -296,7 +296,7 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 	it := NewIter(raw)
 	if run := d.beginRun(len(raw), &m, out, dead); run != nil {
 		for offset := m.BaseOffset; it.Next(); offset++ {
-			run.add(&it, offset)
+			run.add(&it, offset+it.erased)
 		}
 		run.end()
 		return it.err
@@ -307,7 +307,7 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 				return err
 			}
 		}
-		d.add(&it, offset, &m, out, dead)
+		d.add(&it, offset+it.erased, &m, out, dead)
 	}
 	return it.err
 }

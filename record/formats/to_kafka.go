@@ -25,10 +25,12 @@ func ToRecordBatch(s *millracev1.Stream, raw []byte, m Meta) ([]byte, error) {
 		return nil, err
 	}
 	var b recordbatch.Builder
-	b.Reset(recordbatch.Plain(recordbatch.None))
-	r := recordbatch.Record{Timestamp: m.TimeMicros / 1000}
+	r, head := recordbatch.Record{Timestamp: m.TimeMicros / 1000}, recordbatch.Plain(recordbatch.None)
+	head.BaseTimestamp, head.MaxTimestamp = r.Timestamp, r.Timestamp // in case all records are erased
+	b.Reset(head)
 	it := NewIter(raw)
-	for ; it.Next(); r.OffsetDelta++ {
+	for it.Next() {
+		r.OffsetDelta = int32(b.Count()) + int32(it.erased)
 		if r.Key, r.Value = it.key, it.value; !it.hasKey {
 			if key, ok := keyOf(it.value); ok {
 				r.Key = key
@@ -42,6 +44,7 @@ func ToRecordBatch(s *millracev1.Stream, raw []byte, m Meta) ([]byte, error) {
 	if it.err != nil {
 		return nil, it.err
 	}
+	b.Span(int32(b.Count()) + int32(it.erased))
 	return b.Body()
 }
 

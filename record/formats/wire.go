@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 )
 
@@ -70,6 +71,7 @@ type Iter struct {
 	key    []byte
 	value  []byte
 	hasKey bool
+	erased ids.Offset
 	err    error
 	kafka  *recordbatch.Record // where the records are of Kafka's clients
 }
@@ -90,6 +92,10 @@ func (it *Iter) Next() bool {
 	for len(it.rest) > 0 {
 		if it.rest[0] == tagRecordsRecord {
 			return it.record(1)
+		}
+		if n := BlankSize(it.rest); n > 0 {
+			it.rest, it.erased = it.rest[n:], it.erased+1
+			continue
 		}
 		num, typ, n := protowire.ConsumeField(it.rest)
 		if n < 0 || num > protowire.MaxValidNumber {
@@ -176,6 +182,20 @@ func (it *Iter) Key() ([]byte, bool) { return it.key, it.hasKey }
 // Value returns the record's value.
 func (it *Iter) Value() []byte { return it.value }
 
+// Erased returns how many erased records Next has skipped so far. Each occupies an offset.
+func (it *Iter) Erased() ids.Offset { return it.erased }
+
+// Skip moves past the next n offsets.
+func (it *Iter) Skip(n int) {
+	for range n {
+		if size := BlankSize(it.rest); size > 0 {
+			it.rest, it.erased = it.rest[size:], it.erased+1
+		} else {
+			it.Next()
+		}
+	}
+}
+
 // Rest returns the encoded records that are yet to come.
 func (it *Iter) Rest() []byte { return it.rest }
 
@@ -192,7 +212,7 @@ func CheckRecords(raw []byte, count int) error {
 	if it.err != nil {
 		return fault.Wrap(fault.Invalid, it.err, "batch rejected")
 	}
-	if n != count {
+	if n != count || it.erased > 0 {
 		return fault.New(fault.Invalid, "batch rejected: it contains %d records but declares %d", n, count)
 	}
 	return nil

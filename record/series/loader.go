@@ -63,7 +63,7 @@ func (l *Loader) addRecords(h *Head, raw []byte, meta formats.Meta) (canonical b
 			return false, err
 		}
 	}
-	return canonical, it.Err()
+	return canonical && it.Erased() == 0, it.Err()
 }
 
 // latestTime returns a time up to which no record of a batch is a dead letter for being too far ahead.
