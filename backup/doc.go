@@ -10,6 +10,7 @@
 //	files/TIMELINE/0007/state-SHA256                       state of views that logs can't give any more
 //	segments/CLUSTER/0007/STREAM/...segment                 segments of tiered storage, or copies of them; see segments.go
 //	pins/CLUSTER/0007                                      the segments that a restored cluster has inherited
+//	erasures/ID                                            the positions of erased records, which a restore erases again
 //	damaged/files/...                                      an empty marker for each file that was found damaged
 //	deleting/CLUSTER/...                                   the files that a continuous backup is about to delete
 //

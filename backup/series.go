@@ -23,6 +23,7 @@ type series struct {
 	listing    bool                       // the next attempt lists the archive, to find the files of one that failed
 	samePlace  []bool                     // by partition: the epoch is the same as in previous
 	replay     int64                      // bytes of log since the state of all views was read
+	erasure    uint64                     // the ID of the last erasure that was recorded
 }
 
 var stateNames = map[millracev1.BackupState]string{

@@ -191,6 +191,9 @@ func (t *taking) pull(ctx context.Context) (*internalv1.BackupManifest, error) {
 	if err := t.series.begin(m, c, t.timeline); err != nil {
 		return nil, err
 	}
+	if err := t.recordErasures(ctx, m); err != nil {
+		return nil, err
+	}
 	if c.Segments && !t.series.skipsListing() {
 		if err := t.files.scanSegments(ctx); err != nil {
 			return nil, err

@@ -13,7 +13,7 @@ import (
 // Timeline identifies the history that a backup belongs to. Only backups of one timeline share files, because a log file omits the records that
 // had been removed when it was written, and another timeline may still have them.
 //
-// It is the cluster's ID, with a suffix after a restore or a forced recovery. The ID alone is not enough: restoring one backup twice on the same
+// It is the cluster's ID, with a suffix after a restore, an erasure or a forced recovery. The ID alone is not enough: restoring one backup twice on the same
 // machines gives the same ID, and a forced recovery may promote a replica that has missed a TRUNCATE.
 func Timeline(m *internalv1.BackupManifest) (string, error) {
 	st := &internalv1.ClusterState{}
@@ -28,6 +28,9 @@ func Timeline(m *internalv1.BackupManifest) (string, error) {
 		if p.ForcedEpoch != 0 {
 			forks = fmt.Appendf(forks, " %d:%d", i, p.ForcedEpoch)
 		}
+	}
+	if st.ErasedIndex != 0 { // earlier files have the erased records
+		forks = fmt.Appendf(forks, " erased:%d", st.ErasedIndex)
 	}
 	if len(forks) == 0 {
 		return m.ClusterId, nil

@@ -110,6 +110,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		Archive: st.Archive, Dashboards: st.Dashboards, OriginalPartitions: st.OriginalPartitions, Growths: st.Growths,
 		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups, Queues: st.Queues, QueueStateLog: st.QueueStateLog,
 		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId, RuleFiles: st.RuleFiles, MigratedBelow: st.MigratedBelow,
+		Erasures: st.Erasures, ErasedIndex: st.ErasedIndex,
 	}
 }
 
@@ -133,6 +134,8 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		return a.controlView(op.ControlView)
 	case *internalv1.Command_ChangeResourceGroup:
 		return a.changeResourceGroup(op.ChangeResourceGroup)
+	case *internalv1.Command_UpdateErasure:
+		return a.updateErasure(op.UpdateErasure)
 	case *internalv1.Command_VacuumTable:
 		return a.vacuumTable(op.VacuumTable)
 	case *internalv1.Command_RegisterMember:

@@ -96,6 +96,9 @@ func (a *application) startJob(c *internalv1.StartJob) error {
 		job.Step, job.Irreversible = 1, first.Irreversible
 	}
 	a.res.ObjectId = a.addPlannedJob(job, c.Plan).Id
+	if job.Kind == internalv1.Job_KIND_ERASE {
+		return a.startErasure(job, c.Erasure)
+	}
 	return nil
 }
 
@@ -378,7 +381,7 @@ func (a *application) outcome(job *internalv1.Job, objectExists bool) (internalv
 	case job.State == jobUndoing:
 	case isImplied(job):
 		return a.impliedOutcome(job, objectExists)
-	case !objectExists:
+	case !objectExists && job.Kind != internalv1.Job_KIND_ERASE: // the files still have the records
 		return jobCanceled, errDropped(job)
 	case int(job.Step) == len(job.Steps) && !rebuilding():
 		return jobSucceeded, nil

@@ -19,7 +19,7 @@ func (a *application) replaceView(c *internalv1.CreateView) (done bool, err erro
 	old, ok, count := findObject(a.st, c.Def.Name)
 	kind, inputs := viewKind(c.Def), depgraph.InputsOf(c.Def)
 	switch {
-	case !ok && c.FirstId != 0:
+	case !ok && c.FirstId != 0, c.Rebuilds != 0 && (old.id != c.Rebuilds || Pending(a.st, old.id) != nil):
 		return true, errReplan(c.Def.Name)
 	case !ok:
 		return false, nil
@@ -31,7 +31,7 @@ func (a *application) replaceView(c *internalv1.CreateView) (done bool, err erro
 		return true, beingReplaced(old, "replace it")
 	case a.changesOf(old.id) >= 0 && ViewWidth(a.st, c.Def) != ViewWidth(a.st, a.st.Views[a.view(old.id)]):
 		return true, errHasTopic(old.name)
-	case kind == kindAlert && a.updateAlertInPlace(old, c.Def):
+	case kind == kindAlert && c.Rebuilds == 0 && a.updateAlertInPlace(old, c.Def):
 		return true, nil
 	case proto.Size(c.Def) > maxDefinition:
 		return true, fault.New(fault.TooLarge, "the definition of %q has %d bytes, but the limit is %d", c.Def.Name, proto.Size(c.Def), maxDefinition)

@@ -31,6 +31,8 @@ type RestoreOptions struct {
 	ApplyRetention bool
 	// History is the minimum period for which all views and tables keep their changes.
 	History time.Duration
+	// Erasures are applied again. They are the result of ErasuresAfter.
+	Erasures []*internalv1.Erasure
 }
 
 // Restored is the initial state of a restored cluster.
@@ -107,7 +109,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	for _, v := range st.Views {
 		v.HistoryUs = max(v.HistoryUs, r.History.Microseconds())
 	}
-	return out, nil
+	return out, eraseAgain(st, r.At, r.Erasures)
 }
 
 func (r *RestoreOptions) check(st *internalv1.ClusterState) error {

@@ -23,6 +23,7 @@ func ExtractRelation(encoded []byte, name string) ([]byte, error) {
 		Version: old.Version, ClusterId: old.ClusterId, Index: old.Index, PartitionCount: old.PartitionCount, Replicas: 1, Partitions: old.Partitions,
 		TickCeiling: old.TickCeiling, NextObjectId: old.NextObjectId, HadBuiltIn: true, Archive: old.Archive, OriginalPartitions: old.OriginalPartitions, Growths: old.Growths,
 		Schemas: old.Schemas, Access: old.Access, // the copy keeps the same privileges
+		Erasures: old.Erasures, ErasedIndex: old.ErasedIndex, LastJobId: old.LastJobId, LostTicks: old.LostTicks, // unfinished erasures still hide their records
 	}
 	wanted := old.Streams[i].Stream
 	g, keep := depgraph.Of(old), map[uint64]bool{}

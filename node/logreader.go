@@ -14,8 +14,15 @@ type logReader struct{ host *partition.Host }
 
 // ReadTicks implements views.LogReader.
 func (r logReader) ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
+	return r.ReadForView(0, p, stream, from, maxTick, fn)
+}
+
+var _ source.ErasingLogs = logReader{}
+
+// ReadForView implements source.ErasingLogs.
+func (r logReader) ReadForView(view ids.StreamID, p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
 	var b source.LogBatch
-	return r.host.ReadTicks(p, stream, from, maxTick, func(in *logformat.Batch) (bool, error) {
+	return r.host.ReadForView(view, p, stream, from, maxTick, func(in *logformat.Batch) (bool, error) {
 		b = source.LogBatch{
 			BaseOffset: in.BaseOffset, Count: in.Count, Tick: in.Tick, TimeMicros: in.TimeMicros, Schema: in.Schema, Raw: in.Raw,
 			Kafka: in.Kafka, ProducerID: in.ProducerID, Transactional: in.Transactional, Control: in.Control, Committed: in.Committed, First: in.First,

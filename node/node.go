@@ -43,6 +43,7 @@ import (
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/backups"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/erasure"
 	"github.com/millrace/millrace/service/eventtimes"
 	"github.com/millrace/millrace/service/generator"
 	"github.com/millrace/millrace/service/governor"
@@ -127,6 +128,7 @@ type Node struct {
 	backups    *backups.Service
 	activity   *activity.Cluster
 	archive    *archive.Service
+	erasures   *erasure.Service
 	location   archive.Location
 	monitor    *monitor.Monitor
 

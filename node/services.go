@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/service/alerts"
 	"github.com/millrace/millrace/service/archive"
 	"github.com/millrace/millrace/service/backups"
+	"github.com/millrace/millrace/service/erasure"
 	"github.com/millrace/millrace/service/eventtimes"
 	"github.com/millrace/millrace/service/generator"
 	"github.com/millrace/millrace/service/jobs"
@@ -38,10 +39,6 @@ func (n *Node) composeServices() {
 		Network: n.cfg.Env.network(), Chores: &n.chores, Metrics: n.metrics, Tracer: n.tracer, Log: n.log,
 	})
 	views := replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})
-	runner := jobs.NewRunner(jobs.Deps{
-		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: views, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
-		StatementTimeout: n.cfg.StatementTimeout,
-	})
 	n.eventTimes = eventtimes.New(eventtimes.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.gateway, Log: n.log})
 	n.backups = backups.New(backups.Deps{
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Audit: n.gate, Peers: n.peers, Coord: n.coord, Kafka: n.servers.kafka,
@@ -51,6 +48,14 @@ func (n *Node) composeServices() {
 	n.archive = &archive.Service{Deps: archive.Deps{
 		Self: n.id, Applied: &n.applied, Coord: n.coord, Peers: n.peers, Logs: n.host, Location: &n.location, Log: n.log.With("part", "archive"), Grace: n.cfg.ArchiveGrace,
 	}}
+	n.erasures = erasure.New(erasure.Deps{
+		Self: n.id, Applied: &n.applied, Scope: n.scope, Coord: n.coord, Peers: n.peers, Stats: n.stats, SQL: n.sessions, Changelogs: n.sources, Sinks: n.sinks,
+		Logs: n.host, Views: n.runtime, Topics: n.topics.Writer, Archive: n.archive, LogStore: n.stores.log, StateStore: n.stores.state, StatementTimeout: n.cfg.StatementTimeout,
+	})
+	runner := jobs.NewRunner(jobs.Deps{
+		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: views, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
+		Erasures: n.erasures, StatementTimeout: n.cfg.StatementTimeout,
+	})
 	n.loops = append(n.loops, n.archive.Run, n.sinks.Run, n.generator.Run, n.alerts.Run, runner.Run, n.eventTimes.Run)
 }
 

@@ -3,6 +3,7 @@ package partition
 import (
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
@@ -18,7 +19,7 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 	h.state = st
 	newCatalog := last == nil || !slices.Equal(last.Streams, st.Streams) || last.NextObjectId != st.NextObjectId || last.Replicas != st.Replicas ||
 		last.Archive != st.Archive || !slices.Equal(last.Views, st.Views) ||
-		last.Version != st.Version
+		last.Version != st.Version || !catalog.SameErasures(last, st)
 	if newCatalog {
 		h.cat = h.cat.Next(last, st)
 		h.counts.forget(h.cat)

@@ -34,6 +34,9 @@ func (s *scan) cold(x replica.Extent) error {
 		}
 		b, window, err := s.h.tier.Block(s.ctx, g, i, s.wake)
 		if err != nil {
+			if now, _ := s.h.tier.SegmentAt(s.Partition, s.Stream, s.Next); now != nil && now.Name != g.Name {
+				return nil // an erasure has replaced the segment
+			}
 			return s.h.unlessExpired(s.Partition, s.Stream, s.Next, err)
 		}
 		s.rebuilt, s.archivedFile = b.Rebuilt, b.File

@@ -1,6 +1,9 @@
 package partition
 
 import (
+	"cmp"
+	"context"
+
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 )
@@ -167,4 +170,24 @@ func (h *Host) ReadRange(p ids.PartitionID, stream ids.StreamID, from, to ids.Of
 		return end < to, nil
 	})
 	return next, err
+}
+
+// ReadAborted passes the batches of a log's aborted transactions to fn. Errors: as Read.
+func (h *Host) ReadAborted(ctx context.Context, p ids.PartitionID, stream ids.StreamID, fn func(*logformat.Batch) error) error {
+	x, own := h.extent(p, stream, 0)
+	if own != nil {
+		return own
+	}
+	err := h.endedFrom(p, stream, x.Start, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
+		if t.Commits || t.First == marker {
+			return true
+		}
+		end := &logformat.Batch{BaseOffset: marker, First: t.First, ProducerID: uint64(logformat.KafkaID(t.Producer))}
+		_, own = h.readTransaction(p, stream, end, func(b *logformat.Batch) (bool, error) {
+			b.Tick = ids.Tick(b.TimeMicros) // there is no commit tick, and a decoder compares event times with the tick
+			return true, cmp.Or(ctx.Err(), fn(b))
+		})
+		return own == nil
+	})
+	return cmp.Or(own, err)
 }

@@ -42,10 +42,15 @@ func (h *Host) Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, max
 
 // ReadTicks is Read without a bound on bytes, up to the last batch with a tick <= maxTick. It rebuilds a sealed batch only if fn calls Raw.
 func (h *Host) ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) error {
+	return h.ReadForView(0, p, stream, from, maxTick, fn)
+}
+
+// ReadForView is ReadTicks for a view, which still receives the records that were erased after its creation.
+func (h *Host) ReadForView(view ids.StreamID, p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) error {
 	if maxTick == 0 {
 		return nil
 	}
-	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, fn: fn, lazy: true}).run(false)
+	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, fn: fn, lazy: true, view: view}).run(false)
 }
 
 // scan is a read under way.
@@ -59,6 +64,9 @@ type scan struct {
 	batch    logformat.Batch
 	finished bool
 	kept     bool // the batches come from memory
+
+	view  ids.StreamID // see ReadForView; 0 for other readers
+	masks logformat.Masks
 
 	rebuilt      *sealing.Rebuilt // the last batches that were rebuilt
 	archivedFile []byte           // the tiering.Block.File of the batches that are being read
@@ -80,6 +88,9 @@ func (s *scan) run(all bool) error {
 		x, err := h.extent(p, stream, s.Next)
 		if err != nil {
 			return err
+		}
+		if s.masks = x.Masks; s.view != 0 {
+			s.masks = x.Masks.For(s.view)
 		}
 		if first {
 			stop = x.End
@@ -119,6 +130,11 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 	h.FillBatch(&s.batch, payload)
 	if h.Form == logformat.Sealed {
 		if err := s.rebuild(h); err != nil {
+			return err
+		}
+	}
+	if masks := s.masks.Of(h); masks != nil {
+		if err := masks.Hide(&s.batch); err != nil {
 			return err
 		}
 	}

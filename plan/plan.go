@@ -306,6 +306,8 @@ type Scan struct {
 	// Arrivals adds two BIGINT columns after Columns, which order the rows of an append-only view: the tick at which a row appeared, and its place among the
 	// rows of all partitions (ad-hoc only).
 	Arrivals bool `json:"arrivals,omitempty"`
+	// Aborted makes a scan of a log read the records of aborted transactions instead of the others (ad-hoc only).
+	Aborted bool `json:"aborted,omitempty"`
 	// Table says that Object is a table's: its rows, or its log. For EXPLAIN.
 	Table bool `json:"table,omitempty"`
 	// Growth describes the rows of a view that another view reads. For EXPLAIN.

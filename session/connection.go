@@ -204,7 +204,7 @@ func (s *Session) Began(st syntax.Statement) func(error) {
 // Open begins a query or subscription for a cursor. The result may be run once, while the session executes other statements.
 func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 	var run func(context.Context, result.Output) (string, error)
-	err := s.reader.CatchUpCatalog(ctx)
+	err := cmp.Or(s.reader.CatchUpCatalog(ctx), s.awaitErasures(ctx, st))
 	if err != nil {
 		return nil, err
 	}

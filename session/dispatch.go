@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -141,7 +142,7 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 
 // RunNested authorizes and runs a statement, without the timeout, metrics and error handling of Do.
 func (s *Session) RunNested(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
-	if err := s.reader.CatchUpCatalog(ctx); err != nil {
+	if err := cmp.Or(s.reader.CatchUpCatalog(ctx), s.awaitErasures(ctx, st)); err != nil {
 		return "", err
 	}
 	st, err := s.names.Rebind(ctx, st)
@@ -285,6 +286,8 @@ func (s *Session) dispatchDDL(ctx context.Context, st syntax.Statement, out resu
 		return s.ddl.Drop(ctx, st, out)
 	case *syntax.Provided:
 		return s.ddl.Provided(ctx, st, out)
+	case *syntax.Erase:
+		return s.ddl.Erase(ctx, st, s.srv.cfg.Erasures, out)
 	case *syntax.VacuumFull:
 		return s.ddl.VacuumFull(ctx, st, out)
 	case *syntax.AlterColumns:

@@ -86,6 +86,7 @@ type Config struct {
 	Connectors connectorddl.Config
 	Cluster    ddl.Cluster
 	Registry   ddl.Registry
+	Erasures   ddl.Erasures
 	Stats      show.Stats
 	Monitor    show.Monitor
 	Lists      show.Lists

@@ -30,7 +30,7 @@ func statementKind(st syntax.Statement) string {
 		return "insert"
 	case *syntax.Update, *syntax.Merge, *syntax.WithChanges:
 		return "update"
-	case *syntax.Delete, *syntax.Truncate:
+	case *syntax.Delete, *syntax.Truncate, *syntax.Erase:
 		return "delete"
 	case *syntax.Show, *syntax.Describe, *syntax.ExplainStatement, *syntax.Verify:
 		return "show"

@@ -83,6 +83,7 @@ var siblings = map[string]map[string][]string{
 		"alerts":     {"notify", "trace"},
 		"audit":      {"auth", "sources"},
 		"connectors": {"sources"},
+		"erasure":    {"jobs"},
 		"monitor":    {"connectors", "health", "rules"},
 		"rules":      {"promquery"},
 	},

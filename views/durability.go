@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
 )
@@ -44,7 +45,7 @@ func (rt *Runtime) ReleaseLogs() {
 // too, nobody will ask for what lies below the stored positions.
 func (rt *Runtime) makeDurable() {
 	inv := rt.all.Load()
-	retains := func(id ids.StreamID) bool { return inv.views[id] != nil && rt.retains(inv.views[id]) }
+	retains := func(id ids.StreamID) bool { return inv.views[id] != nil && (rt.erasing() || rt.retains(inv.views[id])) }
 	if !slices.ContainsFunc(inv.groups, (*group).heldBack) && !rt.ship.Follower().HasUnsynced(retains) {
 		return
 	}
@@ -83,14 +84,20 @@ func (rt *Runtime) release(groups []*group) {
 	}
 }
 
+// erasing reports whether an erasure may be waiting for views to pass its records, in a log that is otherwise never trimmed.
+func (rt *Runtime) erasing() bool {
+	return slices.ContainsFunc(rt.latest.Load().GetJobs(), func(job *internalv1.Job) bool { return job.Kind == internalv1.Job_KIND_ERASE })
+}
+
 // heldBack tells whether something is kept for the group that could go once the group's state is durable.
 func (g *group) heldBack() bool {
 	if g.view.switching.Load() {
 		return true
 	}
+	erasing := g.rt.erasing()
 	for i, f := range g.sources {
 		l := g.plan.Inputs[f.Input].Source.Log
-		if l != nil && !g.rt.inputs.MayTruncate(l) {
+		if l != nil && !g.rt.inputs.MayTruncate(l) && !erasing {
 			continue
 		}
 		g.mu.Lock()

@@ -43,6 +43,8 @@ type Plan struct {
 	// ApplyRetention lets retention delete old records at the first start. Otherwise it is suspended until it is set again.
 	ApplyRetention bool
 	Archive        Archive // used only if the cluster had one
+
+	erasures []*internalv1.Erasure // that the backup lacks
 }
 
 // Progress is how far a restore is, in bytes of the archive that this node needs. It may be read at any time.
@@ -65,6 +67,8 @@ type Result struct {
 	Seconds    float64   `json:"seconds"`
 	// Suspended lists the streams whose retention is suspended.
 	Suspended []Suspended `json:"retention_suspended"`
+	// Erasures counts the ERASE statements after the backup, which the cluster applies again.
+	Erasures int `json:"erasures,omitempty"`
 	// Catalog is the state with which the cluster starts.
 	Catalog *internalv1.ClusterState `json:"-"`
 	// Jobs lists the jobs that were unfinished at the backup's tick. With Plan.Only, Catalog has none of them.
@@ -92,6 +96,9 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	}
 	m, err := plan.manifest(ctx, from)
 	if err != nil {
+		return nil, err
+	}
+	if plan.erasures, err = plan.laterErasures(ctx, from, m); err != nil {
 		return nil, err
 	}
 	r, err := newRun(from, plan, m, progress)
@@ -165,6 +172,25 @@ func (p *Plan) manifest(ctx context.Context, from backup.Store) (*internalv1.Bac
 	return m, err
 }
 
+// laterErasures returns the recorded erasures that a backup lacks. A comparison with the backup's digests needs the rows as they were.
+func (p *Plan) laterErasures(ctx context.Context, from backup.Store, m *internalv1.BackupManifest) ([]*internalv1.Erasure, error) {
+	known, err := backup.ReadErasures(ctx, from)
+	if err != nil || len(known) == 0 || p.Compare {
+		return nil, err
+	}
+	encoded := m.Catalog
+	if p.Only != "" {
+		if encoded, err = catalog.ExtractRelation(encoded, p.Only); err != nil {
+			return nil, err
+		}
+	}
+	st, err := catalog.DecodeState(encoded)
+	if err != nil {
+		return nil, err
+	}
+	return catalog.ErasuresAfter(st, ids.Tick(m.Tick), known), nil
+}
+
 // newRun computes the cluster that a backup becomes, and this node's part of it.
 func newRun(from backup.Store, plan Plan, m *internalv1.BackupManifest, progress *Progress) (_ *run, err error) {
 	if int(m.StoreFormat) > storage.FormatVersion() {
@@ -178,7 +204,7 @@ func newRun(from backup.Store, plan Plan, m *internalv1.BackupManifest, progress
 	}
 	restoring := catalog.RestoreOptions{
 		Catalog: encoded, At: ids.Tick(m.Tick), Cluster: plan.cluster(m), NodeSeed: plan.nodeSeed(m), Nodes: plan.Of, Replicas: plan.Replicas, Peers: plan.Peers,
-		Zones: plan.Zones, Live: plan.Live, ApplyRetention: plan.ApplyRetention,
+		Zones: plan.Zones, Live: plan.Live, ApplyRetention: plan.ApplyRetention, Erasures: plan.erasures,
 	}
 	if plan.Compare {
 		restoring.History = time.Since(time.UnixMicro(int64(m.Tick))) + compareTime
@@ -210,6 +236,7 @@ func (r *run) describe(plan Plan) *Result {
 	res := &Result{
 		Backup: m.Id, At: time.UnixMicro(int64(m.Tick)).UTC(), Cluster: st.ClusterId, OldCluster: m.ClusterId, Node: plan.Node, Of: plan.Of, Partitions: len(r.mine),
 		Archive: st.Archive.GetUrl(), Paused: []string{}, Silenced: []string{}, Receivers: []string{}, Suspended: []Suspended{}, Catalog: st,
+		Erasures: len(plan.erasures),
 	}
 	for _, receiver := range st.Receivers {
 		res.Receivers = append(res.Receivers, receiver.Name)
@@ -249,6 +276,9 @@ func (p *Plan) cluster(m *internalv1.BackupManifest) string {
 	}
 	if backup.HasSegments(m) {
 		alone += p.Archive.URL
+	}
+	for _, e := range p.erasures {
+		alone += fmt.Sprint(" ", e.Id)
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %d %q %q %d %v %v %s", m.ClusterId, m.Id, m.FinishedUs, p.Of, p.Peers, p.Zones, p.Replicas, p.Live, p.ApplyRetention, alone))
 	return hex.EncodeToString(sum[:16])

@@ -56,6 +56,7 @@ type Writer struct {
 
 	wake      chan struct{} // buffered: wanted has changed
 	comparing sync.Mutex    // one comparison at a time, for the memory that it takes
+	following sync.Map      // the Places whose logs have been compared with their views, with their followers
 
 	mu     sync.Mutex
 	wanted map[Place]Source

@@ -68,6 +68,7 @@ func (f *follower) follow(ctx context.Context) error {
 				return err
 			}
 		}
+		f.following.Store(f.at, f)
 		err = f.views.Subscribe(ctx, f.at.View, []ids.PartitionID{f.at.Partition}, after, func(tick ids.Tick, d *record.Delta) error {
 			if d == nil || d.N == 0 {
 				return nil
@@ -79,6 +80,7 @@ func (f *follower) follow(ctx context.Context) error {
 			}
 			return f.end(ctx)
 		})
+		f.following.CompareAndDelete(f.at, f)
 		var known *fault.Error
 		if !errors.As(err, &known) || known.GetReason() != views.ReasonTickNotRetained {
 			return err
@@ -119,6 +121,11 @@ func (f *follower) viewID() string { return strconv.FormatUint(uint64(f.at.View)
 
 // each hands the log's records to fn, from the batch that holds an offset on.
 func (f *follower) each(from ids.Offset, fn func(*recordbatch.Record)) error {
+	return f.eachAt(from, func(_ ids.Offset, r *recordbatch.Record) { fn(r) })
+}
+
+// eachAt is each with the records' offsets.
+func (f *follower) eachAt(from ids.Offset, fn func(ids.Offset, *recordbatch.Record)) error {
 	var buf []byte
 	return f.logs.Read(f.at.Partition, f.at.Log, from, 0, func(b *logformat.Batch) (bool, error) {
 		it, err := recordbatch.Open(b.Payload, &buf)
@@ -126,7 +133,7 @@ func (f *follower) each(from ids.Offset, fn func(*recordbatch.Record)) error {
 			return false, err
 		}
 		for it.Next() {
-			fn(&it.Record)
+			fn(b.BaseOffset+ids.Offset(it.OffsetDelta), &it.Record)
 		}
 		return true, it.Err()
 	})

@@ -89,7 +89,7 @@ func (ap *Appender) checkBatch(def *millracev1.Stream, b *millracev1.Batch) erro
 	if err := it.Err(); err != nil {
 		return fault.Wrap(fault.Invalid, err, "batch of partition %d", b.Partition).WithReason("BATCH_MALFORMED")
 	}
-	if count != int(b.Count) || count == 0 || len(raw) != int(b.UncompressedBytes) {
+	if count != int(b.Count) || count == 0 || it.Erased() > 0 || len(raw) != int(b.UncompressedBytes) {
 		return fault.New(fault.Invalid, "batch of partition %d declares %d records in %d bytes but contains %d in %d",
 			b.Partition, b.Count, b.UncompressedBytes, count, len(raw)).WithReason("BATCH_MALFORMED")
 	}

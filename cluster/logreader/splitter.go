@@ -73,8 +73,8 @@ func (s *splitter) records(b *internalv1.RecordsResponse, from uint64, emit func
 		return s.kafka(b, from, out)
 	}
 	it := formats.NewIter(b.Raw)
-	offset := b.BaseOffset
-	for ; it.Next(); offset++ {
+	for n := b.BaseOffset; it.Next(); n++ {
+		offset := n + uint64(it.Erased())
 		why, isDead := s.why[offset]
 		if offset < from || s.dead != nil && !isDead {
 			continue
@@ -90,7 +90,7 @@ func (s *splitter) records(b *internalv1.RecordsResponse, from uint64, emit func
 	if err := it.Err(); err != nil {
 		return fault.Wrap(fault.Corrupted, err, "partition %d, offset %d", s.p, b.BaseOffset)
 	}
-	return out.flush(offset)
+	return out.flush(b.BaseOffset + uint64(b.Count))
 }
 
 // kafka is records for a batch in Kafka's format.

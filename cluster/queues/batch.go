@@ -19,6 +19,7 @@ const markEvery = 256
 type batch struct {
 	base, end ids.Offset
 	bytes     int64
+	catalog   uint64   // the Raft index at which it was read; a later catalog may have erased records
 	shared    Record   // has the fields that all records share
 	marks     []cursor // ascending; the first is before the first record
 }
@@ -78,11 +79,11 @@ func (b *batch) each(from, to ids.Offset, visit visitor) (next ids.Offset, more 
 // advance reads the record after a cursor.
 func (b *batch) advance(c *cursor, rec *Record) bool {
 	*rec = b.shared
-	switch {
+	switch erased := c.native.Erased(); {
 	case rec.Kafka && c.kafka.Next():
 		rec.Record, rec.Offset = c.kafka.Record, b.base+ids.Offset(c.kafka.OffsetDelta)
 	case !rec.Kafka && c.native.Next():
-		rec.Offset, rec.Value, rec.Timestamp = c.next, c.native.Value(), rec.Arrival/1000
+		rec.Offset, rec.Value, rec.Timestamp = c.next+c.native.Erased()-erased, c.native.Value(), rec.Arrival/1000
 		if key, ok := c.native.Key(); ok {
 			rec.Key = key
 		}

@@ -68,8 +68,8 @@ func (r *reader) each(from, to ids.Offset, visit visitor) (next ids.Offset, err 
 	if r.cachedUsed = true; r.id.Redriven {
 		visit = unwrapping(visit)
 	}
-	more := true
-	if b := r.cached; b != nil && b.base <= from && from < b.end {
+	more, index := true, r.store.svc.Applied.State().GetIndex()
+	if b := r.cached; b != nil && b.catalog == index && b.base <= from && from < b.end {
 		if from, more, err = b.each(from, to, visit); !more || err != nil || from >= to {
 			return from, err
 		}
@@ -79,6 +79,7 @@ func (r *reader) each(from, to ids.Offset, visit visitor) (next ids.Offset, err 
 		if err != nil {
 			return false, err
 		}
+		b.catalog = index
 		r.cache(b)
 		next, more, err = b.each(from, to, visit)
 		return more, err

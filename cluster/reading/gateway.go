@@ -193,6 +193,13 @@ func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.T
 		if id := ids.StreamID(in.Object); id != 0 && c.Streams[id] == nil && c.Views[id] == nil {
 			return nil, wasReplaced(in.Name) // or dropped: planning again tells
 		}
+		if in.AsOf == 0 {
+			continue
+		}
+		if first := catalog.ErasedBefore(c.State, c.Views[ids.StreamID(in.Object)]); in.AsOf < first {
+			return nil, fault.SQL(fault.NotFound, "72000", "%q can no longer be read as of tick %d, because rows were erased at tick %d", in.Name, in.AsOf, first).
+				WithReason(views.ReasonTickNotRetained)
+		}
 	}
 	if len(c.State.Partitions) == 0 {
 		return nil, fault.New(fault.Unavailable, "this node has not received the cluster state yet")

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -61,6 +62,9 @@ func (pr Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *
 	if s.logWalk, err = pr.n.newLogWalk(ctx, def.Stream, scan, p, s.push); err != nil {
 		return nil, err
 	}
+	if scan.Aborted {
+		return s.counts, s.readAborted(ctx)
+	}
 	if s.counted || s.dead || s.inOrder || s.bounds.NeedSummaries() || s.top != nil && s.top.NeedsSummaries() {
 		// A builder resets the decoder's watermark, and dead letters are decoded without the columns that it needs.
 		s.useSummaries(s.decide, !s.inOrder && !s.dead)
@@ -96,6 +100,15 @@ func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
 		return err
 	}
 	return s.readMarkers(ctx, loc.Markers, loc.To)
+}
+
+func (s *streamScan) readAborted(ctx context.Context) error {
+	return s.host.ReadAborted(ctx, s.p, catalogcache.RecordsOf(s.def), func(b *logformat.Batch) error {
+		if err := s.plain.add(s.p, b); err != nil {
+			return err
+		}
+		return s.flush()
+	})
 }
 
 func (s *streamScan) locate() (partition.Location, error) {

@@ -164,6 +164,9 @@ func writeRestored(w io.Writer, r *restore.Result, plan restore.Plan) error {
 	if len(r.Silenced) > 0 {
 		fmt.Fprintf(w, "silenced alerts: %s; SHOW SILENCES, then DROP SILENCE number resumes notifications\n", strings.Join(r.Silenced, ", "))
 	}
+	if r.Erasures > 0 {
+		fmt.Fprintf(w, "%d erasure(s) after the backup are applied again when the cluster starts; see SHOW ERASURES\n", r.Erasures)
+	}
 	if len(r.Suspended) > 0 {
 		fmt.Fprintln(w, "retention is suspended, so these streams grow until you run the following statements, which delete their old records:")
 	}

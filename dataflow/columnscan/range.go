@@ -69,6 +69,14 @@ func decodeRange(metadata []byte) (r Range, ok bool) {
 	return r, err == nil && n == len(metadata)
 }
 
+// RangeOf returns the range of a file, whichever definition it was built for. Errors: those of the file; Corrupted.
+func RangeOf(file io.ReaderAt, size int64) (Range, error) {
+	var reader columnar.Reader
+	err := reader.Open(file, size)
+	r, _ := decodeRange(reader.Metadata) // an unknown range begins at 0
+	return r, err
+}
+
 // hasSchemaOf reports whether the stream has the schema of the range's batches.
 func (r *Range) hasSchemaOf(def *millracev1.Stream) bool {
 	return r.schema == def.Schema || def.Log == 0 && int(r.schema) < len(def.Schemas)

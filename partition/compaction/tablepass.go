@@ -268,7 +268,7 @@ func (p *compactionPass) take(b *logformat.Batch) error {
 	it := formats.NewIter(p.raw)
 	for offset := b.BaseOffset; it.Next(); offset++ {
 		k, has := it.Key()
-		p.keep(b, offset, k, has, it.Value())
+		p.keep(b, offset+it.Erased(), k, has, it.Value())
 	}
 	return it.Err()
 }
@@ -332,6 +332,9 @@ func (p *compactionPass) committed() (end ids.Offset, all bool, err error) {
 	if err != nil || !l.Primary || l.Term.Epoch != p.l.Term.Epoch || l.Catalog.Streams[l.Stream] == nil {
 		return 0, false, fault.New(fault.NotPrimary, "partition %d has moved", l.Partition)
 	}
+	if l.Version.Erasures != p.l.Version.Erasures { // the pass could miss the tombstone of a row that it has read
+		return 0, false, replica.ErrLogChanged
+	}
 	return l.Committed, l.Next == l.Committed, nil
 }
 
@@ -357,6 +360,9 @@ func (p *compactionPass) append(ctx context.Context, size int64) (done bool, err
 	settled, err := p.awaitCommitted(ctx)
 	if err == nil && settled {
 		err = p.catchUp(ctx)
+	}
+	if err == nil {
+		_, _, err = p.committed() // an erasure may have begun during that read
 	}
 	var payload []byte
 	var q *replica.Request

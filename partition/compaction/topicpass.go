@@ -131,7 +131,7 @@ func (c *cleaner) keys(b *logformat.Batch, fn func([]byte, ids.Offset)) error {
 	it := formats.NewIter(raw)
 	for offset := b.BaseOffset; it.Next(); offset++ {
 		if key, ok := it.Key(); ok {
-			fn(key, offset)
+			fn(key, offset+it.Erased())
 		}
 	}
 	return it.Err()

@@ -17,6 +17,7 @@ const (
 	// Original is the payload as it was appended.
 	Original Form = iota
 	// Recompressed has the same records and codec, but other bytes. A sealed batch takes this form in replica copies and backups.
+	// An erasure also gives it to the batches and segment entries that it rewrites.
 	//
 	//	length:4, CRC-32C:4, payload
 	Recompressed

@@ -54,6 +54,11 @@ const nonceLen = 8
 // NewNonce returns a random SegmentName.Nonce.
 func NewNonce() string { return rand.Text()[:nonceLen] }
 
+// ErasedNonce returns the SegmentName.Nonce of a segment that was rewritten for a mask. NewNonce never returns it.
+func ErasedNonce(m Mask) string {
+	return fmt.Sprintf("e%x", sha256.Sum256(fmt.Append(m.Offsets.Encode(), m.Index, m.Through)))[:nonceLen]
+}
+
 // String returns the object's name in the archive.
 func (n SegmentName) String() string {
 	return fmt.Sprintf("%s/%d/%020d-%020d-%v-%s.segment", PartitionDirectory(n.Cluster, n.Partition), n.Stream, n.Base, n.End, n.Term, n.Nonce)
@@ -84,6 +89,9 @@ func DecodeSegment(h *Header, payload []byte) (*Segment, error) {
 	bad := func() error {
 		return fault.New(fault.Corrupted, "partition %d, stream %d: the description of the segment at offset %d is invalid", h.Partition, OwnerOf(h.Stream), h.Base)
 	}
+	if h.Form == Recompressed {
+		payload = payload[recompressedLen:]
+	}
 	if proto.Unmarshal(payload, g.Segment) != nil || len(g.Blocks) == 0 || ids.Offset(g.Blocks[0].Base) > g.Base {
 		return nil, bad()
 	}
@@ -105,6 +113,20 @@ func DecodeSegment(h *Header, payload []byte) (*Segment, error) {
 // Newest returns the header of the segment's last batch.
 func (g *Segment) Newest() *Header { return &g.Last[len(g.Last)-1] }
 
+// Reach returns the offsets of which the segment has had data since its upload. Its column files may extend beyond its batches.
+func (g *Segment) Reach() (from, to ids.Offset) {
+	if g.ReachTo > 0 {
+		return ids.Offset(g.ReachFrom), ids.Offset(g.ReachTo)
+	}
+	from, to = ids.Offset(g.Blocks[0].Base), g.End
+	for _, b := range g.Blocks {
+		if b.FileSize > 0 {
+			from, to = min(from, ids.Offset(b.FileFrom)), max(to, ids.Offset(b.FileEnd))
+		}
+	}
+	return from, to
+}
+
 // BlockOf returns the index of the block that holds an offset, or the number of blocks if the offset is beyond them.
 func (g *Segment) BlockOf(o ids.Offset) int {
 	return sort.Search(len(g.Last), func(i int) bool { return g.Last[i].End() > o })
@@ -123,7 +145,7 @@ type SegmentWriter struct {
 // SegmentFile is a column file in a segment.
 type SegmentFile struct {
 	Content      []byte
-	End          ids.Offset // of its range
+	From, End    ids.Offset // of its range
 	RebuiltBytes int
 }
 
@@ -177,6 +199,7 @@ func (w *SegmentWriter) endBlock() (err error) {
 	b.Position, b.Size, b.RawSize = uint64(at), uint32(len(w.Object)-at), uint32(len(w.raw))
 	b.Crc32C = crc32.Checksum(w.Object[at:], castagnoli)
 	b.FileSize, b.FileEnd, b.RebuiltSize = uint32(len(w.File.Content)), uint64(w.File.End), uint32(w.File.RebuiltBytes)
+	b.FileFrom = uint64(w.File.From)
 	w.raw, w.Object = w.raw[:0], append(w.Object, w.File.Content...)
 	return nil
 }
@@ -196,6 +219,20 @@ func (w *SegmentWriter) Finish() (*internalv1.Segment, error) {
 	sum := sha256.Sum256(w.Object)
 	d.Size, d.Sha256 = uint64(len(w.Object)), sum[:]
 	return d, nil
+}
+
+// DescribeObject returns what Finish has returned for an object. Errors: Corrupted.
+func DescribeObject(object []byte) (*internalv1.Segment, error) {
+	d, end := &internalv1.Segment{}, len(object)-8
+	if end >= 0 {
+		footer := object[max(0, end-int(binary.LittleEndian.Uint32(object[end:]))):end]
+		if crc32.Checksum(footer, castagnoli) == binary.LittleEndian.Uint32(object[end+4:]) && proto.Unmarshal(footer, d) == nil && len(d.Blocks) > 0 {
+			sum := sha256.Sum256(object)
+			d.Size, d.Sha256 = uint64(len(object)), sum[:]
+			return d, nil
+		}
+	}
+	return nil, fault.New(fault.Corrupted, "the segment has no valid footer")
 }
 
 // Block is a decoded block. It is immutable.

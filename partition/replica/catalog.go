@@ -14,7 +14,7 @@ import (
 // Next returns the catalog of a later state. was is the state of c, or nil if c is empty.
 func (c *Catalog) Next(was, st *internalv1.ClusterState) *Catalog {
 	d, ok := catalog.DiffOf(was, st)
-	if !ok || was.Replicas != st.Replicas || was.Archive != st.Archive {
+	if !ok || was.Replicas != st.Replicas || was.Archive != st.Archive || !catalog.SameErasures(was, st) {
 		next := NewCatalog(st)
 		next.NoteWidenings(c, st.Index)
 		next.NoteRedefinitions(c, st.Index)
@@ -47,6 +47,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.definitions = definitionsOf(st, c.Streams)
+	c.noteErasures(st)
 	c.originalWidth = uint32(catalog.OriginalPartitions(st))
 	return c
 }
@@ -62,6 +63,9 @@ type Catalog struct {
 
 	Cluster string
 	Archive *internalv1.ArchiveDef // nil: none
+
+	masks    map[maskedLog]logformat.Masks
+	erasures map[maskedLog]uint64 // see LogVersion.Erasures
 
 	insertOnly map[ids.StreamID]bool // see insertOnlyTables
 

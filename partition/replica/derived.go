@@ -12,13 +12,13 @@ import (
 // CanSummarize reports whether summaries and column files of a log may be read and built now.
 func (r *Replica) CanSummarize(log ids.StreamID) bool {
 	st := r.streams[log]
-	return r.Readable() == nil && r.cat.upgraded && st != nil && !catalog.IsCompactedTopic(r.cat.Streams[log]) && r.opDone >= max(r.loadOp, st.rewriteOp)
+	return r.Readable() == nil && r.cat.upgraded && st != nil && !catalog.IsCompactedTopic(r.cat.Streams[log]) && r.opDone >= max(r.loadOp, st.rewriteOp) &&
+		!r.HasErased(log)
 }
 
 // PutDerived writes summaries of a stream, unless its log has changed since the version from which they were built.
 func (r *Replica) PutDerived(stream ids.StreamID, built LogVersion, muts []logformat.Mutation) {
-	st := r.streams[r.cat.LogOf(stream)]
-	if st != nil && r.role != RoleFailed && r.loadOp == built.loadOp && st.rewriteOp == built.rewriteOp {
+	if l := r.Log(r.cat.LogOf(stream)); l.Exists && r.role != RoleFailed && l.Version.SameRecords(built) {
 		r.write(muts...)
 	}
 }

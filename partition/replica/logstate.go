@@ -28,7 +28,8 @@ type LogEnd struct {
 // Extent is the readable part of a stream's log at one moment.
 type Extent struct {
 	Start, End ids.Offset
-	Local      ids.Offset    // the batches below it are only in the archive
+	Local      ids.Offset // the batches below it are only in the archive
+	Masks      logformat.Masks
 	Recent     []RecentBatch // committed and in memory, contiguous; the first holds, or comes after, the offset asked for
 }
 
@@ -72,20 +73,22 @@ type LogState struct {
 // LogVersion changes when a log's committed batches are replaced: by a new copy of the replica, by Rewrite, or by Reseal.
 type LogVersion struct {
 	loadOp, rewriteOp, sealOp uint64
+	// Erasures is the Raft index of the last erasure in the log, which changes what readers receive.
+	Erasures uint64
 	// Sealing reports that the store may not show the last Reseal yet. Neither Rewrite nor Reseal accepts such a version.
 	Sealing bool
 }
 
 // SameRecords reports whether two versions differ at most in which batches are sealed.
 func (v LogVersion) SameRecords(o LogVersion) bool {
-	return v.loadOp == o.loadOp && v.rewriteOp == o.rewriteOp
+	return v.loadOp == o.loadOp && v.rewriteOp == o.rewriteOp && v.Erasures == o.Erasures
 }
 
 // Log returns the state of a stream's log. Its offsets are 0 if the replica has nothing of the stream.
 func (r *Replica) Log(s ids.StreamID) LogState {
 	ps := &r.primary
 	l := LogState{
-		Partition: r.id, Stream: s, Catalog: r.cat, Term: r.hard.Term, Closed: ps.closed, Version: LogVersion{loadOp: r.loadOp},
+		Partition: r.id, Stream: s, Catalog: r.cat, Term: r.hard.Term, Closed: ps.closed, Version: LogVersion{loadOp: r.loadOp, Erasures: r.cat.erasures[maskedLog{r.id, s}]},
 		Primary: r.role == RolePrimary, Established: r.Established(), PrimarySince: ps.since,
 	}
 	if st := r.streams[s]; st != nil {
@@ -106,7 +109,7 @@ func (r *Replica) Extent(s ids.StreamID, from ids.Offset) (x Extent) {
 	if st == nil {
 		return x
 	}
-	x.Start, x.Local, x.End = r.LogStart(s), st.start, st.committed
+	x.Start, x.Local, x.End, x.Masks = r.LogStart(s), st.start, st.committed, r.cat.Masks(r.id, s)
 	if n := len(st.recent); n > 0 && from >= st.recent[0].Base {
 		i := sort.Search(n, func(i int) bool { return st.recent[i].End() > from })
 		for _, e := range st.recent[i:min(n, i+maxRecent)] {

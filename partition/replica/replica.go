@@ -103,6 +103,7 @@ type streamLog struct {
 	deletedTo                             ids.Offset         // this process has deleted the batches below; see deleteBelow
 	rewriteOp                             uint64             // the last write that compacted batches in place
 	sealOp                                uint64             // the last write of Reseal
+	erasedIndex                           uint64             // see NoteErased
 	firstLSN                              logformat.LSN      // of the first batch that is there; 0: none is
 	since                                 ids.StreamID       // objects from this id on were made after start last moved; 0: not known
 	floor                                 logformat.LogFloor // of a segment log

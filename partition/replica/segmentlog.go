@@ -83,7 +83,7 @@ func (r *Replica) AppendSegment(now time.Duration, wall int64, t logformat.Term,
 	if r.role != RolePrimary || r.hard.Term != t || r.streams[s] == nil || !r.cat.Uploads(s) {
 		return ErrUploadObsolete
 	}
-	if !r.CanAppendSegment(s) {
+	if !r.CanAppendSegment(s) || r.HasErased(s) || d.ErasedIndex < r.Log(s).Version.Erasures {
 		return ErrUploadObsolete
 	}
 	from := r.uploadFrom(s)
@@ -215,8 +215,12 @@ func (l *LogState) UseOf(n logformat.SegmentName, entry *logformat.Segment) Segm
 		return SegmentNeeded
 	case n.End <= l.Start:
 		return SegmentExpired
+	case len(l.Catalog.Masks(l.Partition, l.Stream)) > 0: // the replicas may name different versions of a segment
+		return SegmentNeeded
 	case entry != nil && entry.Name == n.String():
 		return SegmentNeeded
+	case entry != nil && entry.ErasedIndex > 0: // it may have erased records
+		return SegmentExpired
 	}
 	return SegmentOrphaned
 }

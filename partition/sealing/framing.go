@@ -17,24 +17,37 @@ const (
 )
 
 // parts is a record. A nil part is null.
+//
+// A native record without a value stands for the blank of an erased one, which is its key. A Kafka record without headers stands for a missing offset.
 type parts struct {
 	text           [partKinds][]byte
 	timestampDelta int64 // of a Kafka record
 }
+
+// maxMissing bounds the missing offsets of a Kafka batch that is sealed.
+const maxMissing = 1 << 16
 
 // split calls fn for the records of an uncompressed payload, as far as it can read them. It does not notice an unusual encoding, such as
 // a varint with needless bytes. Such a batch is not rebuilt identically, and so stays unsealed.
 func split(raw []byte, kafka bool, fn func(*parts)) {
 	var p parts
 	if !kafka {
-		for it := formats.NewIter(raw); it.Next(); fn(&p) {
+		for it := formats.NewIter(raw); ; fn(&p) {
+			if n := formats.BlankSize(it.Rest()); n > 0 {
+				p.text[keyPart], p.text[valuePart] = it.Rest()[:n], nil
+				it.Skip(1)
+				continue
+			}
+			if !it.Next() {
+				return
+			}
 			key, hasKey := it.Key()
 			if p.text[keyPart], p.text[valuePart] = nil, it.Value(); hasKey {
 				p.text[keyPart] = key
 			}
 		}
-		return
 	}
+	next := int64(0)
 	for in := (kafkaInput{rest: raw[recordbatch.HeadLen:]}); len(in.rest) > 0; fn(&p) {
 		body := in.bytes()
 		if len(body) == 0 {
@@ -42,7 +55,10 @@ func split(raw []byte, kafka bool, fn func(*parts)) {
 		}
 		r := kafkaInput{rest: body[1:]} // after the attributes
 		p.timestampDelta = r.varint()
-		r.varint() // the offset delta
+		for delta := r.varint(); next < min(delta, maxMissing); next++ {
+			fn(&parts{})
+		}
+		next++
 		p.text[keyPart], p.text[valuePart] = r.bytes(), r.bytes()
 		p.text[headersPart] = r.rest
 	}
@@ -74,6 +90,9 @@ func (in *kafkaInput) bytes() (b []byte) {
 func (p *parts) appendNative(dst []byte) []byte {
 	const field1, field2 = 1<<3 | 2, 2<<3 | 2
 	key, value := p.text[keyPart], p.text[valuePart]
+	if value == nil {
+		return append(dst, key...)
+	}
 	size := 1 + uvarintLen(uint64(len(value))) + len(value)
 	if key != nil {
 		size += 1 + uvarintLen(uint64(len(key))) + len(key)
@@ -87,6 +106,9 @@ func (p *parts) appendNative(dst []byte) []byte {
 // appendKafka appends a record as the i-th of a Kafka batch.
 func (p *parts) appendKafka(dst []byte, i int64) []byte {
 	key, value, headers := p.text[keyPart], p.text[valuePart], p.text[headersPart]
+	if headers == nil {
+		return dst
+	}
 	size := 1 + varintLen(p.timestampDelta) + varintLen(i) + varintLen(lengthOf(key)) + len(key) + varintLen(lengthOf(value)) + len(value) + len(headers)
 	dst = append(binary.AppendVarint(dst, int64(size)), 0)
 	dst = binary.AppendVarint(binary.AppendVarint(dst, p.timestampDelta), i)

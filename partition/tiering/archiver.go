@@ -230,7 +230,7 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 		return nil, backlog, nil
 	}
 	canName := false
-	l.hd.View(func(r *replica.Replica) { canName = r.CanAppendSegment(l.Stream) })
+	l.hd.View(func(r *replica.Replica) { canName = r.CanAppendSegment(l.Stream) && !r.HasErased(l.Stream) })
 	if !canName {
 		return nil, backlog, nil
 	}

@@ -17,6 +17,7 @@ import (
 // SegmentStore is the part of objstore.Store that tiered storage needs, with that package's errors.
 type SegmentStore interface {
 	Put(ctx context.Context, name string, content []byte) error
+	Create(ctx context.Context, name string, content []byte) error
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	ReadAt(ctx context.Context, name string, dst []byte, position int64) error
 	URL(name string) string

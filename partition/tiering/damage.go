@@ -131,6 +131,10 @@ func (t *Tier) recheck(ctx context.Context, d damage) {
 	if err != nil || g == nil || g.Name == "" {
 		return
 	}
+	if g.Name != d.block.segment { // an erasure has replaced it
+		t.damage.clear(blockID{segment: d.block.segment, index: wholeSegment})
+		return
+	}
 	if d.block.index == wholeSegment {
 		err = t.verifySegment(ctx, g)
 	} else {

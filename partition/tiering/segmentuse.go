@@ -2,6 +2,7 @@ package tiering
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -15,13 +16,24 @@ import (
 // The answer is final, even on a primary that has been deposed without knowing it. An object enters the log only in the term that uploaded it. The log of
 // an established primary has every entry of earlier terms that can ever be committed, and objects of later terms count as needed.
 func (t *Tier) SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, error) {
+	use, err := t.DecidedUse(p, name)
+	if errors.Is(err, errUndecided) {
+		err = nil
+	}
+	return use, err
+}
+
+var errUndecided = fault.New(fault.Unavailable, "the segments of a log are changing, or another erasure has yet to rewrite them")
+
+// DecidedUse is SegmentUse, but fails with Unavailable where an object only counts as needed because the log is changing.
+func (t *Tier) DecidedUse(p ids.PartitionID, name string) (replica.SegmentUse, error) {
 	n, ok := logformat.ParseSegmentName(name)
 	if _, uploading := t.uploading.Load(name); !ok || n.Partition != p || uploading {
 		return replica.SegmentNeeded, nil
 	}
 	l, err := t.logOf(p, n.Stream)
 	if err != nil || !l.Established {
-		return replica.SegmentNeeded, nil
+		return replica.SegmentNeeded, errUndecided
 	}
 	var entry *logformat.Segment
 	if !l.Catalog.Dropped(n.Stream) {
@@ -30,9 +42,13 @@ func (t *Tier) SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, e
 		}
 	}
 	if now, err := t.logOf(p, n.Stream); err != nil || !now.Established || now.Term != l.Term {
-		return replica.SegmentNeeded, nil // the entry may have been read from a log that was being replaced
+		return replica.SegmentNeeded, errUndecided // the entry may have been read from a log that was being replaced
 	}
-	return l.UseOf(n, entry), nil
+	use := l.UseOf(n, entry)
+	if use == replica.SegmentNeeded && n.End <= l.Archived && (entry == nil || entry.Name != name) && !l.Term.Less(n.Term) {
+		return use, errUndecided
+	}
+	return use, nil
 }
 
 // SegmentFile identifies the content of a segment.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
@@ -34,7 +35,7 @@ func (t *Tier) upload(ctx context.Context, l *replicaLog, to ids.Offset) error {
 		return err
 	}
 	name := logformat.SegmentName{Cluster: l.Catalog.Cluster, Partition: l.Partition, Stream: l.Stream, Base: ids.Offset(d.Blocks[0].Base), End: w.End, Term: l.Term, Nonce: logformat.NewNonce()}
-	d.Name = name.String()
+	d.Name, d.ErasedIndex = name.String(), l.Version.Erasures
 	if err := t.host.DescribeSegment(ctx, l.hd, &l.LogState, name.End, d); err != nil {
 		return err
 	}
@@ -88,7 +89,9 @@ func addBatch(snapshot *storage.Snapshot, l *replicaLog, w *logformat.SegmentWri
 		if _, err = file.ReadAt(f.Content, 0); err == nil {
 			f.RebuiltBytes, err = sealing.Check(f.Content)
 		}
-		return err
+		r, unreadable := columnscan.RangeOf(file, size)
+		f.From = r.From
+		return cmp.Or(err, unreadable)
 	})
 	if f.End == 0 && err == nil {
 		err = logformat.MissingColumnFile(head)

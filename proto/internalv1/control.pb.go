@@ -348,6 +348,7 @@ type Command struct {
 	//	*Command_ChangeShareGroup
 	//	*Command_CreateRules
 	//	*Command_DropRules
+	//	*Command_UpdateErasure
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1100,6 +1101,15 @@ func (x *Command) GetDropRules() *DropRules {
 	return nil
 }
 
+func (x *Command) GetUpdateErasure() *UpdateErasure {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UpdateErasure); ok {
+			return x.UpdateErasure
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1404,6 +1414,10 @@ type Command_DropRules struct {
 	DropRules *DropRules `protobuf:"bytes,221,opt,name=drop_rules,json=dropRules,proto3,oneof"`
 }
 
+type Command_UpdateErasure struct {
+	UpdateErasure *UpdateErasure `protobuf:"bytes,240,opt,name=update_erasure,json=updateErasure,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1554,12 +1568,15 @@ func (*Command_CreateRules) isCommand_Op() {}
 
 func (*Command_DropRules) isCommand_Op() {}
 
+func (*Command_UpdateErasure) isCommand_Op() {}
+
 // StartJob records a job. It is rejected if the catalog would reject one of the plan's changes, and it returns their notices.
 type StartJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // its kind, object, token, session, unvalidated and excludes_readers
 	Plan          *JobPlan               `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
-	Schema        uint32                 `protobuf:"varint,3,opt,name=schema,proto3" json:"schema,omitempty"` // the schema number of the stream or table that the plan was made for
+	Schema        uint32                 `protobuf:"varint,3,opt,name=schema,proto3" json:"schema,omitempty"`  // the schema number of the stream or table that the plan was made for
+	Erasure       *Erasure               `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"` // for KIND_ERASE: its id, count, deleted_tick, erased, keys and places
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1613,6 +1630,13 @@ func (x *StartJob) GetSchema() uint32 {
 		return x.Schema
 	}
 	return 0
+}
+
+func (x *StartJob) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
 }
 
 // JobPlan is the fixed list of a job's steps.
@@ -2554,6 +2578,7 @@ type CreateView struct {
 	// plans contain these IDs, so the command is rejected if another object has been created since they were planned.
 	FirstId       uint64         `protobuf:"varint,4,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
 	Dependents    []*RebuiltView `protobuf:"bytes,5,rep,name=dependents,proto3" json:"dependents,omitempty"` // each after the views that it reads
+	Rebuilds      uint64         `protobuf:"varint,240,opt,name=rebuilds,proto3" json:"rebuilds,omitempty"`  // if set, the view with this ID must have the name and no pending replacement, and is computed again even if it is an unchanged alert
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2621,6 +2646,13 @@ func (x *CreateView) GetDependents() []*RebuiltView {
 		return x.Dependents
 	}
 	return nil
+}
+
+func (x *CreateView) GetRebuilds() uint64 {
+	if x != nil {
+		return x.Rebuilds
+	}
+	return 0
 }
 
 // RebuiltView is the new plan of a materialized view or alert whose input is replaced. The rest of its definition does not change.
@@ -8537,7 +8569,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xb9-\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x88.\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -8638,12 +8670,14 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x12change_share_group\x18\xd4\x01 \x01(\v2&.millrace.internal.v1.ChangeShareGroupH\x00R\x10changeShareGroup\x12G\n" +
 	"\fcreate_rules\x18\xdc\x01 \x01(\v2!.millrace.internal.v1.CreateRulesH\x00R\vcreateRules\x12A\n" +
 	"\n" +
-	"drop_rules\x18\xdd\x01 \x01(\v2\x1f.millrace.internal.v1.DropRulesH\x00R\tdropRulesB\x04\n" +
-	"\x02op\"\x82\x01\n" +
+	"drop_rules\x18\xdd\x01 \x01(\v2\x1f.millrace.internal.v1.DropRulesH\x00R\tdropRules\x12M\n" +
+	"\x0eupdate_erasure\x18\xf0\x01 \x01(\v2#.millrace.internal.v1.UpdateErasureH\x00R\rupdateErasureB\x04\n" +
+	"\x02op\"\xbb\x01\n" +
 	"\bStartJob\x12+\n" +
 	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
 	"\x04plan\x18\x02 \x01(\v2\x1d.millrace.internal.v1.JobPlanR\x04plan\x12\x16\n" +
-	"\x06schema\x18\x03 \x01(\rR\x06schema\"\xc4\x01\n" +
+	"\x06schema\x18\x03 \x01(\rR\x06schema\x127\n" +
+	"\aerasure\x18\x04 \x01(\v2\x1d.millrace.internal.v1.ErasureR\aerasure\"\xc4\x01\n" +
 	"\aJobPlan\x123\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1d.millrace.internal.v1.JobStepR\x05steps\x12G\n" +
 	"\bsettings\x18\x02 \x03(\v2+.millrace.internal.v1.JobPlan.SettingsEntryR\bsettings\x1a;\n" +
@@ -8728,7 +8762,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"e\n" +
 	"\fCreateStream\x121\n" +
 	"\x03def\x18\x01 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\x03def\x12\"\n" +
-	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\"\xd9\x01\n" +
+	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\"\xf6\x01\n" +
 	"\n" +
 	"CreateView\x12/\n" +
 	"\x03def\x18\x01 \x01(\v2\x1d.millrace.internal.v1.ViewDefR\x03def\x12\"\n" +
@@ -8737,7 +8771,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\bfirst_id\x18\x04 \x01(\x04R\afirstId\x12A\n" +
 	"\n" +
 	"dependents\x18\x05 \x03(\v2!.millrace.internal.v1.RebuiltViewR\n" +
-	"dependents\"\xa4\x01\n" +
+	"dependents\x12\x1b\n" +
+	"\brebuilds\x18\xf0\x01 \x01(\x04R\brebuilds\"\xa4\x01\n" +
 	"\vRebuiltView\x12\x1a\n" +
 	"\breplaces\x18\x01 \x01(\x04R\breplaces\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
@@ -9400,42 +9435,44 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*DropDashboard)(nil),            // 122: millrace.internal.v1.DropDashboard
 	(*CreateRules)(nil),              // 123: millrace.internal.v1.CreateRules
 	(*DropRules)(nil),                // 124: millrace.internal.v1.DropRules
-	(*Job)(nil),                      // 125: millrace.internal.v1.Job
-	(*JobError)(nil),                 // 126: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 127: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 128: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 129: millrace.internal.v1.Member
-	(*Access)(nil),                   // 130: millrace.internal.v1.Access
-	(MemberState)(0),                 // 131: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 132: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 133: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 134: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 135: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 136: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 137: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 138: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 139: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 140: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 141: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 142: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 143: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 144: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 145: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 146: millrace.v1.Check
-	(*v1.Column)(nil),                // 147: millrace.v1.Column
-	(v1.Identity)(0),                 // 148: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 149: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 150: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 151: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 152: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 153: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 154: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 155: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 156: millrace.internal.v1.SinkDef
-	(*ViewPause)(nil),                // 157: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 158: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 159: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 160: millrace.internal.v1.ExpiredRows
+	(*UpdateErasure)(nil),            // 125: millrace.internal.v1.UpdateErasure
+	(*Job)(nil),                      // 126: millrace.internal.v1.Job
+	(*Erasure)(nil),                  // 127: millrace.internal.v1.Erasure
+	(*JobError)(nil),                 // 128: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 129: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 130: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 131: millrace.internal.v1.Member
+	(*Access)(nil),                   // 132: millrace.internal.v1.Access
+	(MemberState)(0),                 // 133: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 134: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 135: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 136: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 137: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 138: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 139: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 140: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 141: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 142: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 143: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 144: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 145: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 146: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 147: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 148: millrace.v1.Check
+	(*v1.Column)(nil),                // 149: millrace.v1.Column
+	(v1.Identity)(0),                 // 150: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 151: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 152: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 153: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 154: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 155: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 156: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 157: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 158: millrace.internal.v1.SinkDef
+	(*ViewPause)(nil),                // 159: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 160: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 161: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 162: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	118, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
@@ -9514,121 +9551,123 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	107, // 73: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
 	123, // 74: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
 	124, // 75: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
-	125, // 76: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
-	6,   // 77: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	7,   // 78: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	108, // 79: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
-	8,   // 80: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
-	9,   // 81: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
-	10,  // 82: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
-	4,   // 83: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
-	4,   // 84: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	126, // 85: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
-	1,   // 86: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	127, // 87: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
-	4,   // 88: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	126, // 89: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
-	2,   // 90: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	128, // 91: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	129, // 92: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	130, // 93: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	129, // 94: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	131, // 95: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	131, // 96: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	132, // 97: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	133, // 98: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	22,  // 99: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	134, // 100: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	109, // 101: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 102: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	110, // 103: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	111, // 104: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	135, // 105: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	136, // 106: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 107: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	137, // 108: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	138, // 109: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	138, // 110: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	139, // 111: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	140, // 112: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	141, // 113: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	142, // 114: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	143, // 115: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	143, // 116: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	144, // 117: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 118: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 119: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	50,  // 120: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	145, // 121: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	138, // 122: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	49,  // 123: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	146, // 124: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	48,  // 125: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	112, // 126: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	147, // 127: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	146, // 128: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	148, // 129: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	149, // 130: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	150, // 131: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	151, // 132: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	113, // 133: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	152, // 134: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	153, // 135: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	154, // 136: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	155, // 137: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	156, // 138: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 139: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	114, // 140: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	132, // 141: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	138, // 142: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 143: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	75,  // 144: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	128, // 145: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	128, // 146: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	128, // 147: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	80,  // 148: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	129, // 149: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 150: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	79,  // 151: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	86,  // 152: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	87,  // 153: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	115, // 154: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	84,  // 155: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 156: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	116, // 157: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	95,  // 158: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	96,  // 159: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	131, // 160: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	83,  // 161: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	157, // 162: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 163: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	117, // 164: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	158, // 165: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	132, // 166: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	132, // 167: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	159, // 168: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	158, // 169: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	160, // 170: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	49,  // 171: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	81,  // 172: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	83,  // 173: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	89,  // 174: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	93,  // 175: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	91,  // 176: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	99,  // 177: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	97,  // 178: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	82,  // 179: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	88,  // 180: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	90,  // 181: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	94,  // 182: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	92,  // 183: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	82,  // 184: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	98,  // 185: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	179, // [179:186] is the sub-list for method output_type
-	172, // [172:179] is the sub-list for method input_type
-	172, // [172:172] is the sub-list for extension type_name
-	172, // [172:172] is the sub-list for extension extendee
-	0,   // [0:172] is the sub-list for field type_name
+	125, // 76: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
+	126, // 77: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	6,   // 78: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	127, // 79: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
+	7,   // 80: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	108, // 81: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	8,   // 82: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	9,   // 83: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	10,  // 84: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	4,   // 85: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	4,   // 86: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	128, // 87: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 88: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	129, // 89: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	4,   // 90: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	128, // 91: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	2,   // 92: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	130, // 93: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	131, // 94: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	132, // 95: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	131, // 96: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	133, // 97: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	133, // 98: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	134, // 99: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	135, // 100: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	22,  // 101: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	136, // 102: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	109, // 103: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 104: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	110, // 105: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	111, // 106: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	137, // 107: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	138, // 108: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 109: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	139, // 110: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	140, // 111: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	140, // 112: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	141, // 113: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	142, // 114: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	143, // 115: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	144, // 116: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	145, // 117: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	145, // 118: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	146, // 119: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 120: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 121: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	50,  // 122: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	147, // 123: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	140, // 124: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	49,  // 125: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	148, // 126: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	48,  // 127: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	112, // 128: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	149, // 129: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	148, // 130: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	150, // 131: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	151, // 132: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	152, // 133: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	153, // 134: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	113, // 135: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	154, // 136: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	155, // 137: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	156, // 138: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	157, // 139: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	158, // 140: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 141: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	114, // 142: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	134, // 143: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	140, // 144: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 145: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	75,  // 146: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	130, // 147: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	130, // 148: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	130, // 149: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	80,  // 150: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	131, // 151: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 152: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	79,  // 153: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	86,  // 154: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	87,  // 155: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	115, // 156: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	84,  // 157: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 158: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	116, // 159: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	95,  // 160: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	96,  // 161: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	133, // 162: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	83,  // 163: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	159, // 164: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 165: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	117, // 166: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	160, // 167: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	134, // 168: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	134, // 169: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	161, // 170: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	160, // 171: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	162, // 172: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	49,  // 173: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	81,  // 174: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	83,  // 175: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	89,  // 176: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	93,  // 177: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	91,  // 178: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	99,  // 179: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	97,  // 180: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	82,  // 181: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	88,  // 182: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	90,  // 183: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	94,  // 184: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	92,  // 185: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	82,  // 186: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	98,  // 187: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	181, // [181:188] is the sub-list for method output_type
+	174, // [174:181] is the sub-list for method input_type
+	174, // [174:174] is the sub-list for extension type_name
+	174, // [174:174] is the sub-list for extension extendee
+	0,   // [0:174] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -9638,6 +9677,7 @@ func file_millrace_internal_v1_control_proto_init() {
 	}
 	file_millrace_internal_v1_access_proto_init()
 	file_millrace_internal_v1_dashboard_proto_init()
+	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_series_proto_init()
 	file_millrace_internal_v1_state_proto_init()
@@ -9717,6 +9757,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_ChangeShareGroup)(nil),
 		(*Command_CreateRules)(nil),
 		(*Command_DropRules)(nil),
+		(*Command_UpdateErasure)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[46].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),

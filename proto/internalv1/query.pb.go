@@ -4847,7 +4847,7 @@ var File_millrace_internal_v1_query_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\x1a\"millrace/internal/v1/segment.proto\"!\n" +
+	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\x1a\"millrace/internal/v1/erasure.proto\x1a\"millrace/internal/v1/segment.proto\"!\n" +
 	"\vSinkRequest\x12\x12\n" +
 	"\x04sink\x18\x01 \x01(\x04R\x04sink\"\xe5\x02\n" +
 	"\x12VerifySinkResponse\x12\x12\n" +
@@ -5306,7 +5306,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x03pid\x18\xc8\x01 \x01(\rR\x03pid\x12\x1d\n" +
 	"\tterminate\x18\xc9\x01 \x01(\bR\tterminate\"&\n" +
 	"\x0eCancelResponse\x12\x14\n" +
-	"\x05found\x18\x01 \x01(\bR\x05found2\xbe\x0e\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found2\x90\x0f\n" +
 	"\x05Query\x12Y\n" +
 	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12O\n" +
 	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12Q\n" +
@@ -5322,7 +5322,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x06Health\x12#.millrace.internal.v1.HealthRequest\x1a$.millrace.internal.v1.HealthResponse\x12V\n" +
 	"\aHistory\x12$.millrace.internal.v1.HistoryRequest\x1a%.millrace.internal.v1.HistoryResponse\x12P\n" +
 	"\x05Retry\x12\".millrace.internal.v1.RetryRequest\x1a#.millrace.internal.v1.RetryResponse\x12Y\n" +
-	"\bTruncate\x12%.millrace.internal.v1.TruncateRequest\x1a&.millrace.internal.v1.TruncateResponse\x12Y\n" +
+	"\bTruncate\x12%.millrace.internal.v1.TruncateRequest\x1a&.millrace.internal.v1.TruncateResponse\x12P\n" +
+	"\x05Erase\x12\".millrace.internal.v1.EraseRequest\x1a#.millrace.internal.v1.EraseResponse\x12Y\n" +
 	"\n" +
 	"VerifySink\x12!.millrace.internal.v1.SinkRequest\x1a(.millrace.internal.v1.VerifySinkResponse\x12Y\n" +
 	"\n" +
@@ -5417,6 +5418,8 @@ var file_millrace_internal_v1_query_proto_goTypes = []any{
 	nil,                                   // 65: millrace.internal.v1.ViewStats.WatermarksEntry
 	nil,                                   // 66: millrace.internal.v1.KeyLoad.RowsEntry
 	(*TieringStatus)(nil),                 // 67: millrace.internal.v1.TieringStatus
+	(*EraseRequest)(nil),                  // 68: millrace.internal.v1.EraseRequest
+	(*EraseResponse)(nil),                 // 69: millrace.internal.v1.EraseResponse
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	62, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
@@ -5468,36 +5471,38 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	45, // 46: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
 	6,  // 47: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
 	4,  // 48: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	1,  // 49: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 50: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	48, // 51: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	50, // 52: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	53, // 53: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	60, // 54: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	56, // 55: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
-	9,  // 56: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	22, // 57: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	16, // 58: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
-	18, // 59: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
-	20, // 60: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	25, // 61: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	27, // 62: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	11, // 63: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	13, // 64: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	29, // 65: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	39, // 66: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	46, // 67: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 68: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 69: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	2,  // 70: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 71: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	49, // 72: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	51, // 73: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	54, // 74: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	61, // 75: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	57, // 76: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
-	56, // [56:77] is the sub-list for method output_type
-	35, // [35:56] is the sub-list for method input_type
+	68, // 49: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
+	1,  // 50: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 51: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	48, // 52: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	50, // 53: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	53, // 54: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	60, // 55: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	56, // 56: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 57: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	22, // 58: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	16, // 59: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
+	18, // 60: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
+	20, // 61: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	25, // 62: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	27, // 63: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	11, // 64: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	13, // 65: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	29, // 66: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	39, // 67: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	46, // 68: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 69: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 70: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	69, // 71: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
+	2,  // 72: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 73: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	49, // 74: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	51, // 75: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	54, // 76: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	61, // 77: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	57, // 78: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	57, // [57:79] is the sub-list for method output_type
+	35, // [35:57] is the sub-list for method input_type
 	35, // [35:35] is the sub-list for extension type_name
 	35, // [35:35] is the sub-list for extension extendee
 	0,  // [0:35] is the sub-list for field type_name
@@ -5508,6 +5513,7 @@ func file_millrace_internal_v1_query_proto_init() {
 	if File_millrace_internal_v1_query_proto != nil {
 		return
 	}
+	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_segment_proto_init()
 	file_millrace_internal_v1_query_proto_msgTypes[31].OneofWrappers = []any{}
 	file_millrace_internal_v1_query_proto_msgTypes[48].OneofWrappers = []any{}

@@ -33,6 +33,7 @@ const (
 	Query_History_FullMethodName    = "/millrace.internal.v1.Query/History"
 	Query_Retry_FullMethodName      = "/millrace.internal.v1.Query/Retry"
 	Query_Truncate_FullMethodName   = "/millrace.internal.v1.Query/Truncate"
+	Query_Erase_FullMethodName      = "/millrace.internal.v1.Query/Erase"
 	Query_VerifySink_FullMethodName = "/millrace.internal.v1.Query/VerifySink"
 	Query_ResyncSink_FullMethodName = "/millrace.internal.v1.Query/ResyncSink"
 	Query_Resources_FullMethodName  = "/millrace.internal.v1.Query/Resources"
@@ -76,6 +77,8 @@ type QueryClient interface {
 	Retry(ctx context.Context, in *RetryRequest, opts ...grpc.CallOption) (*RetryResponse, error)
 	// Truncate removes the records of a stream from the partitions that this node leads.
 	Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error)
+	// Erase does this node's share of a step of an erasure.
+	Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error)
 	// VerifySink compares a sink's target with its input. Only the node that runs the sink accepts it.
 	VerifySink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*VerifySinkResponse, error)
 	// ResyncSink rewrites a sink's target and returns when that is done. Only the node that runs the sink accepts it.
@@ -276,6 +279,16 @@ func (c *queryClient) Truncate(ctx context.Context, in *TruncateRequest, opts ..
 	return out, nil
 }
 
+func (c *queryClient) Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseResponse)
+	err := c.cc.Invoke(ctx, Query_Erase_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *queryClient) VerifySink(ctx context.Context, in *SinkRequest, opts ...grpc.CallOption) (*VerifySinkResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VerifySinkResponse)
@@ -380,6 +393,8 @@ type QueryServer interface {
 	Retry(context.Context, *RetryRequest) (*RetryResponse, error)
 	// Truncate removes the records of a stream from the partitions that this node leads.
 	Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error)
+	// Erase does this node's share of a step of an erasure.
+	Erase(context.Context, *EraseRequest) (*EraseResponse, error)
 	// VerifySink compares a sink's target with its input. Only the node that runs the sink accepts it.
 	VerifySink(context.Context, *SinkRequest) (*VerifySinkResponse, error)
 	// ResyncSink rewrites a sink's target and returns when that is done. Only the node that runs the sink accepts it.
@@ -445,6 +460,9 @@ func (UnimplementedQueryServer) Retry(context.Context, *RetryRequest) (*RetryRes
 }
 func (UnimplementedQueryServer) Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Truncate not implemented")
+}
+func (UnimplementedQueryServer) Erase(context.Context, *EraseRequest) (*EraseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Erase not implemented")
 }
 func (UnimplementedQueryServer) VerifySink(context.Context, *SinkRequest) (*VerifySinkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method VerifySink not implemented")
@@ -686,6 +704,24 @@ func _Query_Truncate_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Query_Erase_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).Erase(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_Erase_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).Erase(ctx, req.(*EraseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Query_VerifySink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SinkRequest)
 	if err := dec(in); err != nil {
@@ -850,6 +886,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Truncate",
 			Handler:    _Query_Truncate_Handler,
+		},
+		{
+			MethodName: "Erase",
+			Handler:    _Query_Erase_Handler,
 		},
 		{
 			MethodName: "VerifySink",

@@ -24,14 +24,19 @@ const (
 // Segment describes an object in the archive, which holds consecutive batches of one stream in one partition. It is the payload of an entry in the
 // partition's segment log. The object's footer is a Segment with only `blocks`.
 type Segment struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the object; empty: the entry covers offsets that were never archived, and its only block has no data
-	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	Sha256        []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	Blocks        []*SegmentBlock        `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`             // by offset, without gaps
-	Transactions  []*SegmentTransaction  `protobuf:"bytes,5,rep,name=transactions,proto3" json:"transactions,omitempty"` // whose markers are in the segment, by marker
-	Stable        uint64                 `protobuf:"varint,6,opt,name=stable,proto3" json:"stable,omitempty"`            // the first offset of the oldest transaction that is open at the segment's end, or that end
-	Summaries     []*SegmentSummary      `protobuf:"bytes,7,rep,name=summaries,proto3" json:"summaries,omitempty"`       // for pruned reads
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the object; empty: the entry covers offsets that were never archived, and its only block has no data
+	Size         uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	Sha256       []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Blocks       []*SegmentBlock        `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`                               // by offset, without gaps
+	Transactions []*SegmentTransaction  `protobuf:"bytes,5,rep,name=transactions,proto3" json:"transactions,omitempty"`                   // whose markers are in the segment, by marker
+	Stable       uint64                 `protobuf:"varint,6,opt,name=stable,proto3" json:"stable,omitempty"`                              // the first offset of the oldest transaction that is open at the segment's end, or that end
+	Summaries    []*SegmentSummary      `protobuf:"bytes,7,rep,name=summaries,proto3" json:"summaries,omitempty"`                         // for pruned reads
+	ErasedIndex  uint64                 `protobuf:"varint,8,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"` // the object lacks the ErasedRecords up to this index
+	// Of a segment that an erasure has rewritten: the offsets of the original's batches and column files. Replicas that have applied different
+	// erasures must agree on which later ones affect the segment.
+	ReachFrom     uint64 `protobuf:"varint,9,opt,name=reach_from,json=reachFrom,proto3" json:"reach_from,omitempty"`
+	ReachTo       uint64 `protobuf:"varint,10,opt,name=reach_to,json=reachTo,proto3" json:"reach_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,6 +118,27 @@ func (x *Segment) GetSummaries() []*SegmentSummary {
 		return x.Summaries
 	}
 	return nil
+}
+
+func (x *Segment) GetErasedIndex() uint64 {
+	if x != nil {
+		return x.ErasedIndex
+	}
+	return 0
+}
+
+func (x *Segment) GetReachFrom() uint64 {
+	if x != nil {
+		return x.ReachFrom
+	}
+	return 0
+}
+
+func (x *Segment) GetReachTo() uint64 {
+	if x != nil {
+		return x.ReachTo
+	}
+	return 0
 }
 
 // SegmentSummary is a summary of rows whose range ends in a segment; see partition/summary.go.
@@ -198,6 +224,7 @@ type SegmentBlock struct {
 	FileSize      uint32 `protobuf:"varint,8,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
 	FileEnd       uint64 `protobuf:"varint,9,opt,name=file_end,json=fileEnd,proto3" json:"file_end,omitempty"`              // of the file's range, which may extend beyond the block
 	RebuiltSize   uint32 `protobuf:"varint,10,opt,name=rebuilt_size,json=rebuiltSize,proto3" json:"rebuilt_size,omitempty"` // of the file's batches
+	FileFrom      uint64 `protobuf:"varint,11,opt,name=file_from,json=fileFrom,proto3" json:"file_from,omitempty"`          // of the file's range, which may begin before the segment
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +325,13 @@ func (x *SegmentBlock) GetFileEnd() uint64 {
 func (x *SegmentBlock) GetRebuiltSize() uint32 {
 	if x != nil {
 		return x.RebuiltSize
+	}
+	return 0
+}
+
+func (x *SegmentBlock) GetFileFrom() uint64 {
+	if x != nil {
+		return x.FileFrom
 	}
 	return 0
 }
@@ -676,7 +710,7 @@ var File_millrace_internal_v1_segment_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_segment_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/segment.proto\x12\x14millrace.internal.v1\"\xaf\x02\n" +
+	"\"millrace/internal/v1/segment.proto\x12\x14millrace.internal.v1\"\x8c\x03\n" +
 	"\aSegment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
@@ -684,12 +718,17 @@ const file_millrace_internal_v1_segment_proto_rawDesc = "" +
 	"\x06blocks\x18\x04 \x03(\v2\".millrace.internal.v1.SegmentBlockR\x06blocks\x12L\n" +
 	"\ftransactions\x18\x05 \x03(\v2(.millrace.internal.v1.SegmentTransactionR\ftransactions\x12\x16\n" +
 	"\x06stable\x18\x06 \x01(\x04R\x06stable\x12B\n" +
-	"\tsummaries\x18\a \x03(\v2$.millrace.internal.v1.SegmentSummaryR\tsummaries\"f\n" +
+	"\tsummaries\x18\a \x03(\v2$.millrace.internal.v1.SegmentSummaryR\tsummaries\x12!\n" +
+	"\ferased_index\x18\b \x01(\x04R\verasedIndex\x12\x1d\n" +
+	"\n" +
+	"reach_from\x18\t \x01(\x04R\treachFrom\x12\x19\n" +
+	"\breach_to\x18\n" +
+	" \x01(\x04R\areachTo\"f\n" +
 	"\x0eSegmentSummary\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\rR\x05level\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\xa4\x02\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\"\xc1\x02\n" +
 	"\fSegmentBlock\x12\x12\n" +
 	"\x04base\x18\x01 \x01(\x04R\x04base\x12!\n" +
 	"\fstream_bytes\x18\x02 \x01(\x04R\vstreamBytes\x12\x1f\n" +
@@ -702,7 +741,8 @@ const file_millrace_internal_v1_segment_proto_rawDesc = "" +
 	"\tfile_size\x18\b \x01(\rR\bfileSize\x12\x19\n" +
 	"\bfile_end\x18\t \x01(\x04R\afileEnd\x12!\n" +
 	"\frebuilt_size\x18\n" +
-	" \x01(\rR\vrebuiltSize\"\x90\x01\n" +
+	" \x01(\rR\vrebuiltSize\x12\x1b\n" +
+	"\tfile_from\x18\v \x01(\x04R\bfileFrom\"\x90\x01\n" +
 	"\x12SegmentTransaction\x12\x1a\n" +
 	"\bproducer\x18\x01 \x01(\x04R\bproducer\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x16\n" +

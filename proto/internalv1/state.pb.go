@@ -147,7 +147,7 @@ func (x ViewPause_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ViewPause_Cause.Descriptor instead.
 func (ViewPause_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3, 0}
 }
 
 type Job_Kind int32
@@ -168,6 +168,7 @@ const (
 	Job_KIND_RESTART_VIEW    Job_Kind = 12
 	Job_KIND_RESYNC_TABLE    Job_Kind = 13
 	Job_KIND_RESYNC_SINK     Job_Kind = 14
+	Job_KIND_ERASE           Job_Kind = 15
 )
 
 // Enum value maps for Job_Kind.
@@ -188,6 +189,7 @@ var (
 		12: "KIND_RESTART_VIEW",
 		13: "KIND_RESYNC_TABLE",
 		14: "KIND_RESYNC_SINK",
+		15: "KIND_ERASE",
 	}
 	Job_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":     0,
@@ -205,6 +207,7 @@ var (
 		"KIND_RESTART_VIEW":    12,
 		"KIND_RESYNC_TABLE":    13,
 		"KIND_RESYNC_SINK":     14,
+		"KIND_ERASE":           15,
 	}
 )
 
@@ -232,7 +235,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5, 0}
 }
 
 type Job_State int32
@@ -290,7 +293,7 @@ func (x Job_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_State.Descriptor instead.
 func (Job_State) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4, 1}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5, 1}
 }
 
 type TableWidening_Phase int32
@@ -339,7 +342,7 @@ func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableWidening_Phase.Descriptor instead.
 func (TableWidening_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21, 0}
 }
 
 // ClusterState is the Raft state machine's state: who is a member, what exists, and who holds which partition.
@@ -394,6 +397,8 @@ type ClusterState struct {
 	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"` // ID of the internal stream _queue_state; 0 before the first queue
 	RuleFiles          []*RuleFileDef      `protobuf:"bytes,220,rep,name=rule_files,json=ruleFiles,proto3" json:"rule_files,omitempty"`                // by name
 	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`   // the objects with lower IDs were created before cluster version 18
+	Erasures           []*Erasure          `protobuf:"bytes,240,rep,name=erasures,proto3" json:"erasures,omitempty"`                                   // by job; the oldest finished ones are forgotten
+	ErasedIndex        uint64              `protobuf:"varint,241,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"`         // every replica has been rewritten for the ErasedRecords up to this index
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -736,6 +741,169 @@ func (x *ClusterState) GetMigratedBelow() uint64 {
 	return 0
 }
 
+func (x *ClusterState) GetErasures() []*Erasure {
+	if x != nil {
+		return x.Erasures
+	}
+	return nil
+}
+
+func (x *ClusterState) GetErasedIndex() uint64 {
+	if x != nil {
+		return x.ErasedIndex
+	}
+	return 0
+}
+
+// Erasure is the record of one ERASE statement. It has neither the condition nor any erased value.
+type Erasure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	Id            uint64                 `protobuf:"fixed64,2,opt,name=id,proto3" json:"id,omitempty"`                                  // random, and the same in restored clusters
+	Log           uint64                 `protobuf:"varint,3,opt,name=log,proto3" json:"log,omitempty"`                                 // of the stream or table
+	LogCreated    uint64                 `protobuf:"varint,4,opt,name=log_created,json=logCreated,proto3" json:"log_created,omitempty"` // with the ID, this tick identifies the log across clusters
+	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Count         uint64                 `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`                                // of records or rows
+	Index         uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`                                // of the Raft entry that started the job
+	Tick          uint64                 `protobuf:"varint,8,opt,name=tick,proto3" json:"tick,omitempty"`                                  // no erased record of the log is later
+	DeletedTick   uint64                 `protobuf:"varint,9,opt,name=deleted_tick,json=deletedTick,proto3" json:"deleted_tick,omitempty"` // at which the rows of a table were deleted; 0 if there were none
+	TimeUs        int64                  `protobuf:"varint,10,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	Erased        []*ErasedRecords       `protobuf:"bytes,11,rep,name=erased,proto3" json:"erased,omitempty"`
+	Keys          []byte                 `protobuf:"bytes,12,opt,name=keys,proto3" json:"keys,omitempty"`                            // of a table: salted hashes of the erased keys, because compaction changes their offsets
+	LostTicks     []*LostTicks           `protobuf:"bytes,13,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"` // of the cluster at that time
+	Places        []*ErasurePlace        `protobuf:"bytes,14,rep,name=places,proto3" json:"places,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Erasure) Reset() {
+	*x = Erasure{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Erasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Erasure) ProtoMessage() {}
+
+func (x *Erasure) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
+func (*Erasure) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Erasure) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+func (x *Erasure) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Erasure) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *Erasure) GetLogCreated() uint64 {
+	if x != nil {
+		return x.LogCreated
+	}
+	return 0
+}
+
+func (x *Erasure) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Erasure) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Erasure) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Erasure) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *Erasure) GetDeletedTick() uint64 {
+	if x != nil {
+		return x.DeletedTick
+	}
+	return 0
+}
+
+func (x *Erasure) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *Erasure) GetErased() []*ErasedRecords {
+	if x != nil {
+		return x.Erased
+	}
+	return nil
+}
+
+func (x *Erasure) GetKeys() []byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *Erasure) GetLostTicks() []*LostTicks {
+	if x != nil {
+		return x.LostTicks
+	}
+	return nil
+}
+
+func (x *Erasure) GetPlaces() []*ErasurePlace {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
 // ResourceGroupDef is a resource group. Roles and views refer to it by its name.
 type ResourceGroupDef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -747,7 +915,7 @@ type ResourceGroupDef struct {
 
 func (x *ResourceGroupDef) Reset() {
 	*x = ResourceGroupDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +927,7 @@ func (x *ResourceGroupDef) String() string {
 func (*ResourceGroupDef) ProtoMessage() {}
 
 func (x *ResourceGroupDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +940,7 @@ func (x *ResourceGroupDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceGroupDef.ProtoReflect.Descriptor instead.
 func (*ResourceGroupDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ResourceGroupDef) GetName() string {
@@ -806,7 +974,7 @@ type ViewPause struct {
 
 func (x *ViewPause) Reset() {
 	*x = ViewPause{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +986,7 @@ func (x *ViewPause) String() string {
 func (*ViewPause) ProtoMessage() {}
 
 func (x *ViewPause) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +999,7 @@ func (x *ViewPause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewPause.ProtoReflect.Descriptor instead.
 func (*ViewPause) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ViewPause) GetCause() ViewPause_Cause {
@@ -901,7 +1069,7 @@ type LostTicks struct {
 
 func (x *LostTicks) Reset() {
 	*x = LostTicks{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -913,7 +1081,7 @@ func (x *LostTicks) String() string {
 func (*LostTicks) ProtoMessage() {}
 
 func (x *LostTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -926,7 +1094,7 @@ func (x *LostTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTicks.ProtoReflect.Descriptor instead.
 func (*LostTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LostTicks) GetAfter() uint64 {
@@ -971,7 +1139,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1151,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1164,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Job) GetId() uint64 {
@@ -1151,7 +1319,7 @@ type JobError struct {
 
 func (x *JobError) Reset() {
 	*x = JobError{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1331,7 @@ func (x *JobError) String() string {
 func (*JobError) ProtoMessage() {}
 
 func (x *JobError) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1344,7 @@ func (x *JobError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobError.ProtoReflect.Descriptor instead.
 func (*JobError) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *JobError) GetKind() uint32 {
@@ -1254,7 +1422,7 @@ type ArchiveDef struct {
 
 func (x *ArchiveDef) Reset() {
 	*x = ArchiveDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1434,7 @@ func (x *ArchiveDef) String() string {
 func (*ArchiveDef) ProtoMessage() {}
 
 func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1447,7 @@ func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveDef.ProtoReflect.Descriptor instead.
 func (*ArchiveDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ArchiveDef) GetUrl() string {
@@ -1320,7 +1488,7 @@ type FunctionDef struct {
 
 func (x *FunctionDef) Reset() {
 	*x = FunctionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1500,7 @@ func (x *FunctionDef) String() string {
 func (*FunctionDef) ProtoMessage() {}
 
 func (x *FunctionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1513,7 @@ func (x *FunctionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDef.ProtoReflect.Descriptor instead.
 func (*FunctionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FunctionDef) GetId() uint64 {
@@ -1416,7 +1584,7 @@ type SchemaDef struct {
 
 func (x *SchemaDef) Reset() {
 	*x = SchemaDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1596,7 @@ func (x *SchemaDef) String() string {
 func (*SchemaDef) ProtoMessage() {}
 
 func (x *SchemaDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1609,7 @@ func (x *SchemaDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaDef.ProtoReflect.Descriptor instead.
 func (*SchemaDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SchemaDef) GetId() uint64 {
@@ -1489,7 +1657,7 @@ type SequenceDef struct {
 
 func (x *SequenceDef) Reset() {
 	*x = SequenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1669,7 @@ func (x *SequenceDef) String() string {
 func (*SequenceDef) ProtoMessage() {}
 
 func (x *SequenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1682,7 @@ func (x *SequenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceDef.ProtoReflect.Descriptor instead.
 func (*SequenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SequenceDef) GetId() uint64 {
@@ -1640,7 +1808,7 @@ type TypeDef struct {
 
 func (x *TypeDef) Reset() {
 	*x = TypeDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1820,7 @@ func (x *TypeDef) String() string {
 func (*TypeDef) ProtoMessage() {}
 
 func (x *TypeDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1833,7 @@ func (x *TypeDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeDef.ProtoReflect.Descriptor instead.
 func (*TypeDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TypeDef) GetId() uint64 {
@@ -1744,7 +1912,7 @@ type SecretDef struct {
 
 func (x *SecretDef) Reset() {
 	*x = SecretDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1756,7 +1924,7 @@ func (x *SecretDef) String() string {
 func (*SecretDef) ProtoMessage() {}
 
 func (x *SecretDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1769,7 +1937,7 @@ func (x *SecretDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretDef.ProtoReflect.Descriptor instead.
 func (*SecretDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SecretDef) GetId() uint64 {
@@ -1814,7 +1982,7 @@ type ConnectionDef struct {
 
 func (x *ConnectionDef) Reset() {
 	*x = ConnectionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1994,7 @@ func (x *ConnectionDef) String() string {
 func (*ConnectionDef) ProtoMessage() {}
 
 func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +2007,7 @@ func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionDef.ProtoReflect.Descriptor instead.
 func (*ConnectionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConnectionDef) GetId() uint64 {
@@ -1899,7 +2067,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2079,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2092,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Connector) GetType() string {
@@ -2009,7 +2177,7 @@ type SinkDef struct {
 
 func (x *SinkDef) Reset() {
 	*x = SinkDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2189,7 @@ func (x *SinkDef) String() string {
 func (*SinkDef) ProtoMessage() {}
 
 func (x *SinkDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2202,7 @@ func (x *SinkDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SinkDef.ProtoReflect.Descriptor instead.
 func (*SinkDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SinkDef) GetId() uint64 {
@@ -2111,7 +2279,7 @@ type KafkaEntity struct {
 
 func (x *KafkaEntity) Reset() {
 	*x = KafkaEntity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2123,7 +2291,7 @@ func (x *KafkaEntity) String() string {
 func (*KafkaEntity) ProtoMessage() {}
 
 func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2136,7 +2304,7 @@ func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaEntity.ProtoReflect.Descriptor instead.
 func (*KafkaEntity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KafkaEntity) GetKey() string {
@@ -2173,7 +2341,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2185,7 +2353,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2198,7 +2366,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Member) GetId() string {
@@ -2304,7 +2472,7 @@ type PartitionConfig struct {
 
 func (x *PartitionConfig) Reset() {
 	*x = PartitionConfig{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2484,7 @@ func (x *PartitionConfig) String() string {
 func (*PartitionConfig) ProtoMessage() {}
 
 func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2497,7 @@ func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionConfig.ProtoReflect.Descriptor instead.
 func (*PartitionConfig) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PartitionConfig) GetId() uint32 {
@@ -2419,7 +2587,7 @@ type StreamDef struct {
 
 func (x *StreamDef) Reset() {
 	*x = StreamDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2599,7 @@ func (x *StreamDef) String() string {
 func (*StreamDef) ProtoMessage() {}
 
 func (x *StreamDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2444,7 +2612,7 @@ func (x *StreamDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamDef.ProtoReflect.Descriptor instead.
 func (*StreamDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StreamDef) GetStream() *v1.Stream {
@@ -2619,7 +2787,7 @@ type LaterFunction struct {
 
 func (x *LaterFunction) Reset() {
 	*x = LaterFunction{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2799,7 @@ func (x *LaterFunction) String() string {
 func (*LaterFunction) ProtoMessage() {}
 
 func (x *LaterFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2812,7 @@ func (x *LaterFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaterFunction.ProtoReflect.Descriptor instead.
 func (*LaterFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LaterFunction) GetExpression() string {
@@ -2676,7 +2844,7 @@ type TableWidening struct {
 
 func (x *TableWidening) Reset() {
 	*x = TableWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2856,7 @@ func (x *TableWidening) String() string {
 func (*TableWidening) ProtoMessage() {}
 
 func (x *TableWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2869,7 @@ func (x *TableWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableWidening.ProtoReflect.Descriptor instead.
 func (*TableWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TableWidening) GetPhase() TableWidening_Phase {
@@ -2758,7 +2926,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2938,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2951,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Session) GetNode() string {
@@ -2820,7 +2988,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +3000,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +3013,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -2894,7 +3062,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2906,7 +3074,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2919,7 +3087,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -3004,7 +3172,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3184,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3197,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -3153,7 +3321,7 @@ type ViewDef struct {
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3333,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3346,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -3445,7 +3613,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3625,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3638,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -3506,7 +3674,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3686,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3699,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -3568,7 +3736,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3748,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +3761,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -3636,7 +3804,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3816,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3829,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -3703,7 +3871,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3715,7 +3883,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3728,7 +3896,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -3808,7 +3976,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +3988,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +4001,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -3886,7 +4054,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +4066,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +4079,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -3976,7 +4144,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3988,7 +4156,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4001,7 +4169,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -4093,7 +4261,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4105,7 +4273,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4118,7 +4286,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -4155,7 +4323,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4167,7 +4335,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4180,7 +4348,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -4215,7 +4383,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xd6\x11\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xb6\x12\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4273,7 +4441,27 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x0fqueue_state_log\x18\xd3\x01 \x01(\x04R\rqueueStateLog\x12A\n" +
 	"\n" +
 	"rule_files\x18\xdc\x01 \x03(\v2!.millrace.internal.v1.RuleFileDefR\truleFiles\x12&\n" +
-	"\x0emigrated_below\x18\xdd\x01 \x01(\x04R\rmigratedBelow\"\xad\x01\n" +
+	"\x0emigrated_below\x18\xdd\x01 \x01(\x04R\rmigratedBelow\x12:\n" +
+	"\berasures\x18\xf0\x01 \x03(\v2\x1d.millrace.internal.v1.ErasureR\berasures\x12\"\n" +
+	"\ferased_index\x18\xf1\x01 \x01(\x04R\verasedIndex\"\xbb\x03\n" +
+	"\aErasure\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x06R\x02id\x12\x10\n" +
+	"\x03log\x18\x03 \x01(\x04R\x03log\x12\x1f\n" +
+	"\vlog_created\x18\x04 \x01(\x04R\n" +
+	"logCreated\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12\x14\n" +
+	"\x05count\x18\x06 \x01(\x04R\x05count\x12\x14\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\x12\x12\n" +
+	"\x04tick\x18\b \x01(\x04R\x04tick\x12!\n" +
+	"\fdeleted_tick\x18\t \x01(\x04R\vdeletedTick\x12\x17\n" +
+	"\atime_us\x18\n" +
+	" \x01(\x03R\x06timeUs\x12;\n" +
+	"\x06erased\x18\v \x03(\v2#.millrace.internal.v1.ErasedRecordsR\x06erased\x12\x12\n" +
+	"\x04keys\x18\f \x01(\fR\x04keys\x12>\n" +
+	"\n" +
+	"lost_ticks\x18\r \x03(\v2\x1f.millrace.internal.v1.LostTicksR\tlostTicks\x12:\n" +
+	"\x06places\x18\x0e \x03(\v2\".millrace.internal.v1.ErasurePlaceR\x06places\"\xad\x01\n" +
 	"\x10ResourceGroupDef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12J\n" +
 	"\x06limits\x18\x02 \x03(\v22.millrace.internal.v1.ResourceGroupDef.LimitsEntryR\x06limits\x1a9\n" +
@@ -4301,7 +4489,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\rCAUSE_FAILURE\x10\a\";\n" +
 	"\tLostTicks\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
-	"\athrough\x18\x02 \x01(\x04R\athrough\"\xc6\b\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough\"\xd6\b\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.millrace.internal.v1.Job.KindR\x04kind\x12\x16\n" +
@@ -4324,7 +4512,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x10 \x01(\x06R\x05token\x127\n" +
 	"\asession\x18\x11 \x01(\v2\x1d.millrace.internal.v1.SessionR\asession\x12 \n" +
 	"\vunvalidated\x18\x12 \x03(\tR\vunvalidated\x12)\n" +
-	"\x10excludes_readers\x18\x13 \x01(\bR\x0fexcludesReaders\"\xda\x02\n" +
+	"\x10excludes_readers\x18\x13 \x01(\bR\x0fexcludesReaders\"\xea\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_ALTER_TABLE\x10\x01\x12\x15\n" +
@@ -4341,7 +4529,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x10KIND_BUILD_INDEX\x10\v\x12\x15\n" +
 	"\x11KIND_RESTART_VIEW\x10\f\x12\x15\n" +
 	"\x11KIND_RESYNC_TABLE\x10\r\x12\x14\n" +
-	"\x10KIND_RESYNC_SINK\x10\x0e\"\x7f\n" +
+	"\x10KIND_RESYNC_SINK\x10\x0e\x12\x0e\n" +
+	"\n" +
+	"KIND_ERASE\x10\x0f\"\x7f\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTATE_RUNNING\x10\x01\x12\x11\n" +
@@ -4726,7 +4916,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
@@ -4734,140 +4924,147 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(Job_State)(0),           // 3: millrace.internal.v1.Job.State
 	(TableWidening_Phase)(0), // 4: millrace.internal.v1.TableWidening.Phase
 	(*ClusterState)(nil),     // 5: millrace.internal.v1.ClusterState
-	(*ResourceGroupDef)(nil), // 6: millrace.internal.v1.ResourceGroupDef
-	(*ViewPause)(nil),        // 7: millrace.internal.v1.ViewPause
-	(*LostTicks)(nil),        // 8: millrace.internal.v1.LostTicks
-	(*Job)(nil),              // 9: millrace.internal.v1.Job
-	(*JobError)(nil),         // 10: millrace.internal.v1.JobError
-	(*ArchiveDef)(nil),       // 11: millrace.internal.v1.ArchiveDef
-	(*FunctionDef)(nil),      // 12: millrace.internal.v1.FunctionDef
-	(*SchemaDef)(nil),        // 13: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),      // 14: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),          // 15: millrace.internal.v1.TypeDef
-	(*SecretDef)(nil),        // 16: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),    // 17: millrace.internal.v1.ConnectionDef
-	(*Connector)(nil),        // 18: millrace.internal.v1.Connector
-	(*SinkDef)(nil),          // 19: millrace.internal.v1.SinkDef
-	(*KafkaEntity)(nil),      // 20: millrace.internal.v1.KafkaEntity
-	(*Member)(nil),           // 21: millrace.internal.v1.Member
-	(*PartitionConfig)(nil),  // 22: millrace.internal.v1.PartitionConfig
-	(*StreamDef)(nil),        // 23: millrace.internal.v1.StreamDef
-	(*LaterFunction)(nil),    // 24: millrace.internal.v1.LaterFunction
-	(*TableWidening)(nil),    // 25: millrace.internal.v1.TableWidening
-	(*Session)(nil),          // 26: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),     // 27: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),        // 28: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),    // 29: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),          // 30: millrace.internal.v1.ViewDef
-	(*ExpiredRows)(nil),      // 31: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),      // 32: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 33: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 34: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 35: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 36: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 37: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 38: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 39: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 40: millrace.internal.v1.IndexDef
-	nil,                      // 41: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 42: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 43: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 44: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 45: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 46: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 47: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 48: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 49: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 50: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 51: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 52: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 53: millrace.internal.v1.Access
-	(*Change)(nil),           // 54: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 55: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 56: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 57: millrace.internal.v1.RuleFileDef
-	(*v1.Check)(nil),         // 58: millrace.v1.Check
-	(*v1.Stream)(nil),        // 59: millrace.v1.Stream
-	(*v1.Column)(nil),        // 60: millrace.v1.Column
-	(*RowPolicy)(nil),        // 61: millrace.internal.v1.RowPolicy
+	(*Erasure)(nil),          // 6: millrace.internal.v1.Erasure
+	(*ResourceGroupDef)(nil), // 7: millrace.internal.v1.ResourceGroupDef
+	(*ViewPause)(nil),        // 8: millrace.internal.v1.ViewPause
+	(*LostTicks)(nil),        // 9: millrace.internal.v1.LostTicks
+	(*Job)(nil),              // 10: millrace.internal.v1.Job
+	(*JobError)(nil),         // 11: millrace.internal.v1.JobError
+	(*ArchiveDef)(nil),       // 12: millrace.internal.v1.ArchiveDef
+	(*FunctionDef)(nil),      // 13: millrace.internal.v1.FunctionDef
+	(*SchemaDef)(nil),        // 14: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),      // 15: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),          // 16: millrace.internal.v1.TypeDef
+	(*SecretDef)(nil),        // 17: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),    // 18: millrace.internal.v1.ConnectionDef
+	(*Connector)(nil),        // 19: millrace.internal.v1.Connector
+	(*SinkDef)(nil),          // 20: millrace.internal.v1.SinkDef
+	(*KafkaEntity)(nil),      // 21: millrace.internal.v1.KafkaEntity
+	(*Member)(nil),           // 22: millrace.internal.v1.Member
+	(*PartitionConfig)(nil),  // 23: millrace.internal.v1.PartitionConfig
+	(*StreamDef)(nil),        // 24: millrace.internal.v1.StreamDef
+	(*LaterFunction)(nil),    // 25: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),    // 26: millrace.internal.v1.TableWidening
+	(*Session)(nil),          // 27: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),     // 28: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),        // 29: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),    // 30: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),          // 31: millrace.internal.v1.ViewDef
+	(*ExpiredRows)(nil),      // 32: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),      // 33: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 34: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 35: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 36: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 37: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 38: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 39: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),           // 40: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 41: millrace.internal.v1.IndexDef
+	nil,                      // 42: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 43: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 44: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 45: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 46: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 47: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 48: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 49: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 50: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 51: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 52: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 53: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 54: millrace.internal.v1.Access
+	(*Change)(nil),           // 55: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 56: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),         // 57: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),      // 58: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),    // 59: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),     // 60: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),         // 61: millrace.v1.Check
+	(*v1.Stream)(nil),        // 62: millrace.v1.Stream
+	(*v1.Column)(nil),        // 63: millrace.v1.Column
+	(*RowPolicy)(nil),        // 64: millrace.internal.v1.RowPolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
-	21, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
-	22, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	23, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	30, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	38, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	36, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	37, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
-	20, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
-	16, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
-	17, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
-	19, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	53, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	54, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
-	13, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
-	14, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
-	15, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	27, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
-	12, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
-	11, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	55, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
-	9,  // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
-	9,  // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
-	8,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	6,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	56, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	57, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	41, // 26: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	1,  // 27: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
-	2,  // 28: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	3,  // 29: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	10, // 30: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	26, // 31: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	39, // 32: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	58, // 33: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	42, // 34: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	43, // 35: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	44, // 36: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	45, // 37: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	18, // 38: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 39: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	59, // 40: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	46, // 41: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	18, // 42: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	47, // 43: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	28, // 44: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	29, // 45: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	26, // 46: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	48, // 47: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	25, // 48: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	24, // 49: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	4,  // 50: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	26, // 51: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	58, // 52: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	60, // 53: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	40, // 54: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	39, // 55: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	35, // 56: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	49, // 57: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	12, // 58: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	33, // 59: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	34, // 60: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	32, // 61: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	31, // 62: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	7,  // 63: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	50, // 64: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	51, // 65: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	60, // 66: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	39, // 67: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	52, // 68: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	26, // 69: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	61, // 70: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	22, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
+	23, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	24, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
+	31, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	39, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	37, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	38, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	21, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
+	17, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
+	18, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
+	20, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
+	54, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	55, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	14, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
+	15, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
+	16, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
+	28, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	13, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
+	12, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
+	56, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	10, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
+	10, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
+	9,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	7,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
+	57, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	58, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	6,  // 26: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
+	59, // 27: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	9,  // 28: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	60, // 29: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	42, // 30: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 31: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 32: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 33: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	11, // 34: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	27, // 35: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	40, // 36: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	61, // 37: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	43, // 38: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	44, // 39: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	45, // 40: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	46, // 41: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	19, // 42: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 43: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	62, // 44: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	47, // 45: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	19, // 46: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	48, // 47: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	29, // 48: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	30, // 49: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	27, // 50: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	49, // 51: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	26, // 52: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	25, // 53: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	4,  // 54: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	27, // 55: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	61, // 56: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	63, // 57: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	41, // 58: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	40, // 59: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	36, // 60: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	50, // 61: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	13, // 62: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	34, // 63: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	35, // 64: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	33, // 65: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	32, // 66: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	8,  // 67: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	51, // 68: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	52, // 69: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	63, // 70: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	40, // 71: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	53, // 72: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	27, // 73: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	64, // 74: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	75, // [75:75] is the sub-list for method output_type
+	75, // [75:75] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -4877,6 +5074,7 @@ func file_millrace_internal_v1_state_proto_init() {
 	}
 	file_millrace_internal_v1_access_proto_init()
 	file_millrace_internal_v1_dashboard_proto_init()
+	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_series_proto_init()
 	type x struct{}
@@ -4885,7 +5083,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/service/backups"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/erasure"
 	"github.com/millrace/millrace/service/governor"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/sinks"
@@ -39,6 +40,7 @@ type Query struct {
 	Backup     *backups.Service
 	Activity   *activity.Tracker
 	Governor   *governor.Service
+	Erasures   *erasure.Service
 }
 
 // Progress implements internalv1.QueryServer.
@@ -86,6 +88,11 @@ func (s *Query) Checksum(ctx context.Context, req *internalv1.ChecksumRequest) (
 // Records implements internalv1.QueryServer.
 func (s *Query) Records(req *internalv1.RecordsRequest, stream internalv1.Query_RecordsServer) error {
 	return s.Reader.Serve(req, stream)
+}
+
+// Erase implements internalv1.QueryServer.
+func (s *Query) Erase(ctx context.Context, req *internalv1.EraseRequest) (*internalv1.EraseResponse, error) {
+	return s.Erasures.Local(ctx, req)
 }
 
 // Truncate implements internalv1.QueryServer.

@@ -123,6 +123,14 @@ type segmentStore struct{ l *Location }
 func (l *Location) Segments() tiering.SegmentStore { return segmentStore{l} }
 
 func (g segmentStore) Put(ctx context.Context, name string, content []byte) error {
+	return g.write(func(s objstore.Store) error { return s.Put(ctx, name, content) })
+}
+
+func (g segmentStore) Create(ctx context.Context, name string, content []byte) error {
+	return g.write(func(s objstore.Store) error { return s.Create(ctx, name, content) })
+}
+
+func (g segmentStore) write(to func(objstore.Store) error) error {
 	s, err := g.l.current()
 	if err == nil {
 		err = g.l.checkMounted(s)
@@ -130,7 +138,7 @@ func (g segmentStore) Put(ctx context.Context, name string, content []byte) erro
 	if err != nil {
 		return err
 	}
-	return g.l.explain(s, s.Put(ctx, name, content))
+	return g.l.explain(s, to(s))
 }
 
 func (g segmentStore) Open(ctx context.Context, name string) (io.ReadCloser, error) {

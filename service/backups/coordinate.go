@@ -182,6 +182,9 @@ func checkUndisturbed(before, st *internalv1.ClusterState, logs []*internalv1.Ar
 			}
 		}
 	}
+	if before.ErasedIndex != st.ErasedIndex {
+		return fault.New(fault.Unavailable, "logs were rewritten for an erasure while the backup began; retry")
+	}
 	earlier := depgraph.Of(before)
 	for _, v := range st.Views {
 		// The snapshot of the view may be older than the first tick of its new input.

@@ -21,6 +21,7 @@ type Facts struct {
 	Holds        []Hold
 	Incomplete   []Incomplete
 	Tables       []Inconsistency
+	Erasures     []BlockedErasure
 	Archives     []Archive
 	Damage       []Damage
 	Connectors   []Connector

@@ -66,6 +66,7 @@ func Find(f Facts) []Problem {
 	out = append(out, protection(f)...)
 	out = append(out, accessProblems(f)...)
 	out = append(out, inconsistentTables(f.Tables)...)
+	out = append(out, blockedErasures(f.Erasures)...)
 	for _, n := range f.Nodes {
 		out = append(out, node(n)...)
 	}

@@ -64,7 +64,7 @@ func (c *Client) Run(ctx context.Context, cmd *internalv1.Command, req Request) 
 	// The proposal must not be interrupted, or the statement could not cancel a job that has started after all.
 	res, err := c.propose(cmd)
 	if err != nil {
-		if transient(err) && !fault.HasReason(err, catalog.ReasonBeingReplaced) && !req.Detached {
+		if Transient(err) && !fault.HasReason(err, catalog.ReasonBeingReplaced) && !req.Detached {
 			c.cancelInBackground(req.Start.Job.Token, errCanceled)
 		}
 		return nil, err
@@ -188,7 +188,7 @@ func (c *Client) cancelInBackground(token uint64, why error) {
 			for _, job := range c.Applied.State().Jobs {
 				if job.Token == token {
 					_, err := c.propose(Cancel(job.Id, why.Error()))
-					return transient(err), err
+					return Transient(err), err
 				}
 			}
 			return false, nil

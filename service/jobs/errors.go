@@ -34,8 +34,8 @@ func Decode(e *internalv1.JobError) *fault.Error {
 	return out
 }
 
-// transient reports whether a step that has failed with an error may succeed when it is repeated. An exhausted limit is not transient.
-func transient(err error) bool {
+// Transient reports whether a step that has failed with an error may succeed when it is repeated. An exhausted limit is not transient.
+func Transient(err error) bool {
 	f, ok := errors.AsType[*fault.Error](err)
 	if !ok {
 		return false

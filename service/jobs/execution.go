@@ -72,6 +72,8 @@ func (x *execution) advance(ctx context.Context, job *internalv1.Job) error {
 		done.Changes, err = x.undo(ctx, job, plan)
 	case job.Kind == internalv1.Job_KIND_INSPECT_TABLE:
 		err = x.inspect(ctx, job)
+	case job.Kind == internalv1.Job_KIND_ERASE:
+		err = x.Erasures.Perform(ctx, job)
 	case isBuild(job):
 		err = x.awaitBuild(ctx, job)
 	default:
@@ -103,11 +105,11 @@ func (x *execution) handle(ctx context.Context, job *internalv1.Job, err error) 
 	undoing, delays := job.State == internalv1.Job_STATE_UNDOING, stepRetries
 	// A job that cannot be undone, or that nobody waits for, must not fail because a node is down.
 	patient := undoing || job.Irreversible || job.Token == 0
-	again := transient(err) && (patient || time.Since(x.failingSince) < x.StatementTimeout)
+	again := Transient(err) && (patient || time.Since(x.failingSince) < x.StatementTimeout)
 	if f, ok := errors.AsType[*fault.Error](err); ok && f.SQLState == catalog.InconsistentState {
 		again, delays = true, inspectionRetries
 	}
-	if job.Kind == internalv1.Job_KIND_TRUNCATE_STREAM && job.Irreversible { // some partitions may have been truncated
+	if job.Kind == internalv1.Job_KIND_TRUNCATE_STREAM && job.Irreversible || job.Kind == internalv1.Job_KIND_ERASE { // some partitions may have lost records
 		again = true
 	}
 	var unrecorded error

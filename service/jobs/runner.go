@@ -36,6 +36,11 @@ type Logs interface {
 	Complete(ctx context.Context, log uint64)
 }
 
+// Erasures does the steps of ERASE. See erasure.Service.
+type Erasures interface {
+	Perform(context.Context, *internalv1.Job) error
+}
+
 // Deps is what a Runner needs.
 type Deps struct {
 	Steps
@@ -45,6 +50,7 @@ type Deps struct {
 	Logs      Logs
 	Stats     Statistics
 	Snapshots Snapshots
+	Erasures  Erasures
 	Log       *slog.Logger
 	// StatementTimeout is how long a step of a job that can still be undone is repeated after transient errors.
 	StatementTimeout time.Duration

@@ -147,7 +147,7 @@ func eachKey(b *logformat.Batch, fn func(ids.Offset, []byte) bool) (size int) {
 	it := formats.NewIter(raw)
 	for offset, more := b.BaseOffset, err == nil; more && it.Next(); offset++ {
 		key, _ := it.Key()
-		more = fn(offset, key)
+		more = fn(offset+it.Erased(), key)
 	}
 	return max(len(raw), len(b.Payload))
 }

@@ -111,6 +111,9 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 		if job.Kind == internalv1.Job_KIND_INSPECT_TABLE && job.Error.GetSqlState() == catalog.InconsistentState {
 			f.Tables = append(f.Tables, health.Inconsistency{Table: job.Name, Findings: job.Error.Message, Job: job.Id})
 		}
+		if job.Kind == internalv1.Job_KIND_ERASE && job.Error != nil && mon.Logs.Time().Sub(time.UnixMicro(job.StartedUs)) > 5*time.Minute {
+			f.Erasures = append(f.Erasures, health.BlockedErasure{Relation: job.Name, Error: job.Error.Message, Job: job.Id})
+		}
 	}
 	f.Views = mon.viewFacts(ctx, c, answers)
 	addPauseFacts(&f, c)

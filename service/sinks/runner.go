@@ -381,3 +381,10 @@ func (r *Runner) Retry(sink uint64) {
 		t.writer.Retry()
 	}
 }
+
+// Taken returns the last tick that a sink's target is known to have.
+func (r *Runner) Taken(sink uint64) ids.Tick {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.taken[sink]
+}

@@ -37,6 +37,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.Update]():           byPlan,
 	reflect.TypeFor[*syntax.Delete]():           byPlan,
 	reflect.TypeFor[*syntax.Truncate]():         byPlan,
+	reflect.TypeFor[*syntax.Erase]():            free, // it authorizes itself, because its stream may read a topic of another owner
 	reflect.TypeFor[*syntax.LockTable]():        statementRule((*Principal).mayLock),
 	reflect.TypeFor[*syntax.Merge]():            byPlan,
 	reflect.TypeFor[*syntax.WithChanges]():      byPlan,

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
@@ -68,16 +69,8 @@ func replacedWith(c *catalogcache.Snapshot, id uint64) []*internalv1.ViewDef {
 
 // trimmedStreams returns the IDs of the streams from which records have been removed.
 func (ex *Executor) trimmedStreams(ctx context.Context, c *catalogcache.Snapshot) map[uint64]bool {
-	out := map[uint64]bool{}
 	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{}, removedTimeout)
-	for _, node := range nodes {
-		for _, s := range node.Streams {
-			if s.Removed > 0 {
-				out[cmp.Or(c.Streams[ids.StreamID(s.Stream)].GetStream().GetTopic().GetLaneOf(), s.Stream)] = true
-			}
-		}
-	}
-	return out
+	return stats.TrimmedStreams(c, nodes)
 }
 
 // lostInputWarnings names the inputs of a new view that no longer have all the rows that the old view may have read.

@@ -92,9 +92,12 @@ func samePlan(a, b []byte) bool {
 
 // samePlainViews reports whether the plain views that a view reads are known to have the definitions that it was planned with.
 func samePlainViews(c *catalogcache.Snapshot, old, def *internalv1.ViewDef) bool {
-	return !c.ReadsPlainView(depgraph.InputsOf(def)) || len(old.CheckedReads) > 0 &&
-		slices.EqualFunc(old.CheckedReads, def.CheckedReads, func(a, b *internalv1.CheckedRead) bool { return a.Digest == b.Digest }) &&
+	return !c.ReadsPlainView(depgraph.InputsOf(def)) || sameCheckedReads(old.CheckedReads, def.CheckedReads) &&
 		slices.EqualFunc(old.Calls, def.Calls, func(a, b *internalv1.FunctionDef) bool { return a.Sql == b.Sql })
+}
+
+func sameCheckedReads(old, now []*internalv1.CheckedRead) bool {
+	return len(old) > 0 && slices.EqualFunc(old, now, func(a, b *internalv1.CheckedRead) bool { return a.Digest == b.Digest })
 }
 
 func (ex *Executor) hasFailed(ctx context.Context, views ...*internalv1.ViewDef) bool {

@@ -47,6 +47,8 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t, err = ex.showRules(ctx)
 	case "metrics":
 		t = ex.showMetrics()
+	case "erasures":
+		t, err = ex.showErasures(ctx)
 	case "jobs":
 		t, err = ex.showJobs(ctx)
 	case "subjects":
@@ -150,6 +152,8 @@ func showFields(what string) record.Schema {
 		return rulesFields
 	case "metrics":
 		return metricsFields
+	case "erasures":
+		return erasuresFields
 	case "jobs":
 		return jobsFields
 	case "subjects":

@@ -172,7 +172,7 @@ func (a *Analyzer) lookup(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn,
 
 // scan reads an object that who asks may read.
 func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scopeColumn, error) {
-	s := &tree.ScanRel{Kind: plan.ScanStream, AsOf: a.asOf}
+	s := &tree.ScanRel{Kind: plan.ScanStream, AsOf: a.asOf, Aborted: f.Aborted}
 	if f.Past != nil {
 		var err error
 		if s.AsOf, err = a.tickOf(f.Past); err != nil {
@@ -209,6 +209,10 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 		add(record.Schema{{Name: plan.ColPartition, Type: record.BigInt}, {Name: plan.ColOffset, Type: record.BigInt}}, true)
 		n := len(s.Names)
 		s.Names[n-2], s.Names[n-1] = plan.DeadPartition, plan.DeadOffset
+	case f.Log && obj.Kind == syntax.ObjectTable:
+		s.Object = &tree.Scanned{ID: obj.Stream.Id, Name: obj.Name}
+		add(obj.Columns, false)
+		add(append(hiddenBeside(obj.Columns), record.Field{Name: plan.ColDeleted, Type: record.Boolean}), true)
 	case obj.Kind != syntax.ObjectStream:
 		s.Kind = plan.ScanView
 		add(obj.Columns, false)

@@ -52,6 +52,8 @@ func (d *Description) describe(s syntax.Statement, ps *typing.Parameters, c sql.
 		if s.Query != nil {
 			d.Output, _, err = describeSelect(s.Query, ps, c)
 		}
+	case *syntax.Erase:
+		_, _, err = describeSelect(s.Rows, ps, c)
 	case *syntax.Insert, *syntax.Update, *syntax.Delete:
 		var ch *dml.Change
 		if ch, err = dml.PlanWithParameters(s, ps, c); err == nil {
@@ -99,6 +101,10 @@ func WithValues(s syntax.Statement, values []record.Value) syntax.Statement {
 		bound.Params = values
 		return &bound
 	case *syntax.Subscribe:
+		bound := *s
+		bound.Params = values
+		return &bound
+	case *syntax.Erase:
 		bound := *s
 		bound.Params = values
 		return &bound

@@ -69,6 +69,8 @@ func (sc *script) statement(c *cursor.Cursor) (syntax.Statement, error) {
 		return convert.Update(c)
 	case "delete":
 		return convert.Delete(c)
+	case "erase":
+		return convert.Erase(c)
 	case "merge":
 		return convert.Merge(c)
 	case "truncate":

@@ -17,7 +17,7 @@ func (p *planner) scan(r *tree.Rel, need tree.IDSet, where []*tree.Node) *stream
 	if sc.Kind == plan.ScanSystem {
 		return p.scanHere(r, need)
 	}
-	op := &plan.Scan{Kind: sc.Kind, Object: sc.Object.ID, Name: sc.Object.Name, Columns: []string{}, AsOf: sc.AsOf, Table: sc.Object.Table}
+	op := &plan.Scan{Kind: sc.Kind, Object: sc.Object.ID, Name: sc.Object.Name, Columns: []string{}, AsOf: sc.AsOf, Aborted: sc.Aborted, Table: sc.Object.Table}
 	if p.live && sc.Kind == plan.ScanView && !op.Table && sc.Object.Plan != nil {
 		op.Growth = sc.Object.Plan.Growth()
 	}

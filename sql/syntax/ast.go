@@ -198,6 +198,10 @@ type FromItem struct {
 
 	Changelog bool // CHANGELOG FROM: the changes of the relation instead of its rows
 
+	// ERASE sets these, which have no syntax.
+	Log     bool // a table is read as the stream of its versions
+	Aborted bool // the records of aborted transactions are read instead of the others
+
 	Stream   string // of late_records; "": it isn't named
 	StreamAt int
 }

@@ -94,3 +94,29 @@ func IsBare(e Expr) bool {
 	}
 	return false
 }
+
+// Erase is ERASE FROM relation WHERE condition.
+type Erase struct {
+	Base
+	Rows *Select // a constant from one relation, with the condition
+}
+
+// Target returns the relation, or its dead letters.
+func (e *Erase) Target() *FromItem { return e.Rows.From[0] }
+
+// Query returns the query for some columns of the matching records of a relation like the target.
+func (e *Erase) Query(from FromItem, columns ...string) *Select {
+	q := &Select{Base: e.Base, At: e.Rows.At, From: []*FromItem{&from}, Where: e.Rows.Where}
+	for _, name := range columns {
+		q.Items = append(q.Items, SelectItem{Expr: &ColumnRef{At: from.At, Name: name}})
+	}
+	return q
+}
+
+// AsDelete returns the DELETE with the same target and condition, which returns some columns.
+func (e *Erase) AsDelete(columns ...string) *Delete {
+	from := e.Target()
+	rows := e.Query(*from)
+	rows.Items = []SelectItem{{Expr: &Star{At: from.At, Table: TableName(from), Whole: true}}}
+	return &Delete{Base: e.Base, Table: from.Name, TableAt: from.Pos(), Rows: rows, Returning: e.Query(*from, columns...).Items}
+}

@@ -106,6 +106,8 @@ type ScanRel struct {
 	Event  int      // the event time column; 0: none
 	Drop   bool     // rows at or below the watermark are dropped: an interval join reads it
 	AsOf   uint64   // the tick that is read; 0: the statement's
+
+	Aborted bool // see plan.Scan.Aborted
 }
 
 // ValuesRel is rows that are written in the statement.

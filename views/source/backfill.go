@@ -81,7 +81,7 @@ func (c *chunk) skip() error {
 		}
 		next := hi
 		after := true
-		err := s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), mid, progress.MaxTick, func(b *LogBatch) (bool, error) {
+		err := s.readLog(mid, progress.MaxTick, func(b *LogBatch) (bool, error) {
 			after = b.Tick > s.view.Created
 			if !after {
 				next = b.BaseOffset + ids.Offset(b.Count)

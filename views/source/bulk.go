@@ -28,7 +28,7 @@ func (c *chunk) bulkCommitted(marker *LogBatch) (more bool, err error) {
 	}
 	c.tick = 0 // the table was locked, so the commit tick has no earlier rows
 	var own error
-	err = s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), from, marker.Tick, func(b *LogBatch) (bool, error) {
+	err = s.readLog(from, marker.Tick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
@@ -89,7 +89,7 @@ type bulkOutcome struct {
 func (c *chunk) findBulkOutcome(first *LogBatch) error {
 	s := c.source
 	ended, outcome := false, bulkOutcome{id: first.ProducerID}
-	err := s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), first.BaseOffset, c.closed, func(b *LogBatch) (bool, error) {
+	err := s.readLog(first.BaseOffset, c.closed, func(b *LogBatch) (bool, error) {
 		if b.Bulk && b.Control && b.ProducerID == outcome.id {
 			ended, outcome.counts = true, b.Committed
 		}

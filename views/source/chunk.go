@@ -100,7 +100,7 @@ func (c *chunk) prepare() error {
 func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd func() error) error {
 	s, sc := c.source, c.scan
 	var own error
-	err := s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
+	err := s.readLog(sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset != sc.pos.Offset {
 			// Trimmed in spite of the reader, which is checked again.
 			return false, fault.New(fault.Unavailable, "expected offset %d, but the log continues at offset %d", sc.pos.Offset, b.BaseOffset)

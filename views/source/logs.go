@@ -51,3 +51,17 @@ type TieredLogs interface {
 	// at a batch that is not in memory it returns false, and usually calls wake once it is worth trying again.
 	Prefetch(p ids.PartitionID, stream ids.StreamID, from ids.Offset, wake func(), fn func(base, end ids.Offset, bytes int) (more bool)) (complete bool)
 }
+
+// ErasingLogs is implemented by a LogReader whose records can be erased.
+type ErasingLogs interface {
+	// ReadForView is ReadTicks, but includes the records that were erased after a view's creation.
+	ReadForView(view ids.StreamID, p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (more bool, err error)) error
+}
+
+// readLog is LogReader.ReadTicks for the source's log.
+func (s *Source) readLog(from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (more bool, err error)) error {
+	if logs, ok := s.host.deps.Logs.(ErasingLogs); ok {
+		return logs.ReadForView(s.view.ID, s.p, s.plan.Log.StoredIn(), from, maxTick, fn)
+	}
+	return s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), from, maxTick, fn)
+}

@@ -15,7 +15,7 @@ import (
 func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 	s := c.source
 	var own error
-	err = s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), marker.First, marker.Tick, func(b *LogBatch) (bool, error) {
+	err = s.readLog(marker.First, marker.Tick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
@@ -69,7 +69,7 @@ func (c *chunk) findOpen() error {
 		return nil
 	}
 	at := sc.pos
-	err := s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), at.Low(), progress.MaxTick, func(b *LogBatch) (bool, error) {
+	err := s.readLog(at.Low(), progress.MaxTick, func(b *LogBatch) (bool, error) {
 		if b.BaseOffset >= at.Offset {
 			return false, nil
 		}
@@ -88,7 +88,7 @@ func (c *chunk) skipOpen() error {
 	if err != nil {
 		return err
 	}
-	err = s.host.deps.Logs.ReadTicks(s.p, s.plan.Log.StoredIn(), sc.pos.Offset, progress.MaxTick, func(b *LogBatch) (bool, error) {
+	err = s.readLog(sc.pos.Offset, progress.MaxTick, func(b *LogBatch) (bool, error) {
 		if b.Committed {
 			first = min(first, b.First)
 		}

@@ -237,9 +237,7 @@ func (t *tail) since(b *internalv1.RecordsResponse, offset uint64) (raw []byte, 
 		return raw, skipped, err
 	}
 	it := formats.NewIter(b.Raw)
-	for range skipped {
-		it.Next()
-	}
+	it.Skip(int(skipped))
 	return it.Rest(), skipped, it.Err()
 }
 

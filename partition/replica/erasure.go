@@ -1,0 +1,81 @@
+package replica
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/offsets"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
+)
+
+// maskedLog is the key of Catalog.masks.
+type maskedLog struct {
+	partition ids.PartitionID
+	stream    ids.StreamID
+}
+
+// noteErasures derives the masks of the erasures for which some replica may not have been rewritten.
+func (c *Catalog) noteErasures(st *internalv1.ClusterState) {
+	c.masks, c.erasures = map[maskedLog]logformat.Masks{}, map[maskedLog]uint64{}
+	for _, e := range st.Erasures {
+		for _, m := range e.Erased {
+			log := maskedLog{ids.PartitionID(m.Partition), ids.StreamID(m.Log)}
+			if c.erasures[log] = max(c.erasures[log], m.Index); m.Index > st.ErasedIndex {
+				set, _ := offsets.Decode(m.Offsets) // the catalog has validated it
+				c.masks[log] = append(c.masks[log], logformat.Mask{Offsets: set, Index: m.Index, Through: ids.Tick(m.ThroughTick), FirstView: ids.StreamID(m.FirstView)})
+			}
+		}
+	}
+	for _, masks := range c.masks {
+		slices.SortStableFunc(masks, func(a, b logformat.Mask) int { return cmp.Compare(a.Index, b.Index) })
+	}
+}
+
+// Masks returns what readers must not see of a log, until every replica has been rewritten.
+func (c *Catalog) Masks(p ids.PartitionID, s ids.StreamID) logformat.Masks {
+	return c.masks[maskedLog{p, s}]
+}
+
+// HasErased reports whether this replica may still store erased records of a log. Its column files and summaries must then not be used, and
+// nothing is uploaded.
+func (r *Replica) HasErased(s ids.StreamID) bool { return r.NeedsErasing(s, math.MaxUint64) }
+
+// NeedsErasing is HasErased for the masks up to an index. A learner may yet receive the records from its primary.
+func (r *Replica) NeedsErasing(s ids.StreamID, index uint64) bool {
+	st, last := r.streams[s], r.cat.Masks(r.id, s).UpTo(index).Index()
+	return last > 0 && (st != nil && last > st.erasedIndex || r.Readable() != nil)
+}
+
+// Redact replaces committed batches of a log and of its segment log, and deletes derived data. It returns false and does nothing if the log no
+// longer has the version that was read. It omits the batches that retention has removed since.
+func (r *Replica) Redact(s ids.StreamID, read LogVersion, derived []logformat.Mutation, batches, entries []StoredBatch) bool {
+	if !r.Reseal(s, read, derived, batches) {
+		return false
+	}
+	st := r.streams[s]
+	if segments := r.streams[logformat.SegmentLogOf(s)]; segments != nil {
+		for _, e := range entries {
+			if e.End > segments.start {
+				st.sealOp = r.write(logformat.Mutation{Key: storage.LogKey(r.id, logformat.SegmentLogOf(s), e.Base), Value: e.Value})
+			}
+		}
+	}
+	st.rewriteOp = st.sealOp
+	r.forget(st)
+	return true
+}
+
+// NoteErased records that a version of a log lacks the records of the masks up to an index. It returns false if the log has changed since.
+// A restart forgets it, which costs only another pass.
+func (r *Replica) NoteErased(s ids.StreamID, read LogVersion, index uint64) bool {
+	st := r.streams[s]
+	if st == nil || r.Log(s).Version != read {
+		return false
+	}
+	st.erasedIndex = max(st.erasedIndex, index)
+	return true
+}

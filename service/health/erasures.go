@@ -1,0 +1,27 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+)
+
+// ErasureBlocked is the name of the problem of an erasure whose job cannot continue.
+const ErasureBlocked = "erasure_blocked"
+
+// BlockedErasure is an erasure that has been running for minutes, and whose last attempt has failed.
+type BlockedErasure struct {
+	Relation, Error string
+	Job             uint64
+}
+
+// blockedErasures reports the first erasure of each relation.
+func blockedErasures(erasures []BlockedErasure) (out []Problem) {
+	for _, e := range erasures {
+		if !slices.ContainsFunc(out, func(p Problem) bool { return p.Object == e.Relation }) {
+			out = append(out, Problem{Name: ErasureBlocked, Object: e.Relation, Severity: Warning,
+				Text:   fmt.Sprintf("the erased records of %s are hidden, but job %d cannot remove them: %s", e.Relation, e.Job, e.Error),
+				Advice: "remove the cause; the job then continues by itself"})
+		}
+	}
+	return out
+}

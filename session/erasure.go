@@ -1,0 +1,53 @@
+package session
+
+import (
+	"context"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/session/authz"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// SelectAsNode implements erasure.SQL.
+func (srv *Server) SelectAsNode(ctx context.Context, q *syntax.Select, id uint64, emit func(*record.Delta) error) error {
+	return srv.forJob(&internalv1.Job{Object: id}).ddl.SelectCurrent(ctx, q, id, emit)
+}
+
+// DeleteKeys implements erasure.SQL.
+func (srv *Server) DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]byte) (ids.Tick, error) {
+	return Own(srv).writer.DeleteKeys(ctx, log, keys)
+}
+
+// Rebuild implements erasure.SQL.
+func (srv *Server) Rebuild(ctx context.Context, view uint64) error {
+	c := srv.catalog.Snapshot()
+	o := c.Objects[ids.StreamID(view)]
+	if o == nil {
+		return nil // it has been dropped
+	}
+	return Own(srv).ddl.RebuildUnchanged(ctx, c, o)
+}
+
+// awaitErasures delays a client's statement until a restored cluster has deleted the rows that were erased after its backup.
+func (s *Session) awaitErasures(ctx context.Context, st syntax.Statement) error {
+	if !catalog.DeletesRestoredRows(s.srv.catalog.State()) || authz.IsCluster(ctx) {
+		return nil
+	}
+	switch st.(type) {
+	case *syntax.Show, *syntax.Set, *syntax.Drop:
+		return nil
+	}
+	wait, cancel := retry.WithinDeadline(ctx, s.tx.Timeout())
+	defer cancel()
+	if s.srv.catalog.AwaitState(wait, func(c *catalogcache.Snapshot) bool { return !catalog.DeletesRestoredRows(c.State) }) != nil {
+		return fault.New(fault.Unavailable, "the restored cluster is deleting the rows that were erased after its backup; retry, and see SHOW JOBS")
+	}
+	return s.reader.CatchUp(ctx)
+}
