@@ -115,6 +115,14 @@ func TestEncryptExistingClusterAndRotate(t *testing.T) {
 	run(t, "", "encrypt", archive, key)
 	run(t, "", "encrypt", backups, key)
 	write(t, n)
+	kept := n.SQL("SELECT count(*) FROM old WHERE note >= '01'")
+	n.SQL("ERASE FROM old WHERE note < '01'") // the rewritten files must be encrypted too
+	process.Eventually(t, func() error {
+		if state, got := n.Show("SHOW ERASURES")[0]["state"], n.SQL("SELECT count(*) FROM old"); state != "succeeded" || !reflect.DeepEqual(got, kept) {
+			return fmt.Errorf("the erasure is %s with %s rows, want %s", state, got, kept)
+		}
+		return nil
+	})
 	run(t, "the cluster is encrypted", "backup", t.TempDir(), "--addr", n.GRPC)
 
 	writeKeys(t, keyFile, "2", "1")

@@ -63,6 +63,8 @@ func TestSealedSamples(t *testing.T) {
 	restored.Restart()
 	check(t, "widened and restored", fingerprint(t, restored), want)
 
+	eraseSamples(t, restored)
+
 	n.SQL("DROP MATERIALIZED VIEW total; ALTER STREAM metrics ADD COLUMN note TEXT")
 	check(t, "with another column", fingerprint(t, n), want)
 	n.SQL("ALTER STREAM metrics DROP COLUMN unit")
@@ -72,6 +74,27 @@ func TestSealedSamples(t *testing.T) {
 	api(restored.HTTP).write(t, "after 0=1")
 	api(restored.HTTP).expect(t, 100, `{__name__=~".+"}`, "after 1")
 	api(restored.HTTP).expectData(t, `["__name__"]`, "labels")
+}
+
+// eraseSamples erases a sealed series and one that is still in memory.
+func eraseSamples(t *testing.T, n *process.Node) {
+	a := api(n.HTTP)
+	a.write(t, "recent 500=1")
+	a.expect(t, 600, "recent", "recent 1")
+	const others = `sum(count_over_time(http_3_requests_total{instance!="host-0-1:9100"}[1h]))`
+	want := a.query(others, "time", strconv.Itoa(epoch+600))
+	n.SQL("ERASE FROM metrics WHERE name = 'recent' OR labels->>'instance' = 'host-0-1:9100'")
+	expectErased := func() {
+		t.Helper()
+		a.expect(t, 600, `recent or {instance="host-0-1:9100"}`, "")
+		a.expect(t, 600, others, want)
+		a.expectData(t, "[]", "series", "match[]", "recent")
+	}
+	expectErased()
+	process.Eventually(t, func() error { return matches("the erasure", n.Show("SHOW ERASURES")[0]["state"], "succeeded") })
+	expectErased()
+	n.Restart()
+	expectErased()
 }
 
 func TestArchivedSamples(t *testing.T) {

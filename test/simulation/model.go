@@ -118,6 +118,9 @@ type object struct {
 	loose  bool // it cannot delete rows, and its view was replaced
 	doomed bool // TRUNCATE has removed records that it had not written
 
+	// Queues.
+	erased bool // ERASE may have removed unfinished jobs
+
 	// Columns.
 	sqlType string
 	needs   string // the handle of a type or sequence, which cannot be dropped while the column exists

@@ -32,7 +32,7 @@ type snapshot struct {
 	id       string
 	model    *model
 	lastID   int64
-	contents map[string][]string
+	contents map[string][]string // nil: only the model applies
 }
 
 func (w *world) archive() objstore.Store {
@@ -60,7 +60,9 @@ func (w *world) contents() map[string][]string {
 	return all
 }
 
-func takeBackup(w *world, s Step) {
+func takeBackup(w *world, s Step) { w.backups[s.text("as")] = w.backUp() }
+
+func (w *world) backUp() *snapshot {
 	for _, o := range w.all(sink, changelog) { // expired rows that a reader has not received are in no backup
 		w.check(o)
 	}
@@ -77,13 +79,17 @@ func takeBackup(w *world, s Step) {
 		}
 		return err
 	})
-	w.backups[s.text("as")] = b
+	return b
 }
 
 // restoreBackup loses the cluster, and starts a restored one at the same addresses.
 func restoreBackup(w *world, s Step) {
 	b := w.backups[s.text("from")]
 	w.skipIf(b == nil)
+	w.restore(b)
+}
+
+func (w *world) restore(b *snapshot) {
 	w.heal()
 	for _, m := range w.members {
 		w.kill(m, false)
@@ -111,7 +117,7 @@ func restoreBackup(w *world, s Step) {
 
 	restored := w.contents()
 	for _, o := range w.objects {
-		if got, want := restored[o.handle], b.contents[o.handle]; !slices.Equal(got, want) {
+		if got, want := restored[o.handle], b.contents[o.handle]; b.contents != nil && !slices.Equal(got, want) {
 			w.fail("restore", "%s has the rows %v, but had %v at the backup", o.handle, got, want)
 		}
 	}

@@ -163,7 +163,7 @@ func (w *world) checkQueue(q *object) {
 	w.eventually("queue", func() string {
 		c.run(math.MaxInt)
 		for _, fields := range w.query("SHOW QUEUES") {
-			if fields["name"] == w.qualified(q) && (fields["backlog"] != "0" || fields["discarded"] != "0") {
+			if fields["name"] == w.qualified(q) && (fields["backlog"] != "0" || fields["discarded"] != "0" && !q.erased) {
 				return fmt.Sprintf("%s has unfinished or discarded jobs: %v", q.handle, fields)
 			}
 		}
