@@ -8,7 +8,7 @@ import (
 const (
 	// tellEvery is how often the audit hears of a client that logs in with each call.
 	tellEvery = time.Hour
-	// maxTold bounds the remembered logins. Beyond it the audit hears of some clients more often.
+	// maxTold bounds the remembered logins. Beyond it, some logins are audited more often.
 	maxTold = 10_000
 )
 

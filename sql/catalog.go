@@ -79,7 +79,7 @@ func FindWritableTable(s *syntax.Source, c Catalog, name string, pos int) (*Obje
 	case !ok:
 		return nil, s.Fail(pos, syntax.StateNoRelation, syntax.Suggest(name, c.Names()), "unknown table %q", name)
 	case obj.Kind == syntax.ObjectStream:
-		return nil, s.Fail(pos, syntax.StateWrongObject, "only rows of tables can be changed; use TRUNCATE or a retention period to remove a stream's records", "%q is %s", name, obj.Kind.One())
+		return nil, s.Fail(pos, syntax.StateWrongObject, "only rows of tables can be changed; use ERASE, TRUNCATE or a retention period to remove a stream's records", "%q is %s", name, obj.Kind.One())
 	case obj.Kind != syntax.ObjectTable:
 		return nil, s.Fail(pos, syntax.StateWrongObject, "only rows of tables can be changed", "%q is %s", name, obj.Kind.One())
 	case obj.Connector != nil:
