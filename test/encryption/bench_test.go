@@ -20,7 +20,8 @@ import (
 //	go test ./test/encryption -run '^$' -bench Cost -benchtime 1x
 func BenchmarkCost(b *testing.B) {
 	nodes := []*process.Node{process.Start(b), process.Start(b, writeKeys(b, filepath.Join(b.TempDir(), "key"), "1"))}
-	compare := func(name string, pairs int, work func(*process.Node)) {
+	const pairs = 41
+	compare := func(name string, work func(*process.Node)) {
 		var ratios []float64
 		for pair := range pairs {
 			var took [2]float64
@@ -41,23 +42,23 @@ func BenchmarkCost(b *testing.B) {
 	for _, n := range nodes {
 		n.SQL("CREATE STREAM s (n BIGINT, kind TEXT, note TEXT) WITH (seal_after = 'never')")
 	}
-	compare("appends", 41, func(n *process.Node) { send(b, n, records) })
+	compare("appends", func(n *process.Node) { send(b, n, records) })
 	for _, n := range nodes { // sealing all those records would take many minutes
 		n.SQL("TRUNCATE s")
 		for range 8 {
 			send(b, n, records)
 		}
 	}
-	scans := func(of string, pairs int) {
+	scans := func(of string) {
 		awaitRest(b, nodes)
-		compare("sum-"+of, pairs, func(n *process.Node) { n.SQL("SELECT kind, sum(n) FROM s GROUP BY 1") })
-		compare("text-"+of, pairs, func(n *process.Node) { n.SQL("SELECT count(*) FROM s WHERE note LIKE '%abcd%'") })
+		compare("sum-"+of, func(n *process.Node) { n.SQL("SELECT kind, sum(n) FROM s GROUP BY 1") })
+		compare("text-"+of, func(n *process.Node) { n.SQL("SELECT count(*) FROM s WHERE note LIKE '%abcd%'") })
 	}
-	scans("unsealed", 7)
+	scans("unsealed")
 	for _, n := range nodes {
 		n.SQL("ALTER STREAM s SET (seal_after = '1 second')")
 	}
-	scans("sealed", 21)
+	scans("sealed")
 }
 
 func send(b *testing.B, n *process.Node, records [][]byte) {
