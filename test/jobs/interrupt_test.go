@@ -52,6 +52,10 @@ var changes = []change{
 		statement: "TRUNCATE $o", onOther: true, changed: "SELECT count(*) = 0 FROM $o",
 	},
 	{
+		name: "erase records", setup: "CREATE STREAM $o (id BIGINT) WITH (partitions = 2); INSERT INTO $o SELECT generate_series(1, 9)",
+		statement: "ERASE FROM $o WHERE id > 3", onOther: true, changed: "SELECT sum(id) = 6 FROM $o",
+	},
+	{
 		name: "replace a view", setup: "CREATE MATERIALIZED VIEW $o WITH (partitions = 1) AS SELECT id FROM $t WHERE id <= 3",
 		statement: "CREATE OR REPLACE MATERIALIZED VIEW $o WITH (partitions = 1) AS SELECT id FROM $t WHERE id <= 2", onOther: true, changed: "SELECT count(*) = 2 FROM $o",
 	},
@@ -240,7 +244,7 @@ func (x *trial) cancel(n *testNode, byStatement bool) error {
 	if err != nil {
 		return err
 	}
-	job, waits := jobs[0], !slices.Contains([]string{"build index", "replace view", "widen view", "widen table"}, jobs[0].kind)
+	job, waits := jobs[0], !slices.Contains([]string{"build index", "erase", "replace view", "widen view", "widen table"}, jobs[0].kind)
 	if byStatement && waits {
 		err = x.running.conn.CancelRequest(n.t.Context())
 	} else if _, err = n.try("CANCEL JOB " + job.id); job.cancelable == "f" && stateOf(err) == "55000" {
