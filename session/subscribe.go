@@ -47,7 +47,7 @@ type Subscription struct {
 
 // Subscribe authorizes and plans a subscription for a protocol that has a format of its own for changes.
 func Subscribe(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscription, error) {
-	err := s.catalog.CatchUp(ctx, ids.Tick(st.AfterTick))
+	err := cmp.Or(s.catalog.CatchUp(ctx, ids.Tick(st.AfterTick)), s.awaitErasures(ctx, st))
 	if err == nil {
 		err = s.auth.Authorize(ctx, st)
 	}
