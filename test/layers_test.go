@@ -52,7 +52,7 @@ var siblings = map[string]map[string][]string{
 		"commits":      {"journal"},
 		"deadletters":  {"catalogcache", "reading"},
 		"fanout":       {"catalogcache", "logreader", "reading"},
-		"ingest":       {"catalogcache", "commits", "peers", "rowguard"},
+		"ingest":       {"catalogcache", "commits", "peers", "rowguard", "systable"},
 		"logreader":    {"catalogcache", "peers", "reading"},
 		"peers":        {"catalogcache"},
 		"queues":       {"catalogcache", "commits", "peers", "queues/ledger"},

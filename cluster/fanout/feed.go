@@ -27,10 +27,11 @@ type feed struct {
 	parts  tickParts     // used only by the reader
 	users  int           // guarded by Hub.mu
 
-	mu     sync.Mutex
-	done   ids.Tick // all ticks up to this one have been routed
-	err    error    // why the reader has ended
-	routes map[string]*route
+	mu      sync.Mutex
+	done    ids.Tick // all ticks up to this one have been routed
+	err     error    // why the reader has ended
+	routes  map[string]*route
+	waiting map[*member]bool // for the next tick, whether or not it has rows for them
 }
 
 // route holds the members that fix the same columns, by the values of those columns.
@@ -54,15 +55,15 @@ type queuedTick struct {
 	rows *record.Delta
 }
 
-func (m *member) signal() {
+func signal(wake chan<- struct{}) {
 	select {
-	case m.wake <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }
 
 // add registers a query. The member receives the ticks after the returned one.
-func (f *feed) add(q *Query) (*member, ids.Tick) {
+func (f *feed) add(q *Query, wake chan struct{}) (*member, ids.Tick) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	name := fmt.Sprint(q.route)
@@ -71,7 +72,7 @@ func (f *feed) add(q *Query) (*member, ids.Tick) {
 		r = &route{columns: q.route, members: map[string][]*member{}}
 		f.routes[name] = r
 	}
-	m := &member{wake: make(chan struct{}, 1)}
+	m := &member{wake: wake}
 	r.members[q.key] = append(r.members[q.key], m)
 	return m, f.done
 }
@@ -80,6 +81,7 @@ func (f *feed) remove(q *Query, m *member) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.empty(m)
+	delete(f.waiting, m)
 	name := fmt.Sprint(q.route)
 	r := f.routes[name]
 	if r.members[q.key] = slices.DeleteFunc(r.members[q.key], func(other *member) bool { return other == m }); len(r.members[q.key]) == 0 {
@@ -108,11 +110,34 @@ func (f *feed) take(m *member) (queue []queuedTick, done ids.Tick, dropped bool,
 // Narrows lets the feed continue with its own columns when columns are added to its view or table.
 func (f *feed) Narrows() {}
 
+// Eager gives the feed the progress that groups wait for.
+func (f *feed) Eager() {}
+
+// wakeAfter wakes a member once the feed has passed a tick, or possibly earlier.
+func (f *feed) wakeAfter(m *member, tick ids.Tick) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.done > tick {
+		signal(m.wake)
+	} else {
+		f.waiting[m] = true
+	}
+}
+
+// advance notes that all ticks up to one have been routed. f.mu is held.
+func (f *feed) advance(tick ids.Tick) {
+	f.done = max(f.done, tick)
+	for m := range f.waiting {
+		signal(m.wake)
+	}
+	clear(f.waiting)
+}
+
 // Progress implements Subscriber.
 func (f *feed) Progress(tick ids.Tick) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.done = max(f.done, tick)
+	f.advance(tick)
 	return nil
 }
 
@@ -129,7 +154,7 @@ func (f *feed) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 			f.distribute(r, tick, rows)
 		}
 	}
-	f.done = max(f.done, tick)
+	f.advance(tick)
 	return nil
 }
 
@@ -165,7 +190,7 @@ func (f *feed) enqueue(members []*member, t queuedTick) {
 			m.queue, m.bytes, m.share = append(m.queue, t), m.bytes+bytes, m.share+share
 			f.queued.Add(share)
 		}
-		m.signal()
+		signal(m.wake)
 	}
 }
 
@@ -177,7 +202,7 @@ func (f *feed) end(err error) {
 	for _, r := range f.routes {
 		for _, members := range r.members {
 			for _, m := range members {
-				m.signal()
+				signal(m.wake)
 			}
 		}
 	}

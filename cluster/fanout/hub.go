@@ -98,7 +98,7 @@ func (h *Hub) use(key feedKey, source *sql.Object, start ids.Tick) (*feed, error
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background()) // the reader also ends when the node stops
-	f := &feed{key: key, stop: stop, queued: &h.queued, users: 1, done: start, routes: map[string]*route{}}
+	f := &feed{key: key, stop: stop, queued: &h.queued, users: 1, done: start, routes: map[string]*route{}, waiting: map[*member]bool{}}
 	h.feeds[key] = f
 	h.cfg.Scope.Go(func() {
 		defer leave()

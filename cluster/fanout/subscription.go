@@ -45,6 +45,7 @@ type subscription struct {
 	query   *Query
 	allowed func() error
 	to      Subscriber
+	group   *group   // nil unless it runs in Together
 	sent    ids.Tick // the subscriber has all changes up to this tick
 	ops     *dataflow.Fragment
 	memory  *reading.Holding
@@ -64,10 +65,14 @@ func (h *Hub) Subscribe(ctx context.Context, q *Query, start Start, allowed func
 		return err
 	}
 	defer h.release(f)
-	m, joined := f.add(q)
+	s := &subscription{hub: h, query: q, allowed: allowed, to: to, sent: start.After, memory: h.cfg.Memory.Begin(ctx)}
+	wake := make(chan struct{}, 1)
+	if p, ok := to.(*groupPart); ok {
+		s.group, wake = p.group, p.wake
+	}
+	m, joined := f.add(q, wake)
 	defer f.remove(q, m)
 
-	s := &subscription{hub: h, query: q, allowed: allowed, to: to, sent: start.After, memory: h.cfg.Memory.Begin(ctx)}
 	if start.After == 0 {
 		// A snapshot that is no older than the feed leaves no gap to catch up on.
 		start.MinTick = max(start.MinTick, joined)
@@ -85,6 +90,11 @@ func (h *Hub) Subscribe(ctx context.Context, q *Query, start Start, allowed func
 func (s *subscription) begin(ctx context.Context, start Start) error {
 	source := s.query.source
 	l, err := s.hub.Newest(ctx, source, max(start.MinTick, start.AsOf))
+	if err == nil && s.group != nil {
+		if start.AsOf, err = s.group.agree(ctx, l.Tick); err == nil {
+			l, err = s.hub.Newest(ctx, source, start.AsOf)
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -125,7 +135,10 @@ func (s *subscription) follow(ctx context.Context, f *feed, m *member) error {
 		if err := s.drain(ctx, f, m); err != nil {
 			return err
 		}
-		if report {
+		if s.group != nil && uint64(s.sent) < s.group.wanted.Load() {
+			f.wakeAfter(m, s.sent)
+		}
+		if report || s.group != nil {
 			if err := s.to.Progress(s.sent); err != nil {
 				return err
 			}

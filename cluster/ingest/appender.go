@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/access"
@@ -46,6 +47,10 @@ type Tables interface {
 	Guard(ctx context.Context, names ...string) error
 	// FindKey is rowguard.Guard.FindKey.
 	FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
+	// MakeInternal creates an internal table unless it exists.
+	MakeInternal(ctx context.Context, name string) error
+	// OwnSQL runs a statement as the node.
+	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
 }
 
 // CommitSet groups records into the writes of one atomic commit.
@@ -109,6 +114,8 @@ type Appender struct {
 	batcher    *batcher
 	router     *router
 	compressor compressor
+
+	forgetAt atomic.Int64 // when forgetKeys is due, in Unix seconds
 }
 
 // minRecycled is the size of the smallest buffer in Appender.Buffers, and maxRecycled that of all together, in bytes.

@@ -15,15 +15,23 @@ import (
 
 // AppendTogether implements millracev1.IngestServer.
 func (ap *Appender) AppendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest) (*millracev1.AppendTogetherResponse, error) {
+	return ap.commitRequest(ctx, req, nil)
+}
+
+// ownWrites adds the node's own records to a client's commit, and the writers that inspect them.
+type ownWrites func(CommitSet, map[ids.StreamID]*rowguard.Writer) error
+
+// commitRequest commits the records of a request. own may be nil.
+func (ap *Appender) commitRequest(ctx context.Context, req *millracev1.AppendTogetherRequest, own ownWrites) (*millracev1.AppendTogetherResponse, error) {
 	until := time.Now().Add(ap.StatementTimeout)
 	return retry.Call(ctx, retry.Promptly, func(int) (*millracev1.AppendTogetherResponse, bool, error) {
-		resp, err := ap.appendTogether(ctx, req)
+		resp, err := ap.appendTogether(ctx, req, own)
 		// A commit that is refused for a width has no effect, so all records are placed again.
 		return resp, staleWidth(err) && !time.Now().After(until), err
 	})
 }
 
-func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest) (*millracev1.AppendTogetherResponse, error) {
+func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest, own ownWrites) (*millracev1.AppendTogetherResponse, error) {
 	seen, size := ids.Tick(req.SeenTick), int64(0)
 	if err := ap.Applied.CheckSeenTick(seen); err != nil {
 		return nil, err
@@ -53,6 +61,11 @@ func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTo
 		}
 		for _, r := range part.Records {
 			size += int64(len(r.Key) + len(r.Value))
+		}
+	}
+	if own != nil {
+		if err := own(set, writers); err != nil {
+			return nil, err
 		}
 	}
 	// The request is already in memory, so claim it without reserving first.

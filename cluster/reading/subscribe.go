@@ -46,6 +46,16 @@ type widening interface{ Widens() }
 // tables end.
 type narrowing interface{ Narrows() }
 
+// eager is a subscriber that receives all progress, instead of one report in each SubscribeProgress.
+type eager interface{ Eager() }
+
+func (fo Follower) progressInterval(to subscriber) time.Duration {
+	if _, ok := to.(eager); ok {
+		return 0
+	}
+	return fo.n.cfg.SubscribeProgress
+}
+
 // patient is a subscriber of a view that needs changes only so often.
 type patient interface{ Patience() time.Duration }
 
@@ -72,7 +82,7 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 	if p, ok := to.(patient); ok {
 		gap = ids.Tick(p.Patience().Microseconds())
 	}
-	columns := view.Columns
+	columns, every := view.Columns, fo.progressInterval(to)
 	if to = (&scaledChanges{to, columns}); narrows {
 		to = &narrowedChanges{to, columns}
 	}
@@ -108,7 +118,7 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 		}
 		view = old
 	}
-	out := &wholeTicks{to: to, columns: columns, widens: widens || narrows, done: after, every: fo.n.cfg.SubscribeProgress, told: told}
+	out := &wholeTicks{to: to, columns: columns, widens: widens || narrows, done: after, every: every, told: told}
 	for {
 		err := fo.subscribeOnce(ctx, view, gap, out)
 		if ctx.Err() != nil {

@@ -270,7 +270,7 @@ func (fo Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.
 	ctx, release := fo.n.gateway.whileFresh(ctx)
 	defer release()
 	_, positions := to.(positioned)
-	out := &wholeTicks{to: &scaledChanges{to, stream.Columns}, positions: positions, done: after, every: fo.n.cfg.SubscribeProgress}
+	out := &wholeTicks{to: &scaledChanges{to, stream.Columns}, positions: positions, done: after, every: fo.progressInterval(to)}
 	for {
 		err := fo.subscribeOnce(ctx, stream, 0, out)
 		switch {

@@ -37,6 +37,11 @@ func For(p *access.Policy, who access.Identity, table *millracev1.Stream, partit
 	return &Writer{table: table, partitions: partitions, noUpdate: noUpdate, noDelete: noDelete}
 }
 
+// Unique returns a Writer whose records fail with Exists instead of overwriting a row.
+func Unique(table *millracev1.Stream, partitions int) *Writer {
+	return &Writer{table: table, partitions: partitions, noUpdate: fault.New(fault.Exists, "duplicate key")}
+}
+
 // InsertOnly reports whether the client's batches must be appended through Guard.Append.
 func (w *Writer) InsertOnly() bool { return w != nil && w.noUpdate != nil }
 

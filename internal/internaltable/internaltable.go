@@ -22,6 +22,8 @@ const (
 	ConsumerOffsets = "__consumer_offsets"
 	// Ends is a raw stream whose batches prepare the commits of Kafka transactions.
 	Ends = "_ends"
+	// IngestKeys has a digest of each recent request to /ingest that had an idempotency key.
+	IngestKeys = "_ingest_keys"
 	// KafkaState is a raw stream with the state of Kafka groups and transactional IDs.
 	KafkaState = "_kafka_state"
 	// MetricMetadata has the types and descriptions of metrics, by the ID of their stream.
@@ -54,6 +56,7 @@ var definitions = map[string]string{
 	labels JSONB, severity TEXT, summary TEXT, PRIMARY KEY (alert, instance, fired_at))`,
 	Audit: `CREATE STREAM _audit (at TIMESTAMPTZ, node TEXT, role TEXT, address TEXT, action TEXT, object TEXT, outcome TEXT, times BIGINT)
 	WITH (format = 'json', retention = '90 days')`,
+	IngestKeys:     `CREATE TABLE _ingest_keys (key TEXT PRIMARY KEY, seen TIMESTAMPTZ NOT NULL)`,
 	MetricMetadata: `CREATE TABLE _metric_metadata (stream BIGINT, name TEXT, type TEXT, help TEXT, unit TEXT, seen TIMESTAMPTZ, PRIMARY KEY (stream, name))`,
 	Notifications:  `CREATE STREAM _notifications (node TEXT, session BIGINT, channel TEXT, payload TEXT) WITH (format = 'json', retention = '1 hour', retention_bytes = 268435456)`,
 	Notified: `CREATE TABLE _notified (alert TEXT, receiver TEXT, endpoint TEXT, version BIGINT NOT NULL, told JSONB NOT NULL,

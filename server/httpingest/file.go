@@ -91,7 +91,7 @@ func (s *Server) file(w http.ResponseWriter, r *http.Request, t *autoschema.Targ
 		return
 	}
 	result, status := newJSONAnswer(records, out)
-	result.Statement, result.Notes = answer.Statement, answer.Notes
+	result.Statement, result.Notes = answer.Statement, append(answer.Notes, result.Notes...)
 	result.write(w, status, t)
 }
 

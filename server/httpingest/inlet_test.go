@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -82,6 +83,10 @@ func (f *fakeNode) Execute(_ context.Context, statement string) error {
 		return nil
 	}
 	return fmt.Errorf("inlets don't write %T", parsed[0])
+}
+
+func (f *fakeNode) AppendOnce(context.Context, string, []*millracev1.Record, string) (Appended, error) {
+	return Appended{}, errors.ErrUnsupported // test/push covers it on real nodes
 }
 
 func (f *fakeNode) Append(_ context.Context, stream string, records []*millracev1.Record) (uint64, error) {

@@ -31,6 +31,7 @@ func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer memory.free()
+	r = withDigest(r, data)
 	var b batch
 	var out outcome
 	notNumbers := false
@@ -161,9 +162,10 @@ func notIngest(w http.ResponseWriter, r *http.Request) {
 
 // jsonAnswer is the response of /ingest.
 type jsonAnswer struct {
-	Error            string        `json:"error,omitempty"` // if records were rejected
-	Records          int           `json:"records"`         // the number stored, including dead letters
-	Tick             uint64        `json:"tick,omitempty"`  // at which all of them can be read
+	Error            string        `json:"error,omitempty"`    // if records were rejected
+	Records          int           `json:"records"`            // the number stored, including dead letters
+	Tick             uint64        `json:"tick,omitempty"`     // at which all of them can be read
+	Repeated         bool          `json:"repeated,omitempty"` // a request with the same Idempotency-Key has stored them
 	UnreadRecords    int           `json:"unread_records,omitempty"`
 	Unread           []jsonProblem `json:"unread,omitempty"` // the first dead letters
 	RejectedRecords  int           `json:"rejected_records,omitempty"`
@@ -180,7 +182,10 @@ type jsonProblem struct {
 
 // newJSONAnswer returns the response to a request with a number of records, and its status. That is 200 only if all records were stored.
 func newJSONAnswer(records int, out outcome) (jsonAnswer, int) {
-	a, status := jsonAnswer{Records: records, Tick: out.tick}, http.StatusOK
+	a, status := jsonAnswer{Records: records, Tick: out.Tick, Repeated: out.Repeated}, http.StatusOK
+	if out.Ignored != "" {
+		a.Notes = []string{"Idempotency-Key was ignored: " + out.Ignored}
+	}
 	for _, r := range out.rejected {
 		count, list := &a.UnreadRecords, &a.Unread
 		if !r.DeadLetter {

@@ -25,8 +25,17 @@ type Backend interface {
 	Execute(ctx context.Context, statement string) error
 	// Append appends records in their order, and returns the tick at which all of them can be read. They are on disk on every in-sync replica then.
 	Append(ctx context.Context, stream string, records []*millracev1.Record) (tick uint64, err error)
+	// AppendOnce is Append that is atomic, and does nothing if a recent call had the same key.
+	AppendOnce(ctx context.Context, stream string, records []*millracev1.Record, key string) (Appended, error)
 	// AppendSamples is Append for a metrics stream, and also stores the descriptions of metrics. It does not keep the batch.
 	AppendSamples(ctx context.Context, stream string, samples *sample.Batch, metrics []sample.Metadata) (tick uint64, err error)
+}
+
+// Appended is the result of Backend.AppendOnce.
+type Appended struct {
+	Tick     uint64
+	Repeated bool   // an earlier call has stored the records
+	Ignored  string // why the key had no effect
 }
 
 // Config is the settings of all inlets.

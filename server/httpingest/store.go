@@ -20,8 +20,8 @@ import (
 
 // outcome is the result of appending the records of a request to one stream.
 type outcome struct {
-	stream   string
-	tick     uint64
+	stream string
+	Appended
 	rejected []autoschema.Rejection // in the order of the request
 }
 
@@ -131,7 +131,11 @@ func (s *Server) append(ctx context.Context, t *autoschema.Target, b batch) (out
 	}
 	// Even without records this checks the privilege, and rejections must not reveal columns to a role that lacks it.
 	var err error
-	out.tick, err = s.backend.Append(ctx, t.Def.Name, records)
+	if key := idempotencyKey(ctx, t.Def.Id); key != "" && len(records) > 0 {
+		out.Appended, err = s.backend.AppendOnce(ctx, t.Def.Name, records, key)
+	} else {
+		out.Tick, err = s.backend.Append(ctx, t.Def.Name, records)
+	}
 	return out, err
 }
 

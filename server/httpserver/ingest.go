@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/ingest"
+	"github.com/millrace/millrace/internal/internaltable"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/server/httpingest"
@@ -26,7 +27,7 @@ func (s *Server) newIngest() *httpingest.Server {
 		MaxBytes: min(maxIngestBytes, s.IngestBytes), MaxRecord: s.MaxRecordBytes, Memory: s.IngestBytes, Guard: httpingest.Guarded(s.Console.KnownHost),
 		Elastic: func(next http.Handler) http.Handler { return s.enforce(forElastic, next) },
 	}
-	backend := &ingestBackend{Applied: s.Applied, Auth: s.Auth, SQL: s.SQL, Rates: s.Rates, Metadata: s.Prometheus.Metadata, StatementTimeout: s.StatementTimeout}
+	backend := &ingestBackend{Applied: s.Applied, Auth: s.Auth, SQL: s.SQL, Appender: s.Appender, Metadata: s.Prometheus.Metadata, StatementTimeout: s.StatementTimeout}
 	return httpingest.New(cfg, backend, s.Log.With("part", "inlets"))
 }
 
@@ -35,7 +36,7 @@ type ingestBackend struct {
 	Applied          *catalogcache.Applied
 	Auth             *auth.Gate
 	SQL              *session.Server
-	Rates            *ingest.Rates
+	Appender         *ingest.Appender
 	Metadata         *promquery.Metadata
 	StatementTimeout time.Duration
 }
@@ -84,6 +85,26 @@ func (b *ingestBackend) Append(ctx context.Context, stream string, records []*mi
 	return b.appendWith(ctx, stream, func(ctx context.Context, s *session.Session) error { return s.AppendRecords(ctx, stream, records) })
 }
 
+// AppendOnce implements httpingest.Backend. Where keys cannot be stored it appends anyway, because earlier releases accepted such requests.
+func (b *ingestBackend) AppendOnce(ctx context.Context, stream string, records []*millracev1.Record, key string) (out httpingest.Appended, err error) {
+	c := b.Applied.Snapshot()
+	switch keys := c.ByName[internaltable.IngestKeys]; {
+	case c.Upgrading():
+		out.Ignored = "the cluster's upgrade has not finished"
+	case keys != nil && !c.Internal(keys):
+		out.Ignored = "the cluster needs the name " + keys.Name + " for an internal table; rename that relation"
+	default:
+		_, err = b.appendWith(ctx, stream, func(ctx context.Context, _ *session.Session) error {
+			tick, repeated, err := b.Appender.AppendOnce(ctx, stream, records, key)
+			out.Tick, out.Repeated = uint64(tick), repeated
+			return err
+		})
+		return out, err
+	}
+	out.Tick, err = b.Append(ctx, stream, records)
+	return out, err
+}
+
 // AppendSamples implements httpingest.Backend.
 func (b *ingestBackend) AppendSamples(ctx context.Context, stream string, samples *sample.Batch, metrics []sample.Metadata) (uint64, error) {
 	return b.appendWith(ctx, stream, func(ctx context.Context, s *session.Session) error {
@@ -103,7 +124,7 @@ func (b *ingestBackend) appendWith(ctx context.Context, stream string, write fun
 	}
 	s, err := b.session(ctx)
 	if err == nil {
-		err = b.Rates.Admit(ctx, s.Role().Role, 0, ingest.AdmissionWait)
+		err = b.Appender.Rates.Admit(ctx, s.Role().Role, 0, ingest.AdmissionWait)
 	}
 	if err != nil {
 		return 0, err

@@ -120,6 +120,8 @@ var routeRules = map[string]routeRule{
 
 	"POST /sql":                 forApplications,
 	"GET /subscribe/{name}":     forApplications,
+	"GET /subscribe":            forApplications,
+	"OPTIONS /subscribe":        forAnybody,
 	"OPTIONS /sql":              forAnybody,
 	"OPTIONS /subscribe/{name}": forAnybody,
 

@@ -42,7 +42,7 @@ type Deps struct {
 	Console  *console.Server
 	Registry *registry.Registry
 	SQL      *session.Server
-	Rates    *ingest.Rates
+	Appender *ingest.Appender
 
 	Applications *httpsql.Server // POST /sql and GET /subscribe
 	Prometheus   *promapi.Server
@@ -80,7 +80,7 @@ func New(d Deps) *Server {
 	d.Applications.Register(s.routes, pages)
 	s.routes.Handle("/", s.endpoints.Elastic(pages))
 	s.http = &http.Server{
-		Handler:           RequireTLS(d.Auth.TLS, registry.TrimSlash(s.routes.mux)),
+		Handler:           RequireTLS(d.Auth.TLS, registry.TrimSlash(d.Applications.AllowSites("/ingest/", s.routes.mux))),
 		ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 	}
 	return s

@@ -1,25 +1,22 @@
 package httpsql
 
 import (
-	"encoding/json"
+	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
@@ -33,74 +30,7 @@ const keepAlive = 9 * time.Second
 // keptBytes bounds the buffer that a subscriber keeps between events.
 const keptBytes = 1 << 10
 
-// subscribeRequest is the content of GET /subscribe/NAME.
-type subscribeRequest struct {
-	name       string
-	columns    []string // each must equal the value at the same index
-	values     []record.Value
-	after      uint64
-	noSnapshot bool
-	quoted     bool
-}
-
-func parseSubscribe(name, rawQuery, lastEventID string, byJWT bool) (*subscribeRequest, error) {
-	query, err := url.ParseQuery(rawQuery)
-	if err != nil { // its text may quote a token
-		return nil, fault.New(fault.Invalid, "the URL's query string is malformed; percent-encode the names and values")
-	}
-	if lastEventID != "" { // a browser reconnects with the original URL, so the header takes precedence
-		query.Set("_after", lastEventID)
-	}
-	req := &subscribeRequest{name: name}
-	for _, key := range slices.Sorted(maps.Keys(query)) {
-		value := query.Get(key)
-		switch {
-		case len(query[key]) > 1:
-			err = fault.New(fault.Invalid, "parameter %q is specified more than once", key)
-		case auth.IsTokenParameter(key, value, byJWT):
-		case key == "_after":
-			if req.after, err = strconv.ParseUint(value, 10, 63); err != nil {
-				err = fault.New(fault.Invalid, "Last-Event-ID or _after is not a tick; use the id of an event")
-			}
-		case key == "_snapshot":
-			if req.noSnapshot = value == "false"; value != "true" && value != "false" {
-				err = fault.New(fault.Invalid, "_snapshot must be true or false")
-			}
-		case key == "_numbers":
-			req.quoted, err = parseNumbers(value)
-		default:
-			var v record.Value
-			v, err = untyped(value)
-			req.columns, req.values = append(req.columns, key), append(req.values, v)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	for _, name := range append([]string{name}, req.columns...) {
-		if name == "" || !utf8.ValidString(name) || strings.ContainsRune(name, 0) {
-			return nil, fault.SQL(fault.Invalid, "42602", "%q is not a valid name", name)
-		}
-	}
-	return req, nil
-}
-
-// statement returns the request as SQL, with a parameter for each value.
-func (req *subscribeRequest) statement(hasSchema func(string) bool) string {
-	quote := func(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
-	text := "SUBSCRIBE TO (SELECT * FROM " + quote(req.name)
-	if schema, name, ok := strings.Cut(req.name, "."); ok && hasSchema(schema) {
-		text = "SUBSCRIBE TO (SELECT * FROM " + quote(schema) + "." + quote(name)
-	}
-	word := "WHERE"
-	for i, column := range req.columns {
-		text += fmt.Sprintf(" %s %s = $%d", word, quote(column), i+1)
-		word = "AND"
-	}
-	return fmt.Sprintf("%s) WITH (snapshot = %t) AFTER TICK %d", text, !req.noSnapshot, req.after)
-}
-
-// serveEvents serves GET /subscribe/NAME.
+// serveEvents serves GET /subscribe/NAME and GET /subscribe.
 func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet { // the pattern also matches HEAD
 		w.Header().Set("Allow", http.MethodGet)
@@ -139,15 +69,15 @@ func (s *Server) subscribe(r *http.Request, out *eventStream) error {
 		return err
 	}
 	for {
-		sub, err := s.plan(r, req)
+		subs, err := s.plan(r, req)
 		if err != nil {
 			return err
 		}
-		out.rows, out.warning, out.written = newRowEncoder(sub.Columns, req.quoted), sub.Warning, time.Time{}
+		out.begin(req, subs)
 		if req.after == 0 && !req.noSnapshot {
 			out.written = time.Now() // the snapshot comes first and carries the tick
 		}
-		err = sub.Run(r.Context(), out)
+		err = s.follow(r.Context(), subs, out)
 		lost := slices.Contains([]string{views.ReasonTickNotRetained, partition.ReasonRemoved, reading.ReasonColumnsChanged}, asFault(err).Reason)
 		if !lost || out.inEvent || out.reset {
 			return err
@@ -156,18 +86,35 @@ func (s *Server) subscribe(r *http.Request, out *eventStream) error {
 	}
 }
 
-func (s *Server) plan(r *http.Request, req *subscribeRequest) (*session.Subscription, error) {
+func (s *Server) plan(r *http.Request, req *subscribeRequest) (subs []*session.Subscription, _ error) {
 	sess, err := s.session(r)
 	if err != nil {
 		return nil, err
 	}
 	defer sess.Close()
-	parsed, err := sess.Parse(req.statement(sess.Meaning().HasSchema), false, nil)
-	if err != nil {
-		return nil, withoutPlace(err)
+	for _, view := range req.views {
+		parsed, err := sess.Parse(req.statement(view, sess.Meaning().HasSchema), false, nil)
+		if err != nil {
+			return nil, withoutPlace(err)
+		}
+		sub, err := session.Subscribe(r.Context(), sess, compile.WithValues(parsed[0], view.values).(*syntax.Subscribe))
+		if err != nil {
+			return nil, withoutPlace(err)
+		}
+		subs = append(subs, sub)
 	}
-	sub, err := session.Subscribe(r.Context(), sess, compile.WithValues(parsed[0], req.values).(*syntax.Subscribe))
-	return sub, withoutPlace(err)
+	return subs, nil
+}
+
+func (s *Server) follow(ctx context.Context, subs []*session.Subscription, out *eventStream) error {
+	if len(subs) == 1 { // it needs no further goroutines
+		return subs[0].Run(ctx, out)
+	}
+	var runs []func(context.Context, fanout.Subscriber) error
+	for _, sub := range subs {
+		runs = append(runs, sub.Run)
+	}
+	return fanout.Together(ctx, s.cfg.Scope, runs, out)
 }
 
 // withoutPlace removes from an error the position in a statement that the client has not written.
@@ -188,8 +135,9 @@ var errGone = errors.New("the client has disconnected or stopped reading")
 // eventStream writes each tick as one event. It sends the response header with the first event, so that an earlier error can have its own status.
 type eventStream struct {
 	w       http.ResponseWriter
-	rows    rowEncoder
-	warning func() string
+	views   []eventView
+	current int    // in views
+	columns []byte // a field for the next event
 	buf     []byte
 	started bool      // the response header has been sent
 	inEvent bool      // an event has been begun and not terminated
@@ -197,6 +145,33 @@ type eventStream struct {
 	reset   bool      // the next event must be preceded by a reset
 	written time.Time // of the last write
 }
+
+// eventView encodes the changes of one relation.
+type eventView struct {
+	label   string // a field of each change
+	rows    rowEncoder
+	warning func() string
+}
+
+// begin prepares the stream for the subscriptions of a request.
+func (e *eventStream) begin(req *subscribeRequest, subs []*session.Subscription) {
+	e.views, e.written = nil, time.Time{}
+	var columns []string
+	for i, sub := range subs {
+		view := eventView{rows: newRowEncoder(sub.Columns, req.quoted), warning: sub.Warning}
+		if label := req.views[i].label; label != "" {
+			view.label = fmt.Sprintf(`,"view":%s`, appendString(nil, label))
+			columns = append(columns, fmt.Sprintf("%s:%s", appendString(nil, label), view.rows.appendColumns(nil)))
+		}
+		e.views = append(e.views, view)
+	}
+	if columns != nil {
+		e.columns = fmt.Appendf(nil, `,"columns":{%s}`, strings.Join(columns, ","))
+	}
+}
+
+// Select implements fanout.GroupSubscriber.
+func (e *eventStream) Select(index int) { e.current = index }
 
 // Change implements fanout.Subscriber.
 func (e *eventStream) Change(tick ids.Tick, rows *record.Delta, last bool) error {
@@ -206,12 +181,13 @@ func (e *eventStream) Change(tick ids.Tick, rows *record.Delta, last bool) error
 		e.buf = append(strconv.AppendUint(append(e.buf, `data: {"tick":`...), uint64(tick), 10), `,"changes":[`...)
 		e.inEvent, e.changes = true, 0
 	}
+	view := &e.views[e.current]
 	for i := 0; rows != nil && i < rows.N; i++ {
 		if e.changes++; e.changes > 1 {
 			e.buf = append(e.buf, ',')
 		}
 		e.buf = strconv.AppendInt(append(e.buf, `{"weight":`...), rows.Weight(i), 10)
-		e.buf = append(e.rows.append(append(e.buf, `,"row":`...), rows, i), '}')
+		e.buf = append(view.rows.append(append(append(e.buf, view.label...), `,"row":`...), rows, i), '}')
 		if len(e.buf) >= writeBytes {
 			if err := e.flush(); err != nil {
 				return err
@@ -221,10 +197,12 @@ func (e *eventStream) Change(tick ids.Tick, rows *record.Delta, last bool) error
 	if !last {
 		return nil
 	}
-	e.buf = append(e.buf, ']')
-	if text := e.warning(); text != "" {
-		quoted, _ := json.Marshal(text) // a string cannot fail
-		e.buf = append(append(e.buf, `,"warning":`...), quoted...)
+	e.buf, e.columns = append(append(e.buf, ']'), e.columns...), nil
+	for i := range e.views {
+		if text := e.views[i].warning(); text != "" {
+			e.buf = appendString(append(e.buf, `,"warning":`...), text)
+			break
+		}
 	}
 	e.buf, e.inEvent = append(e.buf, "}\n\n"...), false
 	return e.flush()

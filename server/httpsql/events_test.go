@@ -28,7 +28,7 @@ func TestEventAllocatesNothing(t *testing.T) {
 	rows := record.NewDelta(schema, 1)
 	rows.Cols[0].AppendInt(7)
 	rows.N = 1
-	events := &eventStream{w: &chunkedResponse{Conn: conn, header: http.Header{}}, rows: newRowEncoder(schema, false), warning: func() string { return "" }}
+	events := &eventStream{w: &chunkedResponse{Conn: conn, header: http.Header{}}, views: []eventView{{rows: newRowEncoder(schema, false), warning: func() string { return "" }}}}
 	allocations := testing.AllocsPerRun(100, func() {
 		if err := events.Change(1000, rows, true); err != nil {
 			t.Fatal(err)

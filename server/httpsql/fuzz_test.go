@@ -12,19 +12,21 @@ import (
 func FuzzSubscribeURL(f *testing.F) {
 	f.Add("feed", "reader=7&_numbers=string", "12")
 	f.Add(`s.feed") --`, `a%22+OR+%22b=1&%5C=2`, "")
+	f.Add("", "a=feed&a.reader=7&b=s.%22", "")
 	f.Add("s.", "=1", "-1")
 	f.Fuzz(func(t *testing.T, name, query, lastEventID string) {
 		req, err := parseSubscribe(name, query, lastEventID, false)
 		if err != nil {
 			return
 		}
-		text := req.statement(func(schema string) bool { return schema == "s" })
+		view := req.views[len(req.views)-1]
+		text := req.statement(view, func(schema string) bool { return schema == "s" })
 		parsed, err := parser.Parse(text)
 		if err != nil {
 			return
 		}
 		st := parsed[0].(*syntax.Subscribe)
-		if len(parsed) != 1 || len(st.Query.From) != 1 || (st.Query.Where == nil) != (len(req.columns) == 0) || st.AfterTick != req.after {
+		if len(parsed) != 1 || len(st.Query.From) != 1 || (st.Query.Where == nil) != (len(view.columns) == 0) || st.AfterTick != req.after {
 			t.Fatalf("the URL has changed the structure of %s", text)
 		}
 	})

@@ -50,6 +50,24 @@ func (s *Server) checkHost(r *http.Request) error {
 		"use the node's IP address or localhost, or start the node with --console-host and that name", r.Host)
 }
 
+// AllowSites lets the pages of the allowed sites use the routes under a prefix as programs do. Such a page can already run any statement.
+func (s *Server) AllowSites(prefix string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, prefix) {
+			foreign, _ := s.checkOrigin(w.Header(), r) // next refuses the other sites
+			if foreign && r.Method == http.MethodOptions {
+				s.preflight(w, r)
+				return
+			} else if foreign {
+				for _, name := range []string{"Cookie", "Origin", "Sec-Fetch-Site"} {
+					r.Header.Del(name)
+				}
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // preflight tells a browser whether a page may send a request.
 func (s *Server) preflight(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
@@ -57,7 +75,7 @@ func (s *Server) preflight(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 	} else if foreign {
 		h.Set("Access-Control-Allow-Methods", "GET, POST")
-		h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Last-Event-ID")
+		h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, Last-Event-ID")
 		h.Set("Access-Control-Max-Age", "600")
 	}
 }

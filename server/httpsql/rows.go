@@ -2,6 +2,7 @@ package httpsql
 
 import (
 	"encoding/json"
+	"fmt"
 	"strconv"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -41,6 +42,18 @@ func newRowEncoder(columns record.Schema, quoted bool) rowEncoder {
 func appendString(dst []byte, s string) []byte {
 	text, _ := json.Marshal(s) // a string cannot fail
 	return append(dst, text...)
+}
+
+// appendColumns appends an array with the name and type of each column.
+func (e *rowEncoder) appendColumns(dst []byte) []byte {
+	dst = append(dst, '[')
+	for i, f := range e.columns {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		dst = fmt.Appendf(dst, `{"name":%s,"type":%s}`, appendString(nil, f.Name), appendString(nil, f.TypeName()))
+	}
+	return append(dst, ']')
 }
 
 // append appends row i on one line.

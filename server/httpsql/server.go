@@ -64,6 +64,8 @@ func (s *Server) Register(mux Mux, console http.Handler) {
 		}
 	}))
 	mux.Handle("GET /subscribe/{name}", http.HandlerFunc(s.serveEvents))
+	mux.Handle("GET /subscribe", http.HandlerFunc(s.serveEvents))
+	mux.Handle("OPTIONS /subscribe", http.HandlerFunc(s.preflight))
 	mux.Handle("OPTIONS /sql", http.HandlerFunc(s.preflight))
 	mux.Handle("OPTIONS /subscribe/{name}", http.HandlerFunc(s.preflight))
 }
@@ -107,6 +109,7 @@ type errorBody struct {
 	Message    string `json:"message"`
 	Position   int    `json:"position,omitempty"` // in the statement, in characters from 1
 	Constraint string `json:"constraint,omitempty"`
+	Temporary  bool   `json:"temporary,omitempty"` // the request may succeed later, or on another node
 }
 
 func asFault(err error) *fault.Error {
@@ -117,7 +120,7 @@ func asFault(err error) *fault.Error {
 
 func errorJSON(err error) []byte {
 	f := asFault(err)
-	body := errorBody{Code: f.GetSQLState(), Reason: f.GetReason(), Message: err.Error()}
+	body := errorBody{Code: f.GetSQLState(), Reason: f.GetReason(), Message: err.Error(), Temporary: fault.Retryable(err)}
 	if f.Place != nil {
 		body.Position = f.Place.Char
 	}

@@ -41,6 +41,7 @@ type request struct {
 	Transaction []statement `json:"transaction"`
 	Numbers     string      `json:"numbers"`
 	MinTick     json.Number `json:"min_tick"`
+	ReadOnly    bool        `json:"read_only"`
 }
 
 // serveStatements serves POST /sql. The result is buffered, so that an error has an error status even if rows preceded it.
@@ -134,6 +135,11 @@ func (s *Server) run(ctx context.Context, sess *session.Session, req *request, o
 	if req.MinTick != "" { // a JSON number contains no SQL
 		if err := command(ctx, sess, "SET min_tick = '"+req.MinTick.String()+"'"); err != nil {
 			return withoutPlace(err)
+		}
+	}
+	if req.ReadOnly {
+		if err := command(ctx, sess, "SET default_transaction_read_only = on"); err != nil {
+			return err
 		}
 	}
 	out.buf = append(out.buf, '{')
@@ -268,14 +274,7 @@ func (o *response) begin(mayFail bool) {
 // Schema implements result.Output.
 func (o *response) Schema(columns record.Schema) error {
 	o.rows, o.count = newRowEncoder(columns, o.quoted), 0
-	o.buf = append(o.buf[:o.start], `"columns":[`...)
-	for i, f := range o.rows.columns {
-		if i > 0 {
-			o.buf = append(o.buf, ',')
-		}
-		o.buf = fmt.Appendf(o.buf, `{"name":%s,"type":%s}`, appendString(nil, f.Name), appendString(nil, f.TypeName()))
-	}
-	o.buf = append(o.buf, `],"rows":[`...)
+	o.buf = append(o.rows.appendColumns(append(o.buf[:o.start], `"columns":`...)), `,"rows":[`...)
 	return nil
 }
 

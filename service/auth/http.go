@@ -17,7 +17,7 @@ func (g *Gate) credentialsOf(r *http.Request) (s Credentials, err error) {
 	if header := r.Header.Get("Authorization"); header != "" {
 		return s, s.ParseHeader(header)
 	}
-	if strings.HasPrefix(r.URL.Path, "/subscribe/") { // EventSource cannot set headers
+	if strings.HasPrefix(r.URL.Path+"/", "/subscribe/") { // EventSource cannot set headers
 		for name, values := range r.URL.Query() {
 			if IsTokenParameter(name, values[0], len(g.Applied.Policy().Providers()) > 0) {
 				s.token = values[0]

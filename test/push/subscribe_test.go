@@ -250,6 +250,7 @@ func TestPrivileges(t *testing.T) {
 	ask(t, n, "GET", "/subscribe/mine", "").expect(t, "no credentials", 401, `"code":"28000"`)
 	ask(t, n, "GET", "/subscribe/mine?token="+token+"x", "").expect(t, "a wrong token", 401, "WRONG_TOKEN")
 	ask(t, n, "GET", "/subscribe/posts?token="+token, "").expect(t, "no privilege", 403, `"code":"42501"`)
+	ask(t, n, "GET", "/subscribe?a=mine&b=posts&token="+token, "").expect(t, "no privilege on one of two", 403, `"code":"42501"`)
 	ask(t, n, "POST", "/sql?token="+token, `{"query": "SELECT 1"}`).expect(t, "a token in the URL of /sql", 401, "")
 	ask(t, n, "POST", "/sql", `{"query": "DELETE FROM posts"}`, bearer...).expect(t, "DELETE", 403, `"code":"42501"`)
 	ask(t, n, "POST", "/sql", `{"query": "SELECT * FROM mine"}`, bearer...).expect(t, "SELECT", 200, `"rows":[{"id":1}]`)

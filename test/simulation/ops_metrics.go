@@ -3,11 +3,8 @@ package simulation
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"fmt"
 	"io"
-	"net"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -33,9 +30,7 @@ const scrapedSeries = 24
 
 // scrapeTargets repeats each request until it succeeds, as Prometheus does. A fault can therefore store samples twice.
 func scrapeTargets(w *world, s Step) {
-	sender := &http.Client{Timeout: time.Minute, Transport: &http.Transport{
-		DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return w.clients.Dial(ctx, addr, 0) },
-	}}
+	sender := w.httpClient()
 	finish, attempts := w.disturb(nil), 0
 	for range s.number("times") {
 		w.metrics.scrapes++
