@@ -86,7 +86,7 @@ test-systems: test-binaries # the tests against real servers, which it installs 
 	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-systems-core
-test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test ./connect/redis ./connect/nats ./connect/mqtt ./backup ./test/privileges ./test/erasure
+test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test ./connect/redis ./connect/nats ./connect/mqtt ./backup ./test/privileges ./test/erasure ./test/sdk
 test-systems-core: test-systems # the part that CI runs
 
 .PHONY: test-upgrade

@@ -1,0 +1,55 @@
+// Checks the client against a healthy cluster.
+import assert from "node:assert/strict";
+import { setTimeout } from "node:timers/promises";
+
+import { Client, Producer, Reject, work } from "millrace";
+
+const db = new Client(process.argv[2]);
+const first = async (source) => {
+  for await (const value of source) return value;
+};
+
+// Every path keeps the values.
+const item = {
+  id: 2n ** 62n + 1n, 'a "b"': "é'\n\u2028😀", price: "12345678901234567890.10", at: "2026-01-02T03:04:05.000006Z",
+  data: Uint8Array.of(0, 255), ratio: -Infinity, ids: [2n ** 53n + 1n, null], doc: { k: [1.5, "x"] }, small: 3,
+};
+await db.send("shop.items", [{ ...item, data: Buffer.from(item.data) }, { id: 1 }]);
+await db.execute("INSERT INTO shop.items VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)", Object.values({ ...item, id: 2 }));
+assert.deepEqual((await db.query("SELECT * FROM shop.items WHERE id > 1 ORDER BY id")).rows, [{ ...item, id: 2n }, item]);
+
+const live = db.live({ one: { name: "shop.items", where: { id: item.id, at: item.at } }, idle: "stop" });
+assert.deepEqual((await live.next()).value.rows, { one: [item], idle: [] });
+await db.execute("UPDATE shop.items SET small = 4");
+const changed = (await live.next()).value;
+assert.deepEqual(changed.rows.one, [{ ...item, small: 4 }]);
+await db.execute("DELETE FROM shop.items WHERE id = 1");
+const resumed = await first(db.subscribe({ all: "shop.items" }, { after: changed.tick }));
+assert.deepEqual([resumed.reset, resumed.changes.all.map((c) => [c.weight, c.row.id])], [false, [[-1, 1n]]]);
+assert.ok((await first(db.subscribe({ all: "shop.items" }, { after: 1 }))).reset);
+await db.execute("DROP TABLE shop.items");
+await assert.rejects(live.next(), { code: "42P01" });
+
+await assert.rejects(db.query("INSERT INTO stop VALUES (1)"), { code: "25006" });
+await assert.rejects(db.transaction(Array(2).fill(["INSERT INTO stop VALUES ($1)", [1]])), { code: "23505" });
+assert.equal((await db.send("numbers", [{ n: "x" }])).deadLetters, 1);
+const [producer, numbers] = [new Producer(db, "numbers"), Array.from({ length: 30_000 }, (_, n) => ({ n }))];
+for (const record of numbers) await producer.send(record);
+await producer.flush();
+assert.deepEqual((await db.query("SELECT n FROM numbers ORDER BY _offset")).rows, numbers);
+await producer.send({ n: "x".repeat(9 << 20) });
+await assert.rejects(producer.flush(), /max-record/);
+await assert.rejects(producer.send({ n: 1 }), /max-record/);
+
+const stop = new AbortController();
+let handled = 0;
+async function handle({ row, attempt }) {
+  if (++handled === 4) stop.abort();
+  if (row.kind === "slow") await setTimeout(4000); // longer than the lock
+  else if (attempt === 1) throw new (row.kind === "bad" ? Reject : Error)("no");
+  return [["INSERT INTO numbers VALUES ($1)", [-attempt]]];
+}
+await db.send("tasks", ["slow", "bad", "flaky"].map((kind) => ({ kind })));
+await work(db, "chores", handle, { concurrency: 2, signal: stop.signal });
+assert.deepEqual((await db.query("SELECT n FROM numbers WHERE n < 0 ORDER BY n")).rows, [{ n: -2 }, { n: -1 }]);
+for await (const { rows } of db.live({ dead: "chores_dead" })) if (rows.dead[0]?.job.kind === "bad") break;
