@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
@@ -103,19 +102,16 @@ func (a *application) startErasure(job *internalv1.Job, c *internalv1.Erasure) e
 
 // hideRecords adds records to an erasure that the caller may modify.
 func (a *application) hideRecords(e *internalv1.Erasure, erased []*internalv1.ErasedRecords) error {
-	known, size := e.Erased, len(e.Keys)
 	for _, m := range erased {
 		if set, err := offsets.Decode(m.Offsets); err != nil || len(set) == 0 || m.Log == 0 {
 			return fault.New(fault.Invalid, "the erasure has an invalid set of records")
 		}
-		if !slices.ContainsFunc(known, func(k *internalv1.ErasedRecords) bool {
-			return k.Log == m.Log && k.Partition == m.Partition && bytes.Equal(k.Offsets, m.Offsets)
-		}) {
-			m = proto.CloneOf(m)
-			m.Index, m.ThroughTick, m.FirstView = a.index, a.cmd.Tick, a.st.NextObjectId
-			e.Erased = append(e.Erased, m)
-		}
+		// The erasure may have the same offsets already, but only for the ticks before a restore, which assigns them again.
+		m = proto.CloneOf(m)
+		m.Index, m.ThroughTick, m.FirstView = a.index, a.cmd.Tick, a.st.NextObjectId
+		e.Erased = append(e.Erased, m)
 	}
+	size := len(e.Keys)
 	for _, m := range e.Erased {
 		size += len(m.Offsets)
 	}

@@ -38,14 +38,17 @@ func (j *job) deleteRestored(ctx context.Context) error {
 func (j *job) hideVersions(ctx context.Context, def *internalv1.StreamDef, keys map[keyHash]bool) error {
 	h := newHistory(def, def.Stream.PrimaryKey, j.e.Id)
 	h.want(keys)
-	err := h.load(ctx, j.SQL.SelectAsNode)
+	deleted, err := uint64(0), h.load(ctx, j.SQL.SelectAsNode)
 	for _, versions := range h.keys {
 		reused := slices.ContainsFunc(versions, func(v version) bool { return uint64(v.order) > j.e.Tick && !v.deletes })
 		for _, v := range versions {
 			if !reused || uint64(v.order) <= j.e.Tick {
-				err = cmp.Or(err, h.found.add(v.position))
+				deleted, err = max(deleted, uint64(v.order)), cmp.Or(err, h.found.add(v.position))
 			}
 		}
+	}
+	if err == nil && deleted > j.e.Tick { // the attempt that appended the tombstones may have ended before it recorded their tick
+		err = j.update(ctx, &internalv1.UpdateErasure{DeletedTick: deleted})
 	}
 	if err := cmp.Or(err, h.addAborted(ctx, j.SQL.SelectAsNode, keys)); err != nil {
 		return err
