@@ -81,9 +81,10 @@ type input struct {
 	received Position // after the last step that came
 	past     Position // after the last one of the history
 	pending  []pendingStep
-	queued   int64 // bytes in the targets' queues
-	part     bool  // of a stage's output: the last step was a part of a tick
-	heard    bool  // a step has come: the source has what is needed of it
+	partial  ids.Tick // of the last step with a tick, if more of that tick was to follow
+	queued   int64    // bytes in the targets' queues
+	part     bool     // of a stage's output: the last step was a part of a tick
+	heard    bool     // a step has come: the source has what is needed of it
 }
 
 // pendingStep is the position at the end of a tick that isn't done.
@@ -175,6 +176,7 @@ func (g *Group[R]) Receive(st *Step[R]) (kept int64, e Effects[R]) {
 	g.arrivals++
 	begun := g.hear(st.Source)
 	in.part = st.Part && g.shape.Sources[st.Source].Output
+	g.endPartial(in, st)
 	through := max(in.received.Through, st.At.Through)
 	in.received = st.At
 	in.received.Through = through
@@ -206,6 +208,21 @@ func (g *Group[R]) Receive(st *Step[R]) (kept int64, e Effects[R]) {
 		}
 	}
 	return kept, e
+}
+
+// endPartial records the position of a tick whose final step never comes. If the parts so far had all its records, a new feed continues after the
+// tick. The source would otherwise keep its earlier position, which holds back the log and the watermark.
+func (g *Group[R]) endPartial(in *input, st *Step[R]) {
+	if in.partial > g.front.Done && st.Tick != in.partial && max(st.Tick, st.Through) >= in.partial {
+		at := in.received
+		at.Through = in.partial
+		in.pending, in.partial = append(in.pending, pendingStep{in.partial, at, in.feed - 1}), 0 // no feed is owed credit for it
+	}
+	if st.Part {
+		in.partial = st.Tick
+	} else if st.Tick != 0 {
+		in.partial = 0
+	}
 }
 
 func (g *Group[R]) targetOf(p ids.PartitionID) *Target[R] {
