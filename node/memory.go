@@ -44,6 +44,7 @@ type Budget struct {
 	Queries   int64 // rows and groups of ad hoc queries
 	Archive   int64 // with tiered storage: segments that are being uploaded, and fetched blocks
 	Series    int64 // with metrics streams: their newest samples, and the indexes of their files
+	Decrypted int64 // with encryption: batches and column data that are read repeatedly; only what the other parts leave
 	Statement int64 // the share of Queries that one statement may use
 }
 
@@ -75,7 +76,7 @@ func budget(total int64) Budget {
 	return b
 }
 
-// parts returns the sum of the heap's parts except Queries, Archive and Series, with InFlight counted twice.
+// parts returns the sum of the heap's parts except Queries, Archive, Series and Decrypted, with InFlight counted twice.
 func (b *Budget) parts() int64 {
 	return 2*b.InFlight + b.Ingest + b.Batches + b.Dirty + b.State + b.Exchange + b.Decoded + b.Scratch + b.Changes + b.Backlog
 }
@@ -90,6 +91,7 @@ func (b *Budget) byName() map[string]int64 {
 		"total": b.Total, "heap": b.Heap, "tables": b.Tables, "block_cache": b.BlockCache, "in_flight": b.InFlight, "ingest": b.Ingest,
 		"batches": b.Batches, "dirty": b.Dirty, "state": b.State, "exchange": b.Exchange, "decoded": b.Decoded, "scratch": b.Scratch,
 		"changes": b.Changes, "backlog": b.Backlog, "queries": b.Queries, "statement": b.Statement, "archive": b.Archive, "series": b.Series,
+		"decrypted": b.Decrypted,
 	}
 }
 
@@ -133,6 +135,7 @@ func (c Config) Budget() Budget {
 		b.Queries = max(b.Queries, b.Statement)
 	}
 	b.divide()
+	b.Decrypted = max(min(total/16, b.Heap-fixedHeap-b.parts()-b.Queries-b.Archive-b.Series), 0)
 	return b
 }
 

@@ -43,7 +43,7 @@ func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) 
 	}
 	options := storage.DefaultOptions()
 	options.FS, options.Logger, options.Master = s.fs, s.logger, s.master
-	options.OnSync = synced
+	options.OnSync, options.DecryptedBytes = synced, budget.Decrypted
 	options.CacheBytes, options.MemTableBytes = budget.BlockCache/4, int(budget.Tables/tablesInMemory)
 	options.HighWaterBytes, options.ReserveBytes = uint64(reserve), uint64(reserve/2)
 	var err error

@@ -25,6 +25,7 @@ type Metrics struct {
 	CompactionDebt        uint64 // bytes that compactions are behind
 	L0Sublevels           int32
 	CacheBytes            int64 // of a cache shared by two stores, both report the whole
+	DecryptedBytes        int64 // see Options
 	CacheHits             int64 // counter
 	CacheMisses           int64 // counter
 	OpenSnapshots         int
@@ -56,6 +57,7 @@ func (s *Store) Metrics() Metrics {
 	m.MemTableBytes, m.CompactionDebt = p.MemTable.Size, p.Compact.EstimatedDebt
 	m.L0Sublevels = p.Levels[0].Sublevels
 	m.CacheBytes, m.CacheHits, m.CacheMisses = p.BlockCache.Size, p.BlockCache.Hits, p.BlockCache.Misses
+	m.DecryptedBytes = s.values.decrypted.used()
 	m.OpenSnapshots = p.Snapshots.Count
 	for _, l := range p.Levels {
 		// Pebble 2.1.7 counts the blob bytes of a flush as compacted, too.

@@ -25,6 +25,8 @@ type Options struct {
 	Cache *Cache
 	// CacheBytes is the size of the store's own cache, in bytes; unused with Cache. At least 1 MiB.
 	CacheBytes int64
+	// DecryptedBytes bounds the cache of large values of an encrypted log store; 0 disables it.
+	DecryptedBytes int64
 	// MemTableBytes is the size of one table in memory, in bytes, on top of the cache. A log store has up to four of them, a
 	// state store three; while the oldest is being flushed, writes go to the next.
 	MemTableBytes int

@@ -54,6 +54,9 @@ type sweepFile struct {
 // openValues finds the value files and compares them with what the store refers to. A file that nothing refers to was left behind by a crash.
 func openValues(db *pebble.DB, d *disk, o *Options, kind string) (*values, error) {
 	v := newValues(d, o)
+	if kind == kindLog && d.encrypts() {
+		v.decrypted.limit, v.decrypted.values = o.DecryptedBytes, map[place][]byte{}
+	}
 	if v.later.on = kind == kindState; v.later.on {
 		if err := v.later.readSeal(db); err != nil {
 			return nil, err
@@ -388,6 +391,7 @@ func (v *values) spared() int {
 
 // remove removes a file that nobody reads any more, or keeps it as a spare one.
 func (v *values) remove(f *valueFile, spare bool) error {
+	v.decrypted.forget(f.number)
 	v.mu.Lock()
 	v.forget(f)
 	delete(v.files, f.number)
@@ -406,6 +410,7 @@ func (v *values) remove(f *valueFile, spare bool) error {
 
 // remake makes holes in the places of garbage, in the file itself or, where the file system can't do that, in one that is written anew.
 func (v *values) remake(f *sweepFile) error {
+	v.decrypted.forget(f.number)
 	if v.punch(f) {
 		v.mu.Lock()
 		defer v.mu.Unlock()

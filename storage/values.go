@@ -144,6 +144,8 @@ type values struct {
 	led      pageCache // values that are read here
 	price    pagePrice
 	later    laterSync
+
+	decrypted decryptedCache
 }
 
 // valueFile is one of them. values.mu guards it, but for what it is written with: that is the batch's whose values are pending.
@@ -416,6 +418,9 @@ func (v *values) load(dst []byte, ref reference) ([]byte, error) {
 
 // read reads what lies at a place.
 func (v *values) read(dst []byte, p place) error {
+	if v.decrypted.read(dst, p) {
+		return nil
+	}
 	r, err := v.acquire(p.file)
 	if err != nil {
 		return err
@@ -423,6 +428,7 @@ func (v *values) read(dst []byte, p place) error {
 	n, err := r.ReadAt(dst, p.offset)
 	v.release(r)
 	if n == p.length {
+		v.decrypted.offer(p, dst)
 		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) {

@@ -43,7 +43,7 @@ func (m Memory) reportBudget(s *Scrape) {
 	}
 	log, state, views := m.LogStore.Metrics(), m.StateStore.Metrics(), m.Views.Metrics()
 	for name, used := range map[string]int64{
-		"tables": int64(log.MemTableBytes + state.MemTableBytes), "block_cache": log.CacheBytes + state.CacheBytes,
+		"tables": int64(log.MemTableBytes + state.MemTableBytes), "block_cache": log.CacheBytes + state.CacheBytes, "decrypted": log.DecryptedBytes,
 		"in_flight": m.Logs.Load().PendingBytes, "ingest": m.Admission.Held(), "dirty": views.DirtyBytes, "state": views.StateBytes,
 		"decoded": views.DecodedBytes, "scratch": views.ScratchBytes, "backlog": m.Views.ShipMetrics().BacklogBytes, "queries": m.Queries.Held(),
 	} {

@@ -19,7 +19,13 @@ import (
 //
 //	go test ./test/encryption -run '^$' -bench Cost -benchtime 1x
 func BenchmarkCost(b *testing.B) {
-	nodes := []*process.Node{process.Start(b), process.Start(b, writeKeys(b, filepath.Join(b.TempDir(), "key"), "1"))}
+	for _, memory := range []string{"6GiB", "1GiB"} { // with and without a cache of decrypted values
+		b.Run(memory, func(b *testing.B) { benchmarkCost(b, "--memory="+memory) })
+	}
+}
+
+func benchmarkCost(b *testing.B, memory string) {
+	nodes := []*process.Node{process.Start(b, memory), process.Start(b, memory, writeKeys(b, filepath.Join(b.TempDir(), "key"), "1"))}
 	const pairs = 41
 	compare := func(name string, work func(*process.Node)) {
 		var ratios []float64
