@@ -42,6 +42,9 @@ func NewAnalyzer(src *syntax.Source, c sql.Catalog, params *typing.Parameters) *
 	a := &Analyzer{catalog: c, params: params}
 	a.Src = src
 	a.Folder, _ = c.(tree.Folder)
+	if pinned, ok := c.(sql.PinnedCatalog); ok { // a stored text must get the same plan as a new one
+		a.Folder, _ = pinned.Catalog.(tree.Folder)
+	}
 	a.Client = sql.LocaleOf(c)
 	if u, ok := c.(sql.UpgradeCatalog); ok {
 		a.Unrevised = u.Upgrading()
