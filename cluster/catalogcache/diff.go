@@ -22,6 +22,10 @@ func (c *Snapshot) diffTo(st *internalv1.ClusterState) (d catalog.Diff, ok bool)
 		return d, false
 	}
 	d, ok = catalog.DiffOf(c.State, st)
+	// The text of a replaced view may name a view on which it does not depend, and which can therefore be dropped first.
+	if len(d.DroppedViews) > 0 && slices.ContainsFunc(st.Views, func(v *internalv1.ViewDef) bool { return v.ReplacedBy != 0 && len(v.Reads) > 0 }) {
+		return d, false
+	}
 	return d, ok && !slices.ContainsFunc(d.CreatedViews, func(v *internalv1.ViewDef) bool { return len(v.Reads)+len(v.Calls) > 0 })
 }
 
