@@ -95,6 +95,7 @@ type application struct {
 	changed bool
 
 	ownAccess bool // st.Access has been cloned
+	deploying bool // the command is part of a deployment, which checks the readers of its views at its end
 }
 
 // fork returns a shallow copy of the state.
@@ -120,6 +121,11 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 	}
 	if old.ClusterId == "" {
 		return fault.New(fault.Unavailable, "the cluster is not bootstrapped yet; try again shortly")
+	}
+	if a.cmd.ForJob != nil {
+		if _, err := a.jobAsSeen(a.cmd.ForJob); err != nil {
+			return err
+		}
 	}
 	switch op := a.cmd.Op.(type) {
 	case *internalv1.Command_RaiseVersion:

@@ -117,6 +117,8 @@ func (a *application) admitJob(c *internalv1.StartJob) error {
 		return fault.New(fault.TooLarge, "the steps of the statement have %d bytes, but the limit is %d; divide the statement", proto.Size(c.Plan), maxDefinition)
 	case c.Job.Kind == internalv1.Job_KIND_CREATE_TABLE:
 		return nil
+	case c.Job.Kind == internalv1.Job_KIND_APPLY_PROJECT:
+		return CheckNotApplying(a.st)
 	case a.jobObjectName(c.Job) == "":
 		return fault.SQL(fault.NotFound, sqlUndefined, "the relation was dropped concurrently")
 	case !ChangesDefinition(c.Job.Kind):
@@ -217,15 +219,24 @@ func (a *application) editJob(at int) *internalv1.Job {
 	return job
 }
 
-func (a *application) updateJob(c *internalv1.UpdateJob) error {
-	if c.Action == internalv1.UpdateJob_ACTION_CANCEL {
-		return a.cancelJob(c)
-	}
+// jobAsSeen returns the index of a job, unless it has changed since a runner read it.
+func (a *application) jobAsSeen(c *internalv1.UpdateJob) (int, error) {
 	at := slices.IndexFunc(a.st.Jobs, func(job *internalv1.Job) bool {
 		return job.Id == c.Id && job.Attempt == c.Attempt && job.Step == c.Step && job.State == c.State && !job.Undone
 	})
 	if at < 0 {
-		return fault.New(fault.Stale, "job %d has been continued or canceled by another request", c.Id)
+		return 0, fault.New(fault.Stale, "job %d has been continued or canceled by another request", c.Id)
+	}
+	return at, nil
+}
+
+func (a *application) updateJob(c *internalv1.UpdateJob) error {
+	if c.Action == internalv1.UpdateJob_ACTION_CANCEL {
+		return a.cancelJob(c)
+	}
+	at, err := a.jobAsSeen(c)
+	if err != nil {
+		return err
 	}
 	switch job := a.editJob(at); {
 	case c.Action == internalv1.UpdateJob_ACTION_CLAIM:
@@ -241,11 +252,15 @@ func (a *application) updateJob(c *internalv1.UpdateJob) error {
 		if int(job.Step) == len(job.Steps) {
 			job.Unvalidated = nil
 		}
+		if job.Kind == internalv1.Job_KIND_APPLY_PROJECT {
+			return a.advanceProject(job, c.Deployment)
+		}
 		_, err := a.applyChanges(c.Changes, job.Owner)
 		return err
 	case c.Action == internalv1.UpdateJob_ACTION_FAIL && c.Error != nil:
 		job.Undone = job.State == jobUndoing
 		beginUndo(job, c.Error)
+		a.abandonDeployment(job)
 	default:
 		return fault.New(fault.Internal, "action %s is not valid for job %d", c.Action, c.Id)
 	}
@@ -271,6 +286,7 @@ func (a *application) cancelJob(c *internalv1.UpdateJob) error {
 	}
 	job = a.editJob(slices.Index(a.st.Jobs, job))
 	beginUndo(job, cancellation(c.Error.GetMessage()))
+	a.abandonDeployment(job)
 	return a.dropBuilt(job)
 }
 
@@ -381,7 +397,7 @@ func (a *application) outcome(job *internalv1.Job, objectExists bool) (internalv
 	case job.State == jobUndoing:
 	case isImplied(job):
 		return a.impliedOutcome(job, objectExists)
-	case !objectExists && job.Kind != internalv1.Job_KIND_ERASE: // the files still have the records
+	case !objectExists && job.Kind != internalv1.Job_KIND_APPLY_PROJECT && job.Kind != internalv1.Job_KIND_ERASE: // the files still have the erased records
 		return jobCanceled, errDropped(job)
 	case int(job.Step) == len(job.Steps) && !rebuilding():
 		return jobSucceeded, nil

@@ -55,7 +55,7 @@ func (a *application) replacePlainView(c *internalv1.PlainViewDef, old object) e
 	}
 	at := a.plainView(old.id)
 	was := a.st.PlainViews[at].Columns
-	if err := checkAppendsColumns(c.Name, was, c.Columns, "drop the view first"); err != nil {
+	if err := checkAppendsColumns(c.Name, was, c.Columns, "drop the view first"); err != nil && !a.deploying {
 		return err
 	}
 	def := proto.CloneOf(c)

@@ -18,7 +18,8 @@ import (
 // maxRebuiltPlans bounds the new plans of all dependents together, in bytes, because they are one Raft entry.
 const maxRebuiltPlans = 2 * maxDefinition
 
-// IsRebuilt reports whether a view is a pending replacement that exists only because one of its inputs is being replaced. def may be nil.
+// IsRebuilt reports whether a view is a pending replacement that exists only because one of its inputs is being replaced, or
+// belongs to a deployment. def may be nil.
 func IsRebuilt(def *internalv1.ViewDef) bool {
 	return def.GetReplacementGroup() != 0 && def.ReplacementGroup != def.Id
 }

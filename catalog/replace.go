@@ -104,6 +104,8 @@ func (a *application) cancelReplacement(c *internalv1.CancelReplacement) error {
 		return fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is a table, not a materialized view", o.name)
 	case def == nil:
 		a.res.Notice = kindWord(o.kind) + " " + quote(o.name) + " is not being replaced, skipping"
+	case DeployingJob(a.st, def) != nil:
+		return fault.SQL(fault.Conflict, sqlInUse, "%s %q is being rebuilt with a project; run CANCEL JOB %d instead", kindWord(o.kind), o.name, DeployingJob(a.st, def).Id)
 	case IsRebuilt(def):
 		return fault.SQL(fault.Conflict, sqlInUse, "%s %q is being rebuilt because %q is being replaced; cancel that replacement instead",
 			kindWord(o.kind), o.name, Group(a.st, def)[0].Name)

@@ -157,7 +157,9 @@ func (d deriver) view(def *internalv1.ViewDef) {
 	d.query(def)
 	d.add(Edge{Kind: Log, Target: def.Table})
 	d.add(Edge{Kind: Part, Target: def.Table})
-	d.add(Edge{Kind: Version, Target: def.Replaces})
+	if def.Replaces != def.Id {
+		d.add(Edge{Kind: Version, Target: def.Replaces})
+	}
 	// Replaced views are dropped in any order once nothing reads them, so the successor may be gone.
 	if _, exists := find(d.views, def.ReplacedBy); exists {
 		d.add(Edge{Kind: Version, Target: def.ReplacedBy})
@@ -262,4 +264,19 @@ func (g *Graph) indexAlerts() map[string]uint64 {
 		}
 	}
 	return out
+}
+
+// ForgetMissing removes from the definition of a view or function, which the caller may modify, its references to objects that a graph lacks.
+func ForgetMissing(def any, g *Graph) {
+	missing := func(id uint64) bool { return id != 0 && g.Node(id).Class == Missing }
+	pinned := func(f *internalv1.Former) bool { return missing(f.Object) }
+	switch d := def.(type) {
+	case *internalv1.ViewDef:
+		d.DependsOn, d.Reads = slices.DeleteFunc(d.DependsOn, missing), slices.DeleteFunc(d.Reads, pinned)
+		d.CheckedReads = slices.DeleteFunc(d.CheckedReads, func(r *internalv1.CheckedRead) bool { return missing(r.Object) || missing(r.Through) })
+	case *internalv1.PlainViewDef:
+		d.DependsOn, d.Reads = slices.DeleteFunc(d.DependsOn, missing), slices.DeleteFunc(d.Reads, pinned)
+	case *internalv1.FunctionDef:
+		d.DependsOn, d.Reads = slices.DeleteFunc(d.DependsOn, missing), slices.DeleteFunc(d.Reads, pinned)
+	}
 }

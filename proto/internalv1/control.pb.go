@@ -153,7 +153,7 @@ func (x UpdateJob_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateJob_Action.Descriptor instead.
 func (UpdateJob_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{9, 0}
 }
 
 type WidenTable_Step int32
@@ -208,7 +208,7 @@ func (x WidenTable_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WidenTable_Step.Descriptor instead.
 func (WidenTable_Step) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{10, 0}
 }
 
 type ChangeResourceGroup_Action int32
@@ -260,17 +260,18 @@ func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
 func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
 type Command struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`             // of this format
-	TimeUs  uint64                 `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // wall clock of the leader as it proposed; microseconds since the epoch
-	Tick    uint64                 `protobuf:"varint,3,opt,name=tick,proto3" json:"tick,omitempty"`                   // the last tick that the leader had issued as it proposed
-	By      uint64                 `protobuf:"varint,4,opt,name=by,proto3" json:"by,omitempty"`                       // role that asked for it, which will own what it makes; 0: the cluster itself, or nobody has to log in
-	Origin  *Origin                `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`                // for the audit; set with by
+	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`              // of this format
+	TimeUs  uint64                 `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`  // wall clock of the leader as it proposed; microseconds since the epoch
+	Tick    uint64                 `protobuf:"varint,3,opt,name=tick,proto3" json:"tick,omitempty"`                    // the last tick that the leader had issued as it proposed
+	By      uint64                 `protobuf:"varint,4,opt,name=by,proto3" json:"by,omitempty"`                        // role that asked for it, which will own what it makes; 0: the cluster itself, or nobody has to log in
+	Origin  *Origin                `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`                 // for the audit; set with by
+	ForJob  *UpdateJob             `protobuf:"bytes,250,opt,name=for_job,json=forJob,proto3" json:"for_job,omitempty"` // if set, the command applies only while this job has that state, step and attempt
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_Bootstrap
@@ -415,6 +416,13 @@ func (x *Command) GetBy() uint64 {
 func (x *Command) GetOrigin() *Origin {
 	if x != nil {
 		return x.Origin
+	}
+	return nil
+}
+
+func (x *Command) GetForJob() *UpdateJob {
+	if x != nil {
+		return x.ForJob
 	}
 	return nil
 }
@@ -1644,6 +1652,7 @@ type JobPlan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Steps         []*JobStep             `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
 	Settings      map[string]string      `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the settings of the statement's session that affect expressions
+	Project       *Project               `protobuf:"bytes,3,opt,name=project,proto3" json:"project,omitempty"`                                                                             // for KIND_APPLY_PROJECT
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1692,6 +1701,175 @@ func (x *JobPlan) GetSettings() map[string]string {
 	return nil
 }
 
+func (x *JobPlan) GetProject() *Project {
+	if x != nil {
+		return x.Project
+	}
+	return nil
+}
+
+// Project is the definitions that a job makes the catalog agree with.
+type Project struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Files         map[string]string      `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // SQL, by path
+	Schemas       []string               `protobuf:"bytes,2,rep,name=schemas,proto3" json:"schemas,omitempty"`                                                                       // if not empty, only objects in these are dropped
+	Keep          bool                   `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"`                                                                            // no object is dropped because the files lack it
+	Losses        []string               `protobuf:"bytes,4,rep,name=losses,proto3" json:"losses,omitempty"`                                                                         // the objects that may lose data
+	Changes       []*Origin              `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`                                                                       // what the job was started to do
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Project) Reset() {
+	*x = Project{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Project) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Project) ProtoMessage() {}
+
+func (x *Project) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Project.ProtoReflect.Descriptor instead.
+func (*Project) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Project) GetFiles() map[string]string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *Project) GetSchemas() []string {
+	if x != nil {
+		return x.Schemas
+	}
+	return nil
+}
+
+func (x *Project) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
+}
+
+func (x *Project) GetLosses() []string {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+func (x *Project) GetChanges() []*Origin {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// Deployment is new definitions of views, alerts and functions that take effect at one tick.
+type Deployment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`                 // the first ID that it reserves, which is the replacement group of its views
+	NextId        uint64                 `protobuf:"varint,2,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"` // the ID after those that it reserves
+	Removed       []uint64               `protobuf:"varint,3,rep,packed,name=removed,proto3" json:"removed,omitempty"`      // plain views and functions that are dropped first, because they would conflict with a new object
+	Changes       []*Command             `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`              // each after its inputs, and with the ID of its object
+	Leaving       []uint64               `protobuf:"varint,5,rep,packed,name=leaving,proto3" json:"leaving,omitempty"`      // objects that the job drops afterwards, and that need not keep working
+	Digest        uint64                 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`              // of the existing objects that the changes read or replace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deployment) Reset() {
+	*x = Deployment{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deployment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deployment) ProtoMessage() {}
+
+func (x *Deployment) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
+func (*Deployment) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Deployment) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *Deployment) GetNextId() uint64 {
+	if x != nil {
+		return x.NextId
+	}
+	return 0
+}
+
+func (x *Deployment) GetRemoved() []uint64 {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *Deployment) GetChanges() []*Command {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *Deployment) GetLeaving() []uint64 {
+	if x != nil {
+		return x.Leaving
+	}
+	return nil
+}
+
+func (x *Deployment) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
 // JobStep is idempotent work, in the order of the fields, followed by changes of the catalog.
 type JobStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1710,7 +1888,7 @@ type JobStep struct {
 
 func (x *JobStep) Reset() {
 	*x = JobStep{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1900,7 @@ func (x *JobStep) String() string {
 func (*JobStep) ProtoMessage() {}
 
 func (x *JobStep) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1913,7 @@ func (x *JobStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStep.ProtoReflect.Descriptor instead.
 func (*JobStep) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *JobStep) GetName() string {
@@ -1811,7 +1989,7 @@ type Backfill struct {
 
 func (x *Backfill) Reset() {
 	*x = Backfill{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +2001,7 @@ func (x *Backfill) String() string {
 func (*Backfill) ProtoMessage() {}
 
 func (x *Backfill) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +2014,7 @@ func (x *Backfill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backfill.ProtoReflect.Descriptor instead.
 func (*Backfill) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Backfill) GetColumn() string {
@@ -1858,7 +2036,7 @@ type RowCheck struct {
 
 func (x *RowCheck) Reset() {
 	*x = RowCheck{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +2048,7 @@ func (x *RowCheck) String() string {
 func (*RowCheck) ProtoMessage() {}
 
 func (x *RowCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +2061,7 @@ func (x *RowCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowCheck.ProtoReflect.Descriptor instead.
 func (*RowCheck) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RowCheck) GetQuery() string {
@@ -1917,7 +2095,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2107,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2120,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Trim) GetEnds() []uint64 {
@@ -1963,13 +2141,14 @@ type UpdateJob struct {
 	Changes       []*Command             `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`            // for ACTION_ADVANCE
 	Irreversible  bool                   `protobuf:"varint,7,opt,name=irreversible,proto3" json:"irreversible,omitempty"` // likewise
 	Error         *JobError              `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	Deployment    *Deployment            `protobuf:"bytes,9,opt,name=deployment,proto3" json:"deployment,omitempty"` // for ACTION_ADVANCE: its views begin to be built
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateJob) Reset() {
 	*x = UpdateJob{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1981,7 +2160,7 @@ func (x *UpdateJob) String() string {
 func (*UpdateJob) ProtoMessage() {}
 
 func (x *UpdateJob) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1994,7 +2173,7 @@ func (x *UpdateJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJob.ProtoReflect.Descriptor instead.
 func (*UpdateJob) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UpdateJob) GetId() uint64 {
@@ -2053,6 +2232,13 @@ func (x *UpdateJob) GetError() *JobError {
 	return nil
 }
 
+func (x *UpdateJob) GetDeployment() *Deployment {
+	if x != nil {
+		return x.Deployment
+	}
+	return nil
+}
+
 // WidenTable is one step of widening a table. See "Widening a table" in partition/DESIGN.md.
 type WidenTable struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2067,7 +2253,7 @@ type WidenTable struct {
 
 func (x *WidenTable) Reset() {
 	*x = WidenTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2265,7 @@ func (x *WidenTable) String() string {
 func (*WidenTable) ProtoMessage() {}
 
 func (x *WidenTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2278,7 @@ func (x *WidenTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WidenTable.ProtoReflect.Descriptor instead.
 func (*WidenTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WidenTable) GetStep() WidenTable_Step {
@@ -2142,7 +2328,7 @@ type GrowCluster struct {
 
 func (x *GrowCluster) Reset() {
 	*x = GrowCluster{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2340,7 @@ func (x *GrowCluster) String() string {
 func (*GrowCluster) ProtoMessage() {}
 
 func (x *GrowCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2353,7 @@ func (x *GrowCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowCluster.ProtoReflect.Descriptor instead.
 func (*GrowCluster) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GrowCluster) GetPartitions() uint32 {
@@ -2194,7 +2380,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2392,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2405,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RaiseVersion) GetLenientBelow() uint64 {
@@ -2239,7 +2425,7 @@ type VacuumTable struct {
 
 func (x *VacuumTable) Reset() {
 	*x = VacuumTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2437,7 @@ func (x *VacuumTable) String() string {
 func (*VacuumTable) ProtoMessage() {}
 
 func (x *VacuumTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2450,7 @@ func (x *VacuumTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VacuumTable.ProtoReflect.Descriptor instead.
 func (*VacuumTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VacuumTable) GetLog() uint64 {
@@ -2288,7 +2474,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2486,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2499,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Bootstrap) GetClusterId() string {
@@ -2362,7 +2548,7 @@ type RegisterMember struct {
 
 func (x *RegisterMember) Reset() {
 	*x = RegisterMember{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2560,7 @@ func (x *RegisterMember) String() string {
 func (*RegisterMember) ProtoMessage() {}
 
 func (x *RegisterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2573,7 @@ func (x *RegisterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterMember.ProtoReflect.Descriptor instead.
 func (*RegisterMember) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegisterMember) GetClusterId() string {
@@ -2415,7 +2601,7 @@ type SetMemberState struct {
 
 func (x *SetMemberState) Reset() {
 	*x = SetMemberState{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2613,7 @@ func (x *SetMemberState) String() string {
 func (*SetMemberState) ProtoMessage() {}
 
 func (x *SetMemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2626,7 @@ func (x *SetMemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberState.ProtoReflect.Descriptor instead.
 func (*SetMemberState) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetMemberState) GetId() string {
@@ -2475,7 +2661,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2673,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2686,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveMember) GetId() string {
@@ -2527,7 +2713,7 @@ type CreateStream struct {
 
 func (x *CreateStream) Reset() {
 	*x = CreateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2725,7 @@ func (x *CreateStream) String() string {
 func (*CreateStream) ProtoMessage() {}
 
 func (x *CreateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2738,7 @@ func (x *CreateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStream.ProtoReflect.Descriptor instead.
 func (*CreateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CreateStream) GetDef() *StreamDef {
@@ -2585,7 +2771,7 @@ type CreateView struct {
 
 func (x *CreateView) Reset() {
 	*x = CreateView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2783,7 @@ func (x *CreateView) String() string {
 func (*CreateView) ProtoMessage() {}
 
 func (x *CreateView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2796,7 @@ func (x *CreateView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateView.ProtoReflect.Descriptor instead.
 func (*CreateView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateView) GetDef() *ViewDef {
@@ -2668,7 +2854,7 @@ type RebuiltView struct {
 
 func (x *RebuiltView) Reset() {
 	*x = RebuiltView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2680,7 +2866,7 @@ func (x *RebuiltView) String() string {
 func (*RebuiltView) ProtoMessage() {}
 
 func (x *RebuiltView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2693,7 +2879,7 @@ func (x *RebuiltView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuiltView.ProtoReflect.Descriptor instead.
 func (*RebuiltView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RebuiltView) GetReplaces() uint64 {
@@ -2737,7 +2923,7 @@ type RecordSwap struct {
 
 func (x *RecordSwap) Reset() {
 	*x = RecordSwap{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2935,7 @@ func (x *RecordSwap) String() string {
 func (*RecordSwap) ProtoMessage() {}
 
 func (x *RecordSwap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2948,7 @@ func (x *RecordSwap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSwap.ProtoReflect.Descriptor instead.
 func (*RecordSwap) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecordSwap) GetIndex() uint64 {
@@ -2805,7 +2991,7 @@ type CancelReplacement struct {
 
 func (x *CancelReplacement) Reset() {
 	*x = CancelReplacement{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2817,7 +3003,7 @@ func (x *CancelReplacement) String() string {
 func (*CancelReplacement) ProtoMessage() {}
 
 func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2830,7 +3016,7 @@ func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelReplacement.ProtoReflect.Descriptor instead.
 func (*CancelReplacement) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelReplacement) GetName() string {
@@ -2866,7 +3052,7 @@ type SwapView struct {
 
 func (x *SwapView) Reset() {
 	*x = SwapView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2878,7 +3064,7 @@ func (x *SwapView) String() string {
 func (*SwapView) ProtoMessage() {}
 
 func (x *SwapView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2891,7 +3077,7 @@ func (x *SwapView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapView.ProtoReflect.Descriptor instead.
 func (*SwapView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SwapView) GetId() uint64 {
@@ -2920,7 +3106,7 @@ type WidenView struct {
 
 func (x *WidenView) Reset() {
 	*x = WidenView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3118,7 @@ func (x *WidenView) String() string {
 func (*WidenView) ProtoMessage() {}
 
 func (x *WidenView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3131,7 @@ func (x *WidenView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WidenView.ProtoReflect.Descriptor instead.
 func (*WidenView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WidenView) GetId() uint64 {
@@ -2980,7 +3166,7 @@ type CancelWidening struct {
 
 func (x *CancelWidening) Reset() {
 	*x = CancelWidening{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3178,7 @@ func (x *CancelWidening) String() string {
 func (*CancelWidening) ProtoMessage() {}
 
 func (x *CancelWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3191,7 @@ func (x *CancelWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelWidening.ProtoReflect.Descriptor instead.
 func (*CancelWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelWidening) GetId() uint64 {
@@ -3034,7 +3220,7 @@ type RecordEventTimes struct {
 
 func (x *RecordEventTimes) Reset() {
 	*x = RecordEventTimes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3232,7 @@ func (x *RecordEventTimes) String() string {
 func (*RecordEventTimes) ProtoMessage() {}
 
 func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3245,7 @@ func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEventTimes.ProtoReflect.Descriptor instead.
 func (*RecordEventTimes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordEventTimes) GetStream() uint64 {
@@ -3093,7 +3279,7 @@ type DropReplaced struct {
 
 func (x *DropReplaced) Reset() {
 	*x = DropReplaced{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3291,7 @@ func (x *DropReplaced) String() string {
 func (*DropReplaced) ProtoMessage() {}
 
 func (x *DropReplaced) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3304,7 @@ func (x *DropReplaced) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplaced.ProtoReflect.Descriptor instead.
 func (*DropReplaced) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DropReplaced) GetId() uint64 {
@@ -3140,7 +3326,7 @@ type CreateIndex struct {
 
 func (x *CreateIndex) Reset() {
 	*x = CreateIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3152,7 +3338,7 @@ func (x *CreateIndex) String() string {
 func (*CreateIndex) ProtoMessage() {}
 
 func (x *CreateIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3165,7 +3351,7 @@ func (x *CreateIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateIndex.ProtoReflect.Descriptor instead.
 func (*CreateIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreateIndex) GetOn() string {
@@ -3206,7 +3392,7 @@ type DropIndex struct {
 
 func (x *DropIndex) Reset() {
 	*x = DropIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3404,7 @@ func (x *DropIndex) String() string {
 func (*DropIndex) ProtoMessage() {}
 
 func (x *DropIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3417,7 @@ func (x *DropIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropIndex.ProtoReflect.Descriptor instead.
 func (*DropIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DropIndex) GetName() string {
@@ -3258,7 +3444,7 @@ type CreatePlainView struct {
 
 func (x *CreatePlainView) Reset() {
 	*x = CreatePlainView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3456,7 @@ func (x *CreatePlainView) String() string {
 func (*CreatePlainView) ProtoMessage() {}
 
 func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3469,7 @@ func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlainView.ProtoReflect.Descriptor instead.
 func (*CreatePlainView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreatePlainView) GetDef() *PlainViewDef {
@@ -3314,7 +3500,7 @@ type RenameObject struct {
 
 func (x *RenameObject) Reset() {
 	*x = RenameObject{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3512,7 @@ func (x *RenameObject) String() string {
 func (*RenameObject) ProtoMessage() {}
 
 func (x *RenameObject) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3525,7 @@ func (x *RenameObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameObject.ProtoReflect.Descriptor instead.
 func (*RenameObject) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RenameObject) GetName() string {
@@ -3387,7 +3573,7 @@ type CreateSchema struct {
 
 func (x *CreateSchema) Reset() {
 	*x = CreateSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3399,7 +3585,7 @@ func (x *CreateSchema) String() string {
 func (*CreateSchema) ProtoMessage() {}
 
 func (x *CreateSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3412,7 +3598,7 @@ func (x *CreateSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSchema.ProtoReflect.Descriptor instead.
 func (*CreateSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateSchema) GetDef() *SchemaDef {
@@ -3440,7 +3626,7 @@ type DropSchema struct {
 
 func (x *DropSchema) Reset() {
 	*x = DropSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3452,7 +3638,7 @@ func (x *DropSchema) String() string {
 func (*DropSchema) ProtoMessage() {}
 
 func (x *DropSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3465,7 +3651,7 @@ func (x *DropSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSchema.ProtoReflect.Descriptor instead.
 func (*DropSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DropSchema) GetNames() []string {
@@ -3499,7 +3685,7 @@ type CreateSequence struct {
 
 func (x *CreateSequence) Reset() {
 	*x = CreateSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3697,7 @@ func (x *CreateSequence) String() string {
 func (*CreateSequence) ProtoMessage() {}
 
 func (x *CreateSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3710,7 @@ func (x *CreateSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSequence.ProtoReflect.Descriptor instead.
 func (*CreateSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CreateSequence) GetDef() *SequenceDef {
@@ -3554,7 +3740,7 @@ type AlterSequence struct {
 
 func (x *AlterSequence) Reset() {
 	*x = AlterSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3566,7 +3752,7 @@ func (x *AlterSequence) String() string {
 func (*AlterSequence) ProtoMessage() {}
 
 func (x *AlterSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3579,7 +3765,7 @@ func (x *AlterSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterSequence.ProtoReflect.Descriptor instead.
 func (*AlterSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AlterSequence) GetName() string {
@@ -3621,7 +3807,7 @@ type DropSequences struct {
 
 func (x *DropSequences) Reset() {
 	*x = DropSequences{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3633,7 +3819,7 @@ func (x *DropSequences) String() string {
 func (*DropSequences) ProtoMessage() {}
 
 func (x *DropSequences) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3646,7 +3832,7 @@ func (x *DropSequences) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSequences.ProtoReflect.Descriptor instead.
 func (*DropSequences) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DropSequences) GetNames() []string {
@@ -3679,7 +3865,7 @@ type CreateType struct {
 
 func (x *CreateType) Reset() {
 	*x = CreateType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3691,7 +3877,7 @@ func (x *CreateType) String() string {
 func (*CreateType) ProtoMessage() {}
 
 func (x *CreateType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3704,7 +3890,7 @@ func (x *CreateType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateType.ProtoReflect.Descriptor instead.
 func (*CreateType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CreateType) GetDef() *TypeDef {
@@ -3730,7 +3916,7 @@ type AlterType struct {
 
 func (x *AlterType) Reset() {
 	*x = AlterType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3742,7 +3928,7 @@ func (x *AlterType) String() string {
 func (*AlterType) ProtoMessage() {}
 
 func (x *AlterType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3755,7 +3941,7 @@ func (x *AlterType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterType.ProtoReflect.Descriptor instead.
 func (*AlterType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AlterType) GetName() string {
@@ -3817,7 +4003,7 @@ type DropTypes struct {
 
 func (x *DropTypes) Reset() {
 	*x = DropTypes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3829,7 +4015,7 @@ func (x *DropTypes) String() string {
 func (*DropTypes) ProtoMessage() {}
 
 func (x *DropTypes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3842,7 +4028,7 @@ func (x *DropTypes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropTypes.ProtoReflect.Descriptor instead.
 func (*DropTypes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DropTypes) GetNames() []string {
@@ -3876,7 +4062,7 @@ type ChangeConstraints struct {
 
 func (x *ChangeConstraints) Reset() {
 	*x = ChangeConstraints{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3888,7 +4074,7 @@ func (x *ChangeConstraints) String() string {
 func (*ChangeConstraints) ProtoMessage() {}
 
 func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3901,7 +4087,7 @@ func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeConstraints.ProtoReflect.Descriptor instead.
 func (*ChangeConstraints) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ChangeConstraints) GetLog() uint64 {
@@ -3971,7 +4157,7 @@ type CreateFunction struct {
 
 func (x *CreateFunction) Reset() {
 	*x = CreateFunction{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3983,7 +4169,7 @@ func (x *CreateFunction) String() string {
 func (*CreateFunction) ProtoMessage() {}
 
 func (x *CreateFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3996,7 +4182,7 @@ func (x *CreateFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFunction.ProtoReflect.Descriptor instead.
 func (*CreateFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CreateFunction) GetDef() *FunctionDef {
@@ -4025,7 +4211,7 @@ type ChangeLocks struct {
 
 func (x *ChangeLocks) Reset() {
 	*x = ChangeLocks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4037,7 +4223,7 @@ func (x *ChangeLocks) String() string {
 func (*ChangeLocks) ProtoMessage() {}
 
 func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4050,7 +4236,7 @@ func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeLocks.ProtoReflect.Descriptor instead.
 func (*ChangeLocks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ChangeLocks) GetTake() *AdvisoryLock {
@@ -4086,7 +4272,7 @@ type SetNumbers struct {
 
 func (x *SetNumbers) Reset() {
 	*x = SetNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4284,7 @@ func (x *SetNumbers) String() string {
 func (*SetNumbers) ProtoMessage() {}
 
 func (x *SetNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4297,7 @@ func (x *SetNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNumbers.ProtoReflect.Descriptor instead.
 func (*SetNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetNumbers) GetLog() uint64 {
@@ -4149,7 +4335,7 @@ type CommentOn struct {
 
 func (x *CommentOn) Reset() {
 	*x = CommentOn{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4347,7 @@ func (x *CommentOn) String() string {
 func (*CommentOn) ProtoMessage() {}
 
 func (x *CommentOn) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4360,7 @@ func (x *CommentOn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommentOn.ProtoReflect.Descriptor instead.
 func (*CommentOn) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CommentOn) GetName() string {
@@ -4234,7 +4420,7 @@ type AlterColumns struct {
 
 func (x *AlterColumns) Reset() {
 	*x = AlterColumns{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4246,7 +4432,7 @@ func (x *AlterColumns) String() string {
 func (*AlterColumns) ProtoMessage() {}
 
 func (x *AlterColumns) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4259,7 +4445,7 @@ func (x *AlterColumns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterColumns.ProtoReflect.Descriptor instead.
 func (*AlterColumns) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AlterColumns) GetName() string {
@@ -4336,7 +4522,7 @@ type Retyping struct {
 
 func (x *Retyping) Reset() {
 	*x = Retyping{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4534,7 @@ func (x *Retyping) String() string {
 func (*Retyping) ProtoMessage() {}
 
 func (x *Retyping) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4547,7 @@ func (x *Retyping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retyping.ProtoReflect.Descriptor instead.
 func (*Retyping) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Retyping) GetViews() []*Retyping_View {
@@ -4389,7 +4575,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4587,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4600,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -4457,7 +4643,7 @@ type ColumnChange struct {
 
 func (x *ColumnChange) Reset() {
 	*x = ColumnChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4655,7 @@ func (x *ColumnChange) String() string {
 func (*ColumnChange) ProtoMessage() {}
 
 func (x *ColumnChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +4668,7 @@ func (x *ColumnChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnChange.ProtoReflect.Descriptor instead.
 func (*ColumnChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ColumnChange) GetColumn() string {
@@ -4716,7 +4902,7 @@ type TakeNumbers struct {
 
 func (x *TakeNumbers) Reset() {
 	*x = TakeNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4728,7 +4914,7 @@ func (x *TakeNumbers) String() string {
 func (*TakeNumbers) ProtoMessage() {}
 
 func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4741,7 +4927,7 @@ func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeNumbers.ProtoReflect.Descriptor instead.
 func (*TakeNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TakeNumbers) GetLog() uint64 {
@@ -4769,7 +4955,7 @@ type CreateReceiver struct {
 
 func (x *CreateReceiver) Reset() {
 	*x = CreateReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +4967,7 @@ func (x *CreateReceiver) String() string {
 func (*CreateReceiver) ProtoMessage() {}
 
 func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +4980,7 @@ func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReceiver.ProtoReflect.Descriptor instead.
 func (*CreateReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CreateReceiver) GetDef() *ReceiverDef {
@@ -4829,7 +5015,7 @@ type DropReceiver struct {
 
 func (x *DropReceiver) Reset() {
 	*x = DropReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4841,7 +5027,7 @@ func (x *DropReceiver) String() string {
 func (*DropReceiver) ProtoMessage() {}
 
 func (x *DropReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4854,7 +5040,7 @@ func (x *DropReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReceiver.ProtoReflect.Descriptor instead.
 func (*DropReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DropReceiver) GetName() string {
@@ -4888,7 +5074,7 @@ type CreateSilence struct {
 
 func (x *CreateSilence) Reset() {
 	*x = CreateSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4900,7 +5086,7 @@ func (x *CreateSilence) String() string {
 func (*CreateSilence) ProtoMessage() {}
 
 func (x *CreateSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4913,7 +5099,7 @@ func (x *CreateSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSilence.ProtoReflect.Descriptor instead.
 func (*CreateSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CreateSilence) GetDef() *SilenceDef {
@@ -4940,7 +5126,7 @@ type DropSilence struct {
 
 func (x *DropSilence) Reset() {
 	*x = DropSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4952,7 +5138,7 @@ func (x *DropSilence) String() string {
 func (*DropSilence) ProtoMessage() {}
 
 func (x *DropSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4965,7 +5151,7 @@ func (x *DropSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSilence.ProtoReflect.Descriptor instead.
 func (*DropSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DropSilence) GetId() uint64 {
@@ -4998,7 +5184,7 @@ type AlterAlert struct {
 
 func (x *AlterAlert) Reset() {
 	*x = AlterAlert{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5196,7 @@ func (x *AlterAlert) String() string {
 func (*AlterAlert) ProtoMessage() {}
 
 func (x *AlterAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5209,7 @@ func (x *AlterAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterAlert.ProtoReflect.Descriptor instead.
 func (*AlterAlert) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AlterAlert) GetName() string {
@@ -5087,7 +5273,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5099,7 +5285,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5112,7 +5298,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RegisterBroker) GetId() string {
@@ -5139,7 +5325,7 @@ type TakeProducerIds struct {
 
 func (x *TakeProducerIds) Reset() {
 	*x = TakeProducerIds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5337,7 @@ func (x *TakeProducerIds) String() string {
 func (*TakeProducerIds) ProtoMessage() {}
 
 func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5350,7 @@ func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeProducerIds.ProtoReflect.Descriptor instead.
 func (*TakeProducerIds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TakeProducerIds) GetCount() uint32 {
@@ -5184,7 +5370,7 @@ type SetKafkaEntities struct {
 
 func (x *SetKafkaEntities) Reset() {
 	*x = SetKafkaEntities{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5196,7 +5382,7 @@ func (x *SetKafkaEntities) String() string {
 func (*SetKafkaEntities) ProtoMessage() {}
 
 func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5209,7 +5395,7 @@ func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKafkaEntities.ProtoReflect.Descriptor instead.
 func (*SetKafkaEntities) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetKafkaEntities) GetEntities() []*KafkaEntity {
@@ -5232,7 +5418,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5244,7 +5430,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5257,7 +5443,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -5301,7 +5487,7 @@ type PinAvroSchemas struct {
 
 func (x *PinAvroSchemas) Reset() {
 	*x = PinAvroSchemas{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +5499,7 @@ func (x *PinAvroSchemas) String() string {
 func (*PinAvroSchemas) ProtoMessage() {}
 
 func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +5512,7 @@ func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinAvroSchemas.ProtoReflect.Descriptor instead.
 func (*PinAvroSchemas) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PinAvroSchemas) GetStream() uint64 {
@@ -5367,7 +5553,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5379,7 +5565,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5392,7 +5578,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetArchive) GetUrl() string {
@@ -5413,7 +5599,7 @@ type TruncateStream struct {
 
 func (x *TruncateStream) Reset() {
 	*x = TruncateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5425,7 +5611,7 @@ func (x *TruncateStream) String() string {
 func (*TruncateStream) ProtoMessage() {}
 
 func (x *TruncateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5438,7 +5624,7 @@ func (x *TruncateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateStream.ProtoReflect.Descriptor instead.
 func (*TruncateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TruncateStream) GetName() string {
@@ -5466,7 +5652,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5478,7 +5664,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5491,7 +5677,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -5519,7 +5705,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5531,7 +5717,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5544,7 +5730,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -5578,7 +5764,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5776,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5789,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DropSecret) GetName() string {
@@ -5631,7 +5817,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5643,7 +5829,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5656,7 +5842,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -5690,7 +5876,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5702,7 +5888,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5715,7 +5901,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DropConnection) GetName() string {
@@ -5742,7 +5928,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5754,7 +5940,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5767,7 +5953,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -5799,7 +5985,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +5997,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +6010,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -5880,7 +6066,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5892,7 +6078,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5905,7 +6091,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -5941,7 +6127,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5953,7 +6139,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5966,7 +6152,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -5995,7 +6181,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6007,7 +6193,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6020,7 +6206,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -6062,7 +6248,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6074,7 +6260,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6087,7 +6273,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -6109,7 +6295,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6121,7 +6307,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6134,7 +6320,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -6177,7 +6363,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6189,7 +6375,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6202,7 +6388,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -6231,7 +6417,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6429,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6442,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -6283,7 +6469,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6295,7 +6481,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6308,7 +6494,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -6337,7 +6523,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6349,7 +6535,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6362,7 +6548,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6454,7 +6640,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6466,7 +6652,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6479,7 +6665,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -6520,7 +6706,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6532,7 +6718,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6545,7 +6731,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -6571,7 +6757,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6583,7 +6769,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6596,7 +6782,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -6638,7 +6824,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6650,7 +6836,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6663,7 +6849,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -6838,7 +7024,7 @@ type ReplicaNeeds struct {
 
 func (x *ReplicaNeeds) Reset() {
 	*x = ReplicaNeeds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6850,7 +7036,7 @@ func (x *ReplicaNeeds) String() string {
 func (*ReplicaNeeds) ProtoMessage() {}
 
 func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6863,7 +7049,7 @@ func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNeeds.ProtoReflect.Descriptor instead.
 func (*ReplicaNeeds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReplicaNeeds) GetIndex() uint64 {
@@ -6890,7 +7076,7 @@ type NeededReplica struct {
 
 func (x *NeededReplica) Reset() {
 	*x = NeededReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6902,7 +7088,7 @@ func (x *NeededReplica) String() string {
 func (*NeededReplica) ProtoMessage() {}
 
 func (x *NeededReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6915,7 +7101,7 @@ func (x *NeededReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NeededReplica.ProtoReflect.Descriptor instead.
 func (*NeededReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *NeededReplica) GetPartition() uint32 {
@@ -6947,7 +7133,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6959,7 +7145,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6972,7 +7158,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -7036,7 +7222,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7048,7 +7234,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7061,7 +7247,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -7099,7 +7285,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7111,7 +7297,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7124,7 +7310,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -7178,7 +7364,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7190,7 +7376,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7203,7 +7389,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -7223,7 +7409,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7235,7 +7421,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7248,7 +7434,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -7273,7 +7459,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7285,7 +7471,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7298,7 +7484,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 type BarrierResponse struct {
@@ -7312,7 +7498,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7324,7 +7510,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7337,7 +7523,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -7369,7 +7555,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7381,7 +7567,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7394,7 +7580,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 type ClusterOverview struct {
@@ -7411,7 +7597,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7423,7 +7609,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7436,7 +7622,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -7495,7 +7681,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +7693,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +7706,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -7580,7 +7766,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7592,7 +7778,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7605,7 +7791,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -7668,7 +7854,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7680,7 +7866,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7693,7 +7879,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -7726,7 +7912,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7738,7 +7924,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7751,7 +7937,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -7771,7 +7957,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7783,7 +7969,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7796,7 +7982,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -7829,7 +8015,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7841,7 +8027,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7854,7 +8040,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -7916,7 +8102,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7928,7 +8114,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7941,7 +8127,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -7969,7 +8155,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7981,7 +8167,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7994,7 +8180,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -8083,7 +8269,7 @@ type ControlView struct {
 
 func (x *ControlView) Reset() {
 	*x = ControlView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8095,7 +8281,7 @@ func (x *ControlView) String() string {
 func (*ControlView) ProtoMessage() {}
 
 func (x *ControlView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8108,7 +8294,7 @@ func (x *ControlView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlView.ProtoReflect.Descriptor instead.
 func (*ControlView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ControlView) GetId() uint64 {
@@ -8253,7 +8439,7 @@ type ChangeResourceGroup struct {
 
 func (x *ChangeResourceGroup) Reset() {
 	*x = ChangeResourceGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8265,7 +8451,7 @@ func (x *ChangeResourceGroup) String() string {
 func (*ChangeResourceGroup) ProtoMessage() {}
 
 func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8278,7 +8464,7 @@ func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
 func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
@@ -8321,7 +8507,7 @@ type CreateQueue struct {
 
 func (x *CreateQueue) Reset() {
 	*x = CreateQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8333,7 +8519,7 @@ func (x *CreateQueue) String() string {
 func (*CreateQueue) ProtoMessage() {}
 
 func (x *CreateQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8346,7 +8532,7 @@ func (x *CreateQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueue.ProtoReflect.Descriptor instead.
 func (*CreateQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *CreateQueue) GetDef() *QueueDef {
@@ -8389,7 +8575,7 @@ type AlterQueue struct {
 
 func (x *AlterQueue) Reset() {
 	*x = AlterQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8401,7 +8587,7 @@ func (x *AlterQueue) String() string {
 func (*AlterQueue) ProtoMessage() {}
 
 func (x *AlterQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8414,7 +8600,7 @@ func (x *AlterQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueue.ProtoReflect.Descriptor instead.
 func (*AlterQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AlterQueue) GetName() string {
@@ -8456,7 +8642,7 @@ type ChangeShareGroup struct {
 
 func (x *ChangeShareGroup) Reset() {
 	*x = ChangeShareGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8468,7 +8654,7 @@ func (x *ChangeShareGroup) String() string {
 func (*ChangeShareGroup) ProtoMessage() {}
 
 func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8481,7 +8667,7 @@ func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareGroup.ProtoReflect.Descriptor instead.
 func (*ChangeShareGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ChangeShareGroup) GetName() string {
@@ -8516,7 +8702,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8528,7 +8714,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8541,7 +8727,7 @@ func (x *Retyping_View) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retyping_View.ProtoReflect.Descriptor instead.
 func (*Retyping_View) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46, 0}
 }
 
 func (x *Retyping_View) GetView() *ViewText {
@@ -8569,13 +8755,14 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x88.\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xc3.\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
 	"\x04tick\x18\x03 \x01(\x04R\x04tick\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\x04R\x02by\x124\n" +
-	"\x06origin\x18\x05 \x01(\v2\x1c.millrace.internal.v1.OriginR\x06origin\x12?\n" +
+	"\x06origin\x18\x05 \x01(\v2\x1c.millrace.internal.v1.OriginR\x06origin\x129\n" +
+	"\afor_job\x18\xfa\x01 \x01(\v2\x1f.millrace.internal.v1.UpdateJobR\x06forJob\x12?\n" +
 	"\tbootstrap\x18\n" +
 	" \x01(\v2\x1f.millrace.internal.v1.BootstrapH\x00R\tbootstrap\x12O\n" +
 	"\x0fregister_member\x18\v \x01(\v2$.millrace.internal.v1.RegisterMemberH\x00R\x0eregisterMember\x12P\n" +
@@ -8677,13 +8864,32 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
 	"\x04plan\x18\x02 \x01(\v2\x1d.millrace.internal.v1.JobPlanR\x04plan\x12\x16\n" +
 	"\x06schema\x18\x03 \x01(\rR\x06schema\x127\n" +
-	"\aerasure\x18\x04 \x01(\v2\x1d.millrace.internal.v1.ErasureR\aerasure\"\xc4\x01\n" +
+	"\aerasure\x18\x04 \x01(\v2\x1d.millrace.internal.v1.ErasureR\aerasure\"\xfd\x01\n" +
 	"\aJobPlan\x123\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1d.millrace.internal.v1.JobStepR\x05steps\x12G\n" +
-	"\bsettings\x18\x02 \x03(\v2+.millrace.internal.v1.JobPlan.SettingsEntryR\bsettings\x1a;\n" +
+	"\bsettings\x18\x02 \x03(\v2+.millrace.internal.v1.JobPlan.SettingsEntryR\bsettings\x127\n" +
+	"\aproject\x18\x03 \x01(\v2\x1d.millrace.internal.v1.ProjectR\aproject\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x02\n" +
+	"\aProject\x12>\n" +
+	"\x05files\x18\x01 \x03(\v2(.millrace.internal.v1.Project.FilesEntryR\x05files\x12\x18\n" +
+	"\aschemas\x18\x02 \x03(\tR\aschemas\x12\x12\n" +
+	"\x04keep\x18\x03 \x01(\bR\x04keep\x12\x16\n" +
+	"\x06losses\x18\x04 \x03(\tR\x06losses\x126\n" +
+	"\achanges\x18\x05 \x03(\v2\x1c.millrace.internal.v1.OriginR\achanges\x1a8\n" +
+	"\n" +
+	"FilesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc0\x01\n" +
+	"\n" +
+	"Deployment\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x17\n" +
+	"\anext_id\x18\x02 \x01(\x04R\x06nextId\x12\x18\n" +
+	"\aremoved\x18\x03 \x03(\x04R\aremoved\x127\n" +
+	"\achanges\x18\x04 \x03(\v2\x1d.millrace.internal.v1.CommandR\achanges\x12\x18\n" +
+	"\aleaving\x18\x05 \x03(\x04R\aleaving\x12\x16\n" +
+	"\x06digest\x18\x06 \x01(\x06R\x06digest\"\x96\x03\n" +
 	"\aJobStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rawait_writers\x18\x02 \x01(\bR\fawaitWriters\x12<\n" +
@@ -8701,7 +8907,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\x12\x17\n" +
 	"\aas_node\x18\x03 \x01(\bR\x06asNode\"\x1a\n" +
 	"\x04Trim\x12\x12\n" +
-	"\x04ends\x18\x01 \x03(\x04R\x04ends\"\xbf\x03\n" +
+	"\x04ends\x18\x01 \x03(\x04R\x04ends\"\x81\x04\n" +
 	"\tUpdateJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12>\n" +
 	"\x06action\x18\x02 \x01(\x0e2&.millrace.internal.v1.UpdateJob.ActionR\x06action\x12\x18\n" +
@@ -8710,7 +8916,10 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05state\x18\x05 \x01(\x0e2\x1f.millrace.internal.v1.Job.StateR\x05state\x127\n" +
 	"\achanges\x18\x06 \x03(\v2\x1d.millrace.internal.v1.CommandR\achanges\x12\"\n" +
 	"\firreversible\x18\a \x01(\bR\firreversible\x124\n" +
-	"\x05error\x18\b \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\"j\n" +
+	"\x05error\x18\b \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\x12@\n" +
+	"\n" +
+	"deployment\x18\t \x01(\v2 .millrace.internal.v1.DeploymentR\n" +
+	"deployment\"j\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_CLAIM\x10\x01\x12\x12\n" +
@@ -9308,7 +9517,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -9317,357 +9526,366 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*Command)(nil),                  // 4: millrace.internal.v1.Command
 	(*StartJob)(nil),                 // 5: millrace.internal.v1.StartJob
 	(*JobPlan)(nil),                  // 6: millrace.internal.v1.JobPlan
-	(*JobStep)(nil),                  // 7: millrace.internal.v1.JobStep
-	(*Backfill)(nil),                 // 8: millrace.internal.v1.Backfill
-	(*RowCheck)(nil),                 // 9: millrace.internal.v1.RowCheck
-	(*Trim)(nil),                     // 10: millrace.internal.v1.Trim
-	(*UpdateJob)(nil),                // 11: millrace.internal.v1.UpdateJob
-	(*WidenTable)(nil),               // 12: millrace.internal.v1.WidenTable
-	(*GrowCluster)(nil),              // 13: millrace.internal.v1.GrowCluster
-	(*RaiseVersion)(nil),             // 14: millrace.internal.v1.RaiseVersion
-	(*VacuumTable)(nil),              // 15: millrace.internal.v1.VacuumTable
-	(*Bootstrap)(nil),                // 16: millrace.internal.v1.Bootstrap
-	(*RegisterMember)(nil),           // 17: millrace.internal.v1.RegisterMember
-	(*SetMemberState)(nil),           // 18: millrace.internal.v1.SetMemberState
-	(*RemoveMember)(nil),             // 19: millrace.internal.v1.RemoveMember
-	(*CreateStream)(nil),             // 20: millrace.internal.v1.CreateStream
-	(*CreateView)(nil),               // 21: millrace.internal.v1.CreateView
-	(*RebuiltView)(nil),              // 22: millrace.internal.v1.RebuiltView
-	(*RecordSwap)(nil),               // 23: millrace.internal.v1.RecordSwap
-	(*CancelReplacement)(nil),        // 24: millrace.internal.v1.CancelReplacement
-	(*SwapView)(nil),                 // 25: millrace.internal.v1.SwapView
-	(*WidenView)(nil),                // 26: millrace.internal.v1.WidenView
-	(*CancelWidening)(nil),           // 27: millrace.internal.v1.CancelWidening
-	(*RecordEventTimes)(nil),         // 28: millrace.internal.v1.RecordEventTimes
-	(*DropReplaced)(nil),             // 29: millrace.internal.v1.DropReplaced
-	(*CreateIndex)(nil),              // 30: millrace.internal.v1.CreateIndex
-	(*DropIndex)(nil),                // 31: millrace.internal.v1.DropIndex
-	(*CreatePlainView)(nil),          // 32: millrace.internal.v1.CreatePlainView
-	(*RenameObject)(nil),             // 33: millrace.internal.v1.RenameObject
-	(*CreateSchema)(nil),             // 34: millrace.internal.v1.CreateSchema
-	(*DropSchema)(nil),               // 35: millrace.internal.v1.DropSchema
-	(*CreateSequence)(nil),           // 36: millrace.internal.v1.CreateSequence
-	(*AlterSequence)(nil),            // 37: millrace.internal.v1.AlterSequence
-	(*DropSequences)(nil),            // 38: millrace.internal.v1.DropSequences
-	(*CreateType)(nil),               // 39: millrace.internal.v1.CreateType
-	(*AlterType)(nil),                // 40: millrace.internal.v1.AlterType
-	(*DropTypes)(nil),                // 41: millrace.internal.v1.DropTypes
-	(*ChangeConstraints)(nil),        // 42: millrace.internal.v1.ChangeConstraints
-	(*CreateFunction)(nil),           // 43: millrace.internal.v1.CreateFunction
-	(*ChangeLocks)(nil),              // 44: millrace.internal.v1.ChangeLocks
-	(*SetNumbers)(nil),               // 45: millrace.internal.v1.SetNumbers
-	(*CommentOn)(nil),                // 46: millrace.internal.v1.CommentOn
-	(*AlterColumns)(nil),             // 47: millrace.internal.v1.AlterColumns
-	(*Retyping)(nil),                 // 48: millrace.internal.v1.Retyping
-	(*ViewText)(nil),                 // 49: millrace.internal.v1.ViewText
-	(*ColumnChange)(nil),             // 50: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 51: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 52: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 53: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 54: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 55: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 56: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 57: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 58: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 59: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 60: millrace.internal.v1.AlterTopic
-	(*PinAvroSchemas)(nil),           // 61: millrace.internal.v1.PinAvroSchemas
-	(*SetArchive)(nil),               // 62: millrace.internal.v1.SetArchive
-	(*TruncateStream)(nil),           // 63: millrace.internal.v1.TruncateStream
-	(*KeepChanges)(nil),              // 64: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 65: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 66: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 67: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 68: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 69: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 70: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 71: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 72: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 73: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 74: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 75: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 76: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 77: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 78: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 79: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 80: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 81: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 82: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 83: millrace.internal.v1.NodeReport
-	(*ReplicaNeeds)(nil),             // 84: millrace.internal.v1.ReplicaNeeds
-	(*NeededReplica)(nil),            // 85: millrace.internal.v1.NeededReplica
-	(*ReplicaProgress)(nil),          // 86: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 87: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 88: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 89: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 90: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 91: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 92: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 93: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 94: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 95: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 96: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 97: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 98: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 99: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 100: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 101: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 102: millrace.internal.v1.GossipMeta
-	(*ControlView)(nil),              // 103: millrace.internal.v1.ControlView
-	(*ChangeResourceGroup)(nil),      // 104: millrace.internal.v1.ChangeResourceGroup
-	(*CreateQueue)(nil),              // 105: millrace.internal.v1.CreateQueue
-	(*AlterQueue)(nil),               // 106: millrace.internal.v1.AlterQueue
-	(*ChangeShareGroup)(nil),         // 107: millrace.internal.v1.ChangeShareGroup
-	nil,                              // 108: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 109: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 110: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 111: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 112: millrace.internal.v1.Retyping.View
-	nil,                              // 113: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 114: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 115: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 116: millrace.internal.v1.TickNotice.AppendSharesEntry
-	nil,                              // 117: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	(*Origin)(nil),                   // 118: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 119: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 120: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 121: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 122: millrace.internal.v1.DropDashboard
-	(*CreateRules)(nil),              // 123: millrace.internal.v1.CreateRules
-	(*DropRules)(nil),                // 124: millrace.internal.v1.DropRules
-	(*UpdateErasure)(nil),            // 125: millrace.internal.v1.UpdateErasure
-	(*Job)(nil),                      // 126: millrace.internal.v1.Job
-	(*Erasure)(nil),                  // 127: millrace.internal.v1.Erasure
-	(*JobError)(nil),                 // 128: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 129: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 130: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 131: millrace.internal.v1.Member
-	(*Access)(nil),                   // 132: millrace.internal.v1.Access
-	(MemberState)(0),                 // 133: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 134: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 135: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 136: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 137: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 138: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 139: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 140: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 141: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 142: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 143: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 144: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 145: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 146: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 147: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 148: millrace.v1.Check
-	(*v1.Column)(nil),                // 149: millrace.v1.Column
-	(v1.Identity)(0),                 // 150: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 151: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 152: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 153: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 154: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 155: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 156: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 157: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 158: millrace.internal.v1.SinkDef
-	(*ViewPause)(nil),                // 159: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 160: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 161: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 162: millrace.internal.v1.ExpiredRows
+	(*Project)(nil),                  // 7: millrace.internal.v1.Project
+	(*Deployment)(nil),               // 8: millrace.internal.v1.Deployment
+	(*JobStep)(nil),                  // 9: millrace.internal.v1.JobStep
+	(*Backfill)(nil),                 // 10: millrace.internal.v1.Backfill
+	(*RowCheck)(nil),                 // 11: millrace.internal.v1.RowCheck
+	(*Trim)(nil),                     // 12: millrace.internal.v1.Trim
+	(*UpdateJob)(nil),                // 13: millrace.internal.v1.UpdateJob
+	(*WidenTable)(nil),               // 14: millrace.internal.v1.WidenTable
+	(*GrowCluster)(nil),              // 15: millrace.internal.v1.GrowCluster
+	(*RaiseVersion)(nil),             // 16: millrace.internal.v1.RaiseVersion
+	(*VacuumTable)(nil),              // 17: millrace.internal.v1.VacuumTable
+	(*Bootstrap)(nil),                // 18: millrace.internal.v1.Bootstrap
+	(*RegisterMember)(nil),           // 19: millrace.internal.v1.RegisterMember
+	(*SetMemberState)(nil),           // 20: millrace.internal.v1.SetMemberState
+	(*RemoveMember)(nil),             // 21: millrace.internal.v1.RemoveMember
+	(*CreateStream)(nil),             // 22: millrace.internal.v1.CreateStream
+	(*CreateView)(nil),               // 23: millrace.internal.v1.CreateView
+	(*RebuiltView)(nil),              // 24: millrace.internal.v1.RebuiltView
+	(*RecordSwap)(nil),               // 25: millrace.internal.v1.RecordSwap
+	(*CancelReplacement)(nil),        // 26: millrace.internal.v1.CancelReplacement
+	(*SwapView)(nil),                 // 27: millrace.internal.v1.SwapView
+	(*WidenView)(nil),                // 28: millrace.internal.v1.WidenView
+	(*CancelWidening)(nil),           // 29: millrace.internal.v1.CancelWidening
+	(*RecordEventTimes)(nil),         // 30: millrace.internal.v1.RecordEventTimes
+	(*DropReplaced)(nil),             // 31: millrace.internal.v1.DropReplaced
+	(*CreateIndex)(nil),              // 32: millrace.internal.v1.CreateIndex
+	(*DropIndex)(nil),                // 33: millrace.internal.v1.DropIndex
+	(*CreatePlainView)(nil),          // 34: millrace.internal.v1.CreatePlainView
+	(*RenameObject)(nil),             // 35: millrace.internal.v1.RenameObject
+	(*CreateSchema)(nil),             // 36: millrace.internal.v1.CreateSchema
+	(*DropSchema)(nil),               // 37: millrace.internal.v1.DropSchema
+	(*CreateSequence)(nil),           // 38: millrace.internal.v1.CreateSequence
+	(*AlterSequence)(nil),            // 39: millrace.internal.v1.AlterSequence
+	(*DropSequences)(nil),            // 40: millrace.internal.v1.DropSequences
+	(*CreateType)(nil),               // 41: millrace.internal.v1.CreateType
+	(*AlterType)(nil),                // 42: millrace.internal.v1.AlterType
+	(*DropTypes)(nil),                // 43: millrace.internal.v1.DropTypes
+	(*ChangeConstraints)(nil),        // 44: millrace.internal.v1.ChangeConstraints
+	(*CreateFunction)(nil),           // 45: millrace.internal.v1.CreateFunction
+	(*ChangeLocks)(nil),              // 46: millrace.internal.v1.ChangeLocks
+	(*SetNumbers)(nil),               // 47: millrace.internal.v1.SetNumbers
+	(*CommentOn)(nil),                // 48: millrace.internal.v1.CommentOn
+	(*AlterColumns)(nil),             // 49: millrace.internal.v1.AlterColumns
+	(*Retyping)(nil),                 // 50: millrace.internal.v1.Retyping
+	(*ViewText)(nil),                 // 51: millrace.internal.v1.ViewText
+	(*ColumnChange)(nil),             // 52: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 53: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 54: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 55: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 56: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 57: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 58: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 59: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 60: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 61: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 62: millrace.internal.v1.AlterTopic
+	(*PinAvroSchemas)(nil),           // 63: millrace.internal.v1.PinAvroSchemas
+	(*SetArchive)(nil),               // 64: millrace.internal.v1.SetArchive
+	(*TruncateStream)(nil),           // 65: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 66: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 67: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 68: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 69: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 70: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 71: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 72: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 73: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 74: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 75: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 76: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 77: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 78: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 79: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 80: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 81: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 82: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 83: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 84: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 85: millrace.internal.v1.NodeReport
+	(*ReplicaNeeds)(nil),             // 86: millrace.internal.v1.ReplicaNeeds
+	(*NeededReplica)(nil),            // 87: millrace.internal.v1.NeededReplica
+	(*ReplicaProgress)(nil),          // 88: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 89: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 90: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 91: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 92: millrace.internal.v1.PingResponse
+	(*BarrierRequest)(nil),           // 93: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 94: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 95: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 96: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 97: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 98: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 99: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 100: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 101: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 102: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 103: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 104: millrace.internal.v1.GossipMeta
+	(*ControlView)(nil),              // 105: millrace.internal.v1.ControlView
+	(*ChangeResourceGroup)(nil),      // 106: millrace.internal.v1.ChangeResourceGroup
+	(*CreateQueue)(nil),              // 107: millrace.internal.v1.CreateQueue
+	(*AlterQueue)(nil),               // 108: millrace.internal.v1.AlterQueue
+	(*ChangeShareGroup)(nil),         // 109: millrace.internal.v1.ChangeShareGroup
+	nil,                              // 110: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 111: millrace.internal.v1.Project.FilesEntry
+	nil,                              // 112: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 113: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 114: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 115: millrace.internal.v1.Retyping.View
+	nil,                              // 116: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 117: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 118: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 119: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 120: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	(*Origin)(nil),                   // 121: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 122: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 123: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 124: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 125: millrace.internal.v1.DropDashboard
+	(*CreateRules)(nil),              // 126: millrace.internal.v1.CreateRules
+	(*DropRules)(nil),                // 127: millrace.internal.v1.DropRules
+	(*UpdateErasure)(nil),            // 128: millrace.internal.v1.UpdateErasure
+	(*Job)(nil),                      // 129: millrace.internal.v1.Job
+	(*Erasure)(nil),                  // 130: millrace.internal.v1.Erasure
+	(*JobError)(nil),                 // 131: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 132: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 133: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 134: millrace.internal.v1.Member
+	(*Access)(nil),                   // 135: millrace.internal.v1.Access
+	(MemberState)(0),                 // 136: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 137: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 138: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 139: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 140: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 141: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 142: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 143: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 144: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 145: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 146: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 147: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 148: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 149: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 150: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 151: millrace.v1.Check
+	(*v1.Column)(nil),                // 152: millrace.v1.Column
+	(v1.Identity)(0),                 // 153: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 154: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 155: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 156: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 157: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 158: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 159: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 160: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 161: millrace.internal.v1.SinkDef
+	(*ViewPause)(nil),                // 162: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 163: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 164: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 165: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	118, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
-	16,  // 1: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
-	17,  // 2: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
-	18,  // 3: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
-	19,  // 4: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
-	20,  // 5: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
-	21,  // 6: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	73,  // 7: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	74,  // 8: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	78,  // 9: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	71,  // 10: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	72,  // 11: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	76,  // 12: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	77,  // 13: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
-	25,  // 14: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
-	29,  // 15: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
-	30,  // 16: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
-	31,  // 17: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
-	32,  // 18: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
-	33,  // 19: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
-	47,  // 20: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	51,  // 21: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	52,  // 22: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	53,  // 23: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	54,  // 24: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	55,  // 25: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	56,  // 26: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	57,  // 27: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	58,  // 28: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	60,  // 29: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	64,  // 30: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	59,  // 31: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	65,  // 32: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	66,  // 33: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	67,  // 34: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	68,  // 35: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	69,  // 36: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	70,  // 37: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	119, // 38: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
-	46,  // 39: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
-	45,  // 40: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
-	34,  // 41: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
-	35,  // 42: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
-	36,  // 43: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
-	37,  // 44: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
-	38,  // 45: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
-	39,  // 46: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
-	40,  // 47: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
-	41,  // 48: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
-	42,  // 49: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
-	44,  // 50: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
-	43,  // 51: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	61,  // 52: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
-	63,  // 53: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
-	14,  // 54: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
-	15,  // 55: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
-	62,  // 56: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	120, // 57: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	121, // 58: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	122, // 59: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
-	23,  // 60: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
-	24,  // 61: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
-	13,  // 62: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
-	12,  // 63: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
-	26,  // 64: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
-	27,  // 65: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
-	28,  // 66: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
-	5,   // 67: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
-	11,  // 68: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	103, // 69: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
-	104, // 70: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	105, // 71: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
-	106, // 72: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
-	107, // 73: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
-	123, // 74: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
-	124, // 75: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
-	125, // 76: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
-	126, // 77: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
-	6,   // 78: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	127, // 79: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
-	7,   // 80: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	108, // 81: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
-	8,   // 82: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
-	9,   // 83: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
-	10,  // 84: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
-	4,   // 85: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
-	4,   // 86: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	128, // 87: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
-	1,   // 88: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	129, // 89: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
-	4,   // 90: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	128, // 91: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
-	2,   // 92: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	130, // 93: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	131, // 94: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	132, // 95: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	131, // 96: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	133, // 97: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	133, // 98: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	134, // 99: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	135, // 100: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	22,  // 101: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	136, // 102: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	109, // 103: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 104: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	110, // 105: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	111, // 106: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	137, // 107: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	138, // 108: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 109: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	139, // 110: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	140, // 111: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	140, // 112: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	141, // 113: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	142, // 114: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	143, // 115: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	144, // 116: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	145, // 117: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	145, // 118: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	146, // 119: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 120: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 121: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	50,  // 122: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	147, // 123: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	140, // 124: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	49,  // 125: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	148, // 126: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	48,  // 127: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	112, // 128: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	149, // 129: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	148, // 130: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	150, // 131: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	151, // 132: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	152, // 133: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	153, // 134: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	113, // 135: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	154, // 136: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	155, // 137: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	156, // 138: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	157, // 139: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	158, // 140: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 141: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	114, // 142: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	134, // 143: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	140, // 144: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 145: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	75,  // 146: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	130, // 147: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	130, // 148: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	130, // 149: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	80,  // 150: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	131, // 151: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 152: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	79,  // 153: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	86,  // 154: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	87,  // 155: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	115, // 156: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	84,  // 157: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 158: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	116, // 159: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	95,  // 160: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	96,  // 161: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	133, // 162: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	83,  // 163: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	159, // 164: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 165: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	117, // 166: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	160, // 167: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	134, // 168: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	134, // 169: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	161, // 170: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	160, // 171: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	162, // 172: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	49,  // 173: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	81,  // 174: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	83,  // 175: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	89,  // 176: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	93,  // 177: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	91,  // 178: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	99,  // 179: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	97,  // 180: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	82,  // 181: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	88,  // 182: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	90,  // 183: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	94,  // 184: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	92,  // 185: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	82,  // 186: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	98,  // 187: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	181, // [181:188] is the sub-list for method output_type
-	174, // [174:181] is the sub-list for method input_type
-	174, // [174:174] is the sub-list for extension type_name
-	174, // [174:174] is the sub-list for extension extendee
-	0,   // [0:174] is the sub-list for field type_name
+	121, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	13,  // 1: millrace.internal.v1.Command.for_job:type_name -> millrace.internal.v1.UpdateJob
+	18,  // 2: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
+	19,  // 3: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
+	20,  // 4: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
+	21,  // 5: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
+	22,  // 6: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
+	23,  // 7: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
+	75,  // 8: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	76,  // 9: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	80,  // 10: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	73,  // 11: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	74,  // 12: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	78,  // 13: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	79,  // 14: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	27,  // 15: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
+	31,  // 16: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
+	32,  // 17: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
+	33,  // 18: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
+	34,  // 19: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
+	35,  // 20: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
+	49,  // 21: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
+	53,  // 22: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	54,  // 23: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	55,  // 24: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	56,  // 25: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	57,  // 26: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	58,  // 27: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	59,  // 28: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	60,  // 29: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	62,  // 30: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	66,  // 31: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	61,  // 32: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	67,  // 33: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	68,  // 34: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	69,  // 35: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	70,  // 36: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	71,  // 37: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	72,  // 38: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	122, // 39: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	48,  // 40: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
+	47,  // 41: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
+	36,  // 42: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
+	37,  // 43: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
+	38,  // 44: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
+	39,  // 45: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
+	40,  // 46: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
+	41,  // 47: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
+	42,  // 48: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
+	43,  // 49: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
+	44,  // 50: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
+	46,  // 51: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
+	45,  // 52: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
+	63,  // 53: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	65,  // 54: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	16,  // 55: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
+	17,  // 56: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
+	64,  // 57: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
+	123, // 58: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	124, // 59: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	125, // 60: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	25,  // 61: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
+	26,  // 62: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
+	15,  // 63: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
+	14,  // 64: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
+	28,  // 65: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
+	29,  // 66: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
+	30,  // 67: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
+	5,   // 68: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
+	13,  // 69: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
+	105, // 70: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
+	106, // 71: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	107, // 72: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
+	108, // 73: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
+	109, // 74: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
+	126, // 75: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
+	127, // 76: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
+	128, // 77: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
+	129, // 78: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	6,   // 79: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	130, // 80: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
+	9,   // 81: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	110, // 82: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	7,   // 83: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
+	111, // 84: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
+	121, // 85: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
+	4,   // 86: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
+	10,  // 87: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	11,  // 88: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	12,  // 89: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	4,   // 90: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	4,   // 91: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	131, // 92: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 93: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	132, // 94: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	4,   // 95: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	131, // 96: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	8,   // 97: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
+	2,   // 98: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	133, // 99: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	134, // 100: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	135, // 101: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	134, // 102: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	136, // 103: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	136, // 104: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	137, // 105: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	138, // 106: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	24,  // 107: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	139, // 108: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	112, // 109: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 110: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	113, // 111: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	114, // 112: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	140, // 113: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	141, // 114: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 115: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	142, // 116: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	143, // 117: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	143, // 118: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	144, // 119: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	145, // 120: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	146, // 121: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	147, // 122: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	148, // 123: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	148, // 124: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	149, // 125: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 126: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 127: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	52,  // 128: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	150, // 129: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	143, // 130: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	51,  // 131: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	151, // 132: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	50,  // 133: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	115, // 134: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	152, // 135: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	151, // 136: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	153, // 137: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	154, // 138: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	155, // 139: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	156, // 140: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	116, // 141: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	157, // 142: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	158, // 143: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	159, // 144: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	160, // 145: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	161, // 146: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 147: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	117, // 148: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	137, // 149: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	143, // 150: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 151: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	77,  // 152: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	133, // 153: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	133, // 154: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	133, // 155: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	82,  // 156: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	134, // 157: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 158: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	81,  // 159: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	88,  // 160: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	89,  // 161: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	118, // 162: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	86,  // 163: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	87,  // 164: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	119, // 165: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	97,  // 166: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	98,  // 167: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	136, // 168: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	85,  // 169: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	162, // 170: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 171: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	120, // 172: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	163, // 173: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	137, // 174: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	137, // 175: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	164, // 176: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	163, // 177: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	165, // 178: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	51,  // 179: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	83,  // 180: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	85,  // 181: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	91,  // 182: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	95,  // 183: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	93,  // 184: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	101, // 185: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	99,  // 186: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	84,  // 187: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	90,  // 188: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	92,  // 189: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	96,  // 190: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	94,  // 191: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	84,  // 192: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	100, // 193: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	187, // [187:194] is the sub-list for method output_type
+	180, // [180:187] is the sub-list for method input_type
+	180, // [180:180] is the sub-list for extension type_name
+	180, // [180:180] is the sub-list for extension extendee
+	0,   // [0:180] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -9759,7 +9977,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_DropRules)(nil),
 		(*Command_UpdateErasure)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[46].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[48].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
 		(*ColumnChange_Drop)(nil),
 		(*ColumnChange_SetDefault)(nil),
@@ -9774,9 +9992,9 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[52].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[66].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[99].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[54].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[68].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[101].OneofWrappers = []any{
 		(*ControlView_Pause)(nil),
 		(*ControlView_Resume)(nil),
 		(*ControlView_Recompute)(nil),
@@ -9790,7 +10008,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   114,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1733,14 +1733,19 @@ func (x *ChangesResponse) GetMore() bool {
 }
 
 type RecordsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Offset        uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`                             // of the first record
-	FromTimeUs    int64                  `protobuf:"varint,4,opt,name=from_time_us,json=fromTimeUs,proto3" json:"from_time_us,omitempty"` // instead of offset, when not 0
-	FromEnd       bool                   `protobuf:"varint,5,opt,name=from_end,json=fromEnd,proto3" json:"from_end,omitempty"`            // instead of offset
-	Follow        bool                   `protobuf:"varint,6,opt,name=follow,proto3" json:"follow,omitempty"`
-	Newest        uint64                 `protobuf:"varint,7,opt,name=newest,proto3" json:"newest,omitempty"` // at most so many records before the committed end, none before offset; 0: all
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Stream     uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Partition  uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset     uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`                             // of the first record
+	FromTimeUs int64                  `protobuf:"varint,4,opt,name=from_time_us,json=fromTimeUs,proto3" json:"from_time_us,omitempty"` // instead of offset, when not 0
+	FromEnd    bool                   `protobuf:"varint,5,opt,name=from_end,json=fromEnd,proto3" json:"from_end,omitempty"`            // instead of offset
+	Follow     bool                   `protobuf:"varint,6,opt,name=follow,proto3" json:"follow,omitempty"`
+	Newest     uint64                 `protobuf:"varint,7,opt,name=newest,proto3" json:"newest,omitempty"` // at most so many records before the committed end, none before offset; 0: all
+	// If set, the call returns one piece of the records up to this tick as views read them, with transactions at their commit. A last response
+	// without records has the next offset in end_offset.
+	MaxTick       uint64 `protobuf:"varint,8,opt,name=max_tick,json=maxTick,proto3" json:"max_tick,omitempty"`
+	AfterTick     uint64 `protobuf:"varint,9,opt,name=after_tick,json=afterTick,proto3" json:"after_tick,omitempty"` // with max_tick and offset 0: the piece begins after this tick
+	MaxBytes      uint32 `protobuf:"varint,10,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`   // with max_tick: the piece ends once it has this size
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1820,6 +1825,27 @@ func (x *RecordsRequest) GetFollow() bool {
 func (x *RecordsRequest) GetNewest() uint64 {
 	if x != nil {
 		return x.Newest
+	}
+	return 0
+}
+
+func (x *RecordsRequest) GetMaxTick() uint64 {
+	if x != nil {
+		return x.MaxTick
+	}
+	return 0
+}
+
+func (x *RecordsRequest) GetAfterTick() uint64 {
+	if x != nil {
+		return x.AfterTick
+	}
+	return 0
+}
+
+func (x *RecordsRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
 	}
 	return 0
 }
@@ -5007,7 +5033,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04tick\x18\x02 \x01(\x04R\x04tick\x12\x14\n" +
 	"\x05delta\x18\x03 \x01(\fR\x05delta\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"\xcb\x01\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"\xa2\x02\n" +
 	"\x0eRecordsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
@@ -5016,7 +5042,12 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"fromTimeUs\x12\x19\n" +
 	"\bfrom_end\x18\x05 \x01(\bR\afromEnd\x12\x16\n" +
 	"\x06follow\x18\x06 \x01(\bR\x06follow\x12\x16\n" +
-	"\x06newest\x18\a \x01(\x04R\x06newest\"\x8b\x02\n" +
+	"\x06newest\x18\a \x01(\x04R\x06newest\x12\x19\n" +
+	"\bmax_tick\x18\b \x01(\x04R\amaxTick\x12\x1d\n" +
+	"\n" +
+	"after_tick\x18\t \x01(\x04R\tafterTick\x12\x1b\n" +
+	"\tmax_bytes\x18\n" +
+	" \x01(\rR\bmaxBytes\"\x8b\x02\n" +
 	"\x0fRecordsResponse\x12\x1f\n" +
 	"\vbase_offset\x18\x01 \x01(\x04R\n" +
 	"baseOffset\x12\x14\n" +

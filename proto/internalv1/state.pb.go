@@ -169,6 +169,7 @@ const (
 	Job_KIND_RESYNC_TABLE    Job_Kind = 13
 	Job_KIND_RESYNC_SINK     Job_Kind = 14
 	Job_KIND_ERASE           Job_Kind = 15
+	Job_KIND_APPLY_PROJECT   Job_Kind = 16
 )
 
 // Enum value maps for Job_Kind.
@@ -190,6 +191,7 @@ var (
 		13: "KIND_RESYNC_TABLE",
 		14: "KIND_RESYNC_SINK",
 		15: "KIND_ERASE",
+		16: "KIND_APPLY_PROJECT",
 	}
 	Job_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":     0,
@@ -208,6 +210,7 @@ var (
 		"KIND_RESYNC_TABLE":    13,
 		"KIND_RESYNC_SINK":     14,
 		"KIND_ERASE":           15,
+		"KIND_APPLY_PROJECT":   16,
 	}
 )
 
@@ -1133,6 +1136,8 @@ type Job struct {
 	Session         *Session               `protobuf:"bytes,17,opt,name=session,proto3" json:"session,omitempty"`                                         // set if the statement does the work itself: the job is undone when this process ends
 	Unvalidated     []string               `protobuf:"bytes,18,rep,name=unvalidated,proto3" json:"unvalidated,omitempty"`                                 // the constraints that are enforced, but may be violated by existing rows
 	ExcludesReaders bool                   `protobuf:"varint,19,opt,name=excludes_readers,json=excludesReaders,proto3" json:"excludes_readers,omitempty"` // the job adds or drops columns, so the relation must not gain readers
+	Deployment      []byte                 `protobuf:"bytes,20,opt,name=deployment,proto3" json:"deployment,omitempty"`                                   // an encoded Deployment, while its views are being built
+	DeploymentGroup uint64                 `protobuf:"varint,21,opt,name=deployment_group,json=deploymentGroup,proto3" json:"deployment_group,omitempty"` // its group
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1298,6 +1303,20 @@ func (x *Job) GetExcludesReaders() bool {
 		return x.ExcludesReaders
 	}
 	return false
+}
+
+func (x *Job) GetDeployment() []byte {
+	if x != nil {
+		return x.Deployment
+	}
+	return nil
+}
+
+func (x *Job) GetDeploymentGroup() uint64 {
+	if x != nil {
+		return x.DeploymentGroup
+	}
+	return 0
 }
 
 // JobError is a fault.Error.
@@ -3286,7 +3305,7 @@ type ViewDef struct {
 	Table     uint64 `protobuf:"varint,10,opt,name=table,proto3" json:"table,omitempty"`
 	HistoryUs int64  `protobuf:"varint,11,opt,name=history_us,json=historyUs,proto3" json:"history_us,omitempty"` // how far back rows can be read, microseconds; 0: as each node is set
 	// While it is set the view is being built beside the view of the same name with this id, which it will replace. Nobody
-	// reads it by its name before.
+	// reads it by its name before. A new view of a Deployment has its own ID here.
 	Replaces   uint64            `protobuf:"varint,12,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	ReplacedBy uint64            `protobuf:"varint,13,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // the view that has taken the name; what reads this one may end, and then it goes
 	SwapIndex  uint64            `protobuf:"varint,14,opt,name=swap_index,json=swapIndex,proto3" json:"swap_index,omitempty"`    // Raft index at which a view took another's place, or lost its own
@@ -4489,7 +4508,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\rCAUSE_FAILURE\x10\a\";\n" +
 	"\tLostTicks\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
-	"\athrough\x18\x02 \x01(\x04R\athrough\"\xd6\b\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough\"\xb9\t\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.millrace.internal.v1.Job.KindR\x04kind\x12\x16\n" +
@@ -4512,7 +4531,11 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x10 \x01(\x06R\x05token\x127\n" +
 	"\asession\x18\x11 \x01(\v2\x1d.millrace.internal.v1.SessionR\asession\x12 \n" +
 	"\vunvalidated\x18\x12 \x03(\tR\vunvalidated\x12)\n" +
-	"\x10excludes_readers\x18\x13 \x01(\bR\x0fexcludesReaders\"\xea\x02\n" +
+	"\x10excludes_readers\x18\x13 \x01(\bR\x0fexcludesReaders\x12\x1e\n" +
+	"\n" +
+	"deployment\x18\x14 \x01(\fR\n" +
+	"deployment\x12)\n" +
+	"\x10deployment_group\x18\x15 \x01(\x04R\x0fdeploymentGroup\"\x82\x03\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_ALTER_TABLE\x10\x01\x12\x15\n" +
@@ -4531,7 +4554,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x11KIND_RESYNC_TABLE\x10\r\x12\x14\n" +
 	"\x10KIND_RESYNC_SINK\x10\x0e\x12\x0e\n" +
 	"\n" +
-	"KIND_ERASE\x10\x0f\"\x7f\n" +
+	"KIND_ERASE\x10\x0f\x12\x16\n" +
+	"\x12KIND_APPLY_PROJECT\x10\x10\"\x7f\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTATE_RUNNING\x10\x01\x12\x11\n" +

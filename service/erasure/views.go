@@ -73,6 +73,7 @@ func (d *derivation) kept(v *internalv1.ViewDef) bool {
 // rebuildViews replaces the dirty views whose inputs are clean. Their dependents are replaced with them.
 func (d *derivation) rebuildViews(ctx context.Context) (busy bool, err error) {
 	for _, v := range d.views {
+		busy = busy || d.dirty[v.Id] && v.Replaces != 0 && catalog.DeployingJob(d.c.State, v) != nil // it can be rebuilt once it has its name
 		if !d.dirty[v.Id] || !isCurrent(v) || d.kept(v) {
 			continue
 		}
@@ -110,6 +111,9 @@ func (d *derivation) checkPending(ctx context.Context, v, pending *internalv1.Vi
 	}
 	if v.Table != 0 {
 		return fault.New(fault.Unavailable, "the new rows of table %q have failed; see SHOW PROBLEMS", v.Name)
+	}
+	if catalog.DeployingJob(d.c.State, pending) != nil { // that job fails, and drops the replacement
+		return nil
 	}
 	root := catalog.Group(d.c.State, pending)[0]
 	if err := d.keep(ctx, d.c.Views[ids.StreamID(root.Replaces)], fmt.Sprintf("the replacement of %q has failed", v.Name)); err != nil {

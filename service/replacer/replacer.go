@@ -173,7 +173,7 @@ func (r *Replacer) caughtUp(c *catalogcache.Snapshot, d *internalv1.ViewDef, tot
 		return false
 	}
 	last, _ := r.Coord.LastTick()
-	return v.Tick+stats.Lagging >= uint64(last) || old != nil && v.Tick+stats.Lagging >= old.Tick
+	return v.Tick+stats.Lagging >= uint64(last) || old != nil && old != v && v.Tick+stats.Lagging >= old.Tick
 }
 
 func (r *Replacer) propose(ctx context.Context, view string, cmd *internalv1.Command) {

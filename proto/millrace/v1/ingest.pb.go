@@ -418,8 +418,10 @@ type Stream struct {
 	EventTimesTick      uint64           `protobuf:"varint,151,opt,name=event_times_tick,json=eventTimesTick,proto3" json:"event_times_tick,omitempty"` // inherited_event_times covers the extents whose after_tick is at most this
 	// The object was created before cluster version 17, and the HTTP ingest endpoints keep that time's rules for it.
 	LenientIngest bool `protobuf:"varint,170,opt,name=lenient_ingest,json=lenientIngest,proto3" json:"lenient_ingest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Set only inside millrace test: a special record advances the watermark, and has no row.
+	WatermarkMarkers bool `protobuf:"varint,180,opt,name=watermark_markers,json=watermarkMarkers,proto3" json:"watermark_markers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Stream) Reset() {
@@ -644,6 +646,13 @@ func (x *Stream) GetEventTimesTick() uint64 {
 func (x *Stream) GetLenientIngest() bool {
 	if x != nil {
 		return x.LenientIngest
+	}
+	return false
+}
+
+func (x *Stream) GetWatermarkMarkers() bool {
+	if x != nil {
+		return x.WatermarkMarkers
 	}
 	return false
 }
@@ -2013,7 +2022,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x16DescribeStreamResponse\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.millrace.v1.RouteR\x06routes\x12(\n" +
-	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xe0\b\n" +
+	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\x8e\t\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -2045,7 +2054,8 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\rmax_behind_us\x18\x19 \x01(\x03R\vmaxBehindUs\x12a\n" +
 	"\x15inherited_event_times\x18\x96\x01 \x03(\v2,.millrace.v1.Stream.InheritedEventTimesEntryR\x13inheritedEventTimes\x12)\n" +
 	"\x10event_times_tick\x18\x97\x01 \x01(\x04R\x0eeventTimesTick\x12&\n" +
-	"\x0elenient_ingest\x18\xaa\x01 \x01(\bR\rlenientIngest\x1aF\n" +
+	"\x0elenient_ingest\x18\xaa\x01 \x01(\bR\rlenientIngest\x12,\n" +
+	"\x11watermark_markers\x18\xb4\x01 \x01(\bR\x10watermarkMarkers\x1aF\n" +
 	"\x18InheritedEventTimesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x91\x01\n" +
