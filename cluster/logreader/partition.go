@@ -83,6 +83,9 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 	if node, _ := rd.Applied.Snapshot().Primary(p); node != rd.Self {
 		return fault.New(fault.NotPrimary, "partition %d has moved; retry", p)
 	}
+	if req.MaxTick != 0 {
+		return rd.pieceHere(req, take)
+	}
 	end, err := rd.Logs.End(p, id)
 	if err != nil {
 		return rd.Reads.Spared(p, err)

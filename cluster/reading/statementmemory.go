@@ -52,6 +52,9 @@ func (q *Memory) Begin(ctx context.Context) *Holding {
 	return h
 }
 
+// NewMeter returns a meter for the CPU time of a task of the statement.
+func (h *Holding) NewMeter(ctx context.Context) *resource.Meter { return h.consumer.NewMeter(ctx) }
+
 // Limit returns the most that the statement may hold, in bytes.
 func (h *Holding) Limit() int64 {
 	limit := min(h.of.Each, h.consumer.MemoryLimit())

@@ -284,6 +284,9 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 	if d.made != nil {
 		return d.generate(raw, &m, out)
 	}
+	if d.others.stream.WatermarkMarkers && d.readMarker(raw) {
+		return nil
+	}
 	if m.Schema != d.others.stream.Schema && d.others.stream.Log == 0 {
 		return d.decodeOther(raw, m, out, dead)
 	}

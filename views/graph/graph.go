@@ -264,6 +264,25 @@ func (s *Source) ColumnsOf(schema record.Schema) ([]int, error) {
 	return out, nil
 }
 
+// Pick returns the columns of d that ColumnsOf has found. The rows appeared at ticks, or all at tick if that is empty.
+func (s *Source) Pick(d *record.Delta, columns []int, ticks []int64, tick ids.Tick) *record.Delta {
+	out := &record.Delta{N: d.N, Weights: d.Weights, Cols: make([]record.Column, len(columns))}
+	for i, c := range columns {
+		if c >= 0 {
+			out.Cols[i] = d.Cols[c]
+			continue
+		}
+		if len(ticks) == 0 {
+			ticks = slices.Repeat([]int64{int64(tick)}, d.N)
+		}
+		out.Cols[i] = record.Column{Type: record.TimestampTZ, N: d.N, Ints: slices.Clone(ticks)}
+		if s.Columns[i] == plan.ColTick {
+			out.Cols[i].Type = record.BigInt
+		}
+	}
+	return out
+}
+
 // target makes a stage with state and the sources that it needs besides those of earlier stages.
 func (g *grapher) target(index int, s *plan.Stage, last bool) error {
 	v := g.v

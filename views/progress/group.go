@@ -142,7 +142,7 @@ func NewGroup[R any](shape Shape, targets []*Target[R]) *Group[R] {
 func (g *Group[R]) beginEvents(c Cut) {
 	g.events = NewClock(g.shape.Clock)
 	g.events.Start(c)
-	if first := g.events.step(); first.Marks != noMarks || first.Streams != nil {
+	if first := g.events.CurrentStep(); first.Marks != noMarks || first.Streams != nil {
 		g.steps = append(g.steps, first)
 	}
 	g.base.Watermarks = g.events.Watermarks()

@@ -199,7 +199,7 @@ func (c *Clock) update() bool {
 		c.scratch = append(c.scratch, StreamMarks{operator.Marks{Watermark: w.current.orNone(), Horizon: w.horizon.orNone()}, s.Behind, idle})
 		slowest.add(w.slowest, idle)
 	}
-	last := c.step()
+	last := c.CurrentStep()
 	next := MarkStep{Marks: last.At(c.now - 1), Streams: c.scratch}
 	if c.Current = next.At(c.now); !c.byTime {
 		if c.plan.Idleness && slowest.value < c.Current.Watermark {
@@ -214,8 +214,8 @@ func (c *Clock) update() bool {
 	return true
 }
 
-// step returns the present marks as a step.
-func (c *Clock) step() MarkStep { return MarkStep{c.now, c.Current, c.each} }
+// CurrentStep returns the present marks as a step.
+func (c *Clock) CurrentStep() MarkStep { return MarkStep{c.now, c.Current, c.each} }
 
 // Observe takes a source's position after its batches of the tick that step is called for next.
 func (c *Clock) Observe(source int, p Position) {
@@ -251,7 +251,7 @@ func (c *Clock) Step(tick ids.Tick, out []MarkStep) []MarkStep {
 			w.raise(at)
 		}
 		if c.update() {
-			out = append(out, c.step())
+			out = append(out, c.CurrentStep())
 		}
 	}
 	return out

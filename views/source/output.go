@@ -6,7 +6,6 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
@@ -280,21 +279,7 @@ func (s *Source) pick(d *record.Delta, ticks []int64, tick ids.Tick) (*record.De
 		}
 		s.cols = append(s.cols, s.plan.PlacementColumns()...)
 	}
-	out := &record.Delta{N: d.N, Weights: d.Weights, Cols: make([]record.Column, len(s.cols))}
-	for i, c := range s.cols {
-		if c >= 0 {
-			out.Cols[i] = d.Cols[c]
-			continue
-		}
-		if len(ticks) == 0 {
-			ticks = slices.Repeat([]int64{int64(tick)}, d.N)
-		}
-		out.Cols[i] = record.Column{Type: record.TimestampTZ, N: d.N, Ints: slices.Clone(ticks)}
-		if s.plan.Columns[i] == plan.ColTick {
-			out.Cols[i].Type = record.BigInt
-		}
-	}
-	return out, nil
+	return s.plan.Pick(d, s.cols, ticks, tick), nil
 }
 
 // PollUpstream schedules the source if its upstream stage has new output.
